@@ -34,7 +34,8 @@ if (options.update && options['write-to'] === undefined && (options.quick || rou
   throw new Error(
     `--update keeps the figures of ${ROUNDS} rounds or more; leave out --quick, or name a page by --write-to.`,
   );
-const only = new Set(options.only.flatMap((names) => names.split(',')));
+// a comma with a blank behind it is part of a name
+const only = new Set(options.only.flatMap((names) => names.split(/,(?! )/)));
 const names = [...disciplines, ...disciplines.flatMap(({ entries }) => entries)].map(({ name }) => name);
 for (const name of only) {
   if (names.includes(name)) continue;

@@ -33,8 +33,8 @@ export class Rig {
   private readonly instances = new Map<string, Promise<LockInstance>>();
   private readonly replicas = new Map<string, Replica>();
   private readonly admin: Redis;
-  /** Those who have handed locks to their partner. */
-  private readonly met = new WeakSet<Replica>();
+  /** The contestants whose locks a process has handed to its partners. */
+  private readonly met = new WeakMap<Replica, ReadonlySet<Contestant>>();
   private keys = 0;
 
   constructor(
@@ -102,10 +102,7 @@ export class Rig {
     const one = await this.warmReplica(contestant, 0);
     const other = await this.warmReplica(contestant, 1);
     const pair = [one, other] as const;
-    if (this.met.has(one)) return pair;
-    this.met.add(one);
-    const terms = { contestant: idOf(contestant), key: this.freshKey(), startAtMs: monotonicMs() };
-    await Promise.all(pair.map((each) => each.ask('compete', { ...terms, forMs: this.size(WARM_UP_MS) })));
+    await this.meet(pair, contestant);
     return pair;
   }
 
@@ -198,9 +195,19 @@ export class Rig {
     this.admin.disconnect();
   }
 
-  private async warm(replica: Replica, contestant: Contestant): Promise<Replica> {
+  /** Lets a process work with the locks of a contestant for a while, unless it has. */
+  async warm(replica: Replica, contestant: Contestant): Promise<Replica> {
     await replica.ask('warmUp', { contestant: idOf(contestant), forMs: this.size(WARM_UP_MS) });
     return replica;
+  }
+
+  /** Lets processes hand a lock to each other for a while, unless they have. */
+  async meet(replicas: readonly Replica[], contestant: Contestant, callers = 1): Promise<void> {
+    const { met } = this;
+    if (replicas.every((one) => met.get(one)?.has(contestant))) return;
+    for (const one of replicas) met.set(one, new Set(met.get(one)).add(contestant));
+    const terms = { contestant: idOf(contestant), key: this.freshKey(), startAtMs: monotonicMs(), callers };
+    await Promise.all(replicas.map((one) => one.ask('compete', { ...terms, forMs: this.size(WARM_UP_MS) })));
   }
 
   private replicaAt(name: string, server: ServerName, apart = false, start?: Contestant['start']): Replica {

@@ -106,7 +106,7 @@ async function startRedis(): Promise<Server> {
   };
 }
 
-/** They log their writes, as those have to who are to vote at once, but wait for no disk; and they have all cores. */
+/** They log their writes, as those have to who are to vote at once, but wait for no disk. */
 async function startQuorum(): Promise<Server> {
   const quorum = await RedisQuorum.start(5, ['--appendonly', 'yes', '--appendfsync', 'no']);
   const { servers, urls } = quorum;
@@ -114,7 +114,7 @@ async function startQuorum(): Promise<Server> {
     url: urls.join(),
     processIds: servers.map(({ processId }) => processId),
     title: `${servers.length} more of them`,
-    apart: true,
+    apart: servers.every(({ processId }) => setApart(processId)),
     freeze: (nth) => quorum.server(nth).freeze(),
     thaw: (nth) => quorum.server(nth).thaw(),
     stop: () => quorum.stop(),

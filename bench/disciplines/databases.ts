@@ -4,10 +4,9 @@ import { median } from '../stats.js';
 import { callsPerAcquisition, turnsOf } from './columns.js';
 import type { Bar, Discipline } from './discipline.js';
 import { bar, handOffAcrossOf } from './hand-off.js';
-import { herdOfProcessesOf } from './herd.js';
+import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
 
-const WAITERS = 100;
 const VERROU = ['verrou, Knex', 'verrou, Kysely'];
 
 const timesVerrou: Bar = {
@@ -32,16 +31,20 @@ const fewStatements: Bar = {
 
 /** What the databases are good for that a team has already. */
 export const inDatabases: readonly Discipline[] = [
-  ...disciplinesOf(onPostgres, 'PostgreSQL', {
+  ...disciplinesOf(onPostgres, 'PostgreSQL', 100, {
     handOff: [bar('across processes, p50', 0.5, 3), timesVerrou],
     herd: [fewStatements],
   }),
-  ...disciplinesOf(onMariadb, 'MariaDB', { handOff: [], herd: [] }),
+  ...disciplinesOf(onMariadb, 'MariaDB', 200, {
+    handOff: [bar('across processes, p50', 0.5, 3)],
+    herd: [drainWithin(6)],
+  }),
 ];
 
 function disciplinesOf(
   field: Field,
   title: string,
+  waiters: number,
   bars: { readonly handOff: readonly Bar[]; readonly herd: readonly Bar[] },
 ): Discipline[] {
   return [
@@ -53,8 +56,8 @@ function disciplinesOf(
     }),
     herdOfProcessesOf(field, {
       name: `${field.server}-herd`,
-      title: `${title}, ${WAITERS} callers of one key`,
-      size: WAITERS,
+      title: `${title}, ${waiters} callers of one key`,
+      size: waiters,
       bars: bars.herd,
     }),
   ];

@@ -3,7 +3,7 @@ import { median } from '../stats.js';
 import { turnsOf } from './columns.js';
 import type { Bar, Discipline } from './discipline.js';
 import { handOffAcrossOf } from './hand-off.js';
-import { herdOfProcessesOf } from './herd.js';
+import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
 
 const WAITERS = 200;
@@ -14,14 +14,6 @@ const aheadOfEtcd3: Bar = {
   figure: (results) => median(turnsOf('etcd3', results)) / median(turnsOf('interlock', results)),
   side: 'at least',
   limit: 2,
-};
-
-const drain: Bar = {
-  title: 'drain, × ideal',
-  digits: 2,
-  figure: (results) => median(turnsOf('interlock', results)),
-  side: 'at most',
-  limit: 1.5,
 };
 
 export const inEtcd: readonly Discipline[] = [
@@ -38,6 +30,6 @@ export const inEtcd: readonly Discipline[] = [
     name: 'etcd-herd',
     title: `etcd, ${WAITERS} callers of one key`,
     size: WAITERS,
-    bars: [drain],
+    bars: [drainWithin(1.5)],
   }),
 ];

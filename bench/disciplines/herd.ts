@@ -27,13 +27,16 @@ const INVERSIONS = 'out of order, %';
 /** What is measured is the ratio already: both sides of it were taken within a moment. */
 const columns: readonly Column[] = [...spreadColumns('× ideal', 2), callsColumn];
 
-const drain: Bar = {
-  title: 'drain, × ideal',
-  digits: 2,
-  figure: (results) => median(turnsOf('interlock', results)),
-  side: 'at most',
-  limit: 1.15,
-};
+/** @param limit in times of the ideal */
+export function drainWithin(limit: number): Bar {
+  return {
+    title: 'drain, × ideal',
+    digits: 2,
+    figure: (results) => median(turnsOf('interlock', results)),
+    side: 'at most',
+    limit,
+  };
+}
 
 /** As many calls for each as in a small herd. */
 const flat: Bar = {
@@ -57,7 +60,7 @@ const inOrder: Bar = {
 
 export const herds: readonly Discipline[] = [
   herdOf(10, { bars: [], rounds: 5 }),
-  herdOf(200, { bars: [drain] }),
+  herdOf(200, { bars: [drainWithin(1.15)] }),
   herdOf(1_000, { bars: [], rounds: 3 }),
   herdOf(5_000, { bars: [flat], rounds: 3 }),
 ];
@@ -73,9 +76,11 @@ function herdOf(size: number, { bars, rounds }: { bars: readonly Bar[]; rounds?:
     entries: entriesOf(contestants, async (contestant, rig) => {
       const replica = rig.replica(contestant);
       const callers = rig.callers(size);
+      await replica.ask('ready', { contestant: idOf(bare) });
       const idealMs = await rig.idealMs(bare, replica, callers);
       const limitMs = rig.limitMs(LIMIT_MS, contestant);
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), callers, limitMs };
+      await replica.ask('ready', terms);
       const outcome = await replica.ask('rush', terms);
       if (outcome.served < callers) {
         await rig.replace(replica);
@@ -111,10 +116,12 @@ export function herdOfProcessesOf(
     bars,
     entries: entriesOf(contestants, async (contestant, rig) => {
       const crowd = await rig.warmCrowd(contestant, PROCESSES);
+      await rig.meet(crowd, contestant, 2);
       const each = rig.size(size / PROCESSES);
       const callers = each * crowd.length;
       const limitMs = rig.limitMs(LIMIT_MS, contestant);
       const [first] = crowd;
+      if (first) await rig.warm(first, bare);
       const idealMs = first ? await rig.idealMs(bare, first, callers) : NaN;
       const startAtMs = monotonicMs() + HEAD_START_MS;
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), callers: each, startAtMs, limitMs };

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { commandsSent } from '../command-count.js';
-import { collectGarbage } from '../garbage.js';
 import { median } from '../stats.js';
 import { instanceOf } from './instances.js';
 
@@ -13,7 +12,6 @@ export interface CyclesTerms {
 /** Acquires and releases a key so many times, one after the other; how long all of them took, in ms. */
 export async function cycles({ contestant, key, times }: CyclesTerms): Promise<number> {
   const locks = await instanceOf(contestant);
-  collectGarbage();
   const startedAt = performance.now();
   for (let time = 0; time < times; time++) {
     const release = await locks.acquire(key);
@@ -29,7 +27,6 @@ const REST_MS = 1;
 export async function acquisitions({ contestant, key, times }: CyclesTerms): Promise<number[]> {
   const locks = await instanceOf(contestant);
   const tookMs: number[] = [];
-  collectGarbage();
   for (let time = 0; time < times; time++) {
     await sleep(REST_MS);
     const startedAt = performance.now();

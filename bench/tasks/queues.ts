@@ -1,7 +1,6 @@
 import { EventEmitter, on } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { queueContestants, type QueueInstance } from '../contestants/queues.js';
-import { collectGarbage } from '../garbage.js';
 import { monotonicMs } from '../monotonic.js';
 import { AFTERWARDS_MS } from './hand-offs.js';
 import { serverUrl } from './instances.js';
@@ -40,7 +39,6 @@ export async function pushOften({ contestant, queue, messages, atOnce }: RushTer
   const instance = await instanceOf(contestant);
   // what comes with the first one is not theirs
   await instance.push(queue, DATA);
-  collectGarbage();
   let left = messages;
   const caller = async (): Promise<void> => {
     while (left-- > 0) await instance.push(queue, DATA);
@@ -54,7 +52,6 @@ export async function pushOften({ contestant, queue, messages, atOnce }: RushTer
 export async function workOff({ contestant, queue, messages, atOnce }: RushTerms): Promise<number> {
   const instance = await instanceOf(contestant);
   await fill({ contestant, queue, messages });
-  collectGarbage();
   let startedAtMs = NaN;
   let left = messages;
   let tell = (): void => undefined;

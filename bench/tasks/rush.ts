@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { commandsSent } from '../command-count.js';
-import { collectGarbage } from '../garbage.js';
 import { monotonicMs } from '../monotonic.js';
 import { instanceOf } from './instances.js';
 
@@ -26,7 +25,6 @@ export interface Rush {
 /** So many callers want one key at one moment, each of them once. */
 export async function rush({ contestant, key, callers, startAtMs = 0, limitMs }: RushTerms): Promise<Rush> {
   const locks = await instanceOf(contestant);
-  collectGarbage();
   await sleep(Math.max(0, startAtMs - monotonicMs()));
   const callsBefore = commandsSent();
   const startedAtMs = monotonicMs();
