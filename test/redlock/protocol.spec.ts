@@ -200,6 +200,7 @@ describe('a claim', () => {
     set([4, 5], (road) => road.thaw());
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(undefined));
+    await clock.advance(2 * NODE_TIMEOUT_MS);
     expect(clock.pendingTimers).toBe(0);
   });
 

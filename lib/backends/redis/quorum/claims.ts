@@ -63,7 +63,7 @@ export class Claims {
     const fence = this.fences.at(sentAtMs);
     // who writes none still has to know the time once
     const isAsked = this.isFenced || fence === 0;
-    const attempt: Try = { claim, round: String(++this.round), ...(isAsked && { fence }) };
+    const attempt: Try = { claim, round: String(++this.round), fence: isAsked ? fence : undefined };
     // the clocks of the nodes differ, and each would have the line in an order of its own
     const { sinceMs = sentAtMs } = claim;
     const ownTicket = this.fences.ticketOf(Math.max(sinceMs, sentAtMs - LONGEST_STAY_MS));
@@ -100,14 +100,10 @@ export class Claims {
     );
     release?.pass(this.endings.release(release.claim, (_, nth) => released[nth]));
     const result = await counting;
-    for (const vote of poll.answers)
-      if (vote?.kind === 'yes' && vote.fence !== fence && vote.floor > 0)
-        this.fences.learn(vote.floor, clock.now());
-    // else its callers would be taken for earlier ones, once the clocks of the nodes have been set forward
-    const times = poll.answers.flatMap((vote) => (vote?.kind === 'no' && vote.atUs > 0 ? [vote.atUs] : []));
-    if (times.length >= panel.majority) this.fences.learn(Math.min(...times), clock.now());
+    this.learn(poll.answers, fence);
     if (result.kind === 'won') {
-      const written = result.fence ?? (await this.writeFence(attempt, Math.max(fence, result.floor + 1)));
+      const least = Math.max(fence, result.floor + 1);
+      const written = result.fence ?? (this.isFenced ? await this.writeFence(attempt, least) : least);
       if (this.isInTime(attempt, sentAtMs)) {
         place?.win();
         const grant = { claim, fence: BigInt(written), sentAtMs };
@@ -129,6 +125,19 @@ export class Claims {
     return result.kind === 'split' ? kept.keepAfterSplit() : kept.keep(result.busy satisfies Busy);
   };
 
+  /** What the answers to a try with that fence tell of the fences and the clocks of the nodes. */
+  private learn(answers: readonly (Vote | undefined)[], fence: number): void {
+    const { panel, clock } = this.assembly;
+    const times: number[] = [];
+    for (const vote of answers) {
+      if (vote?.kind === 'no' && vote.atUs > 0) times.push(vote.atUs);
+      if (vote?.kind === 'yes' && vote.fence !== fence && vote.floor > 0)
+        this.fences.learn(vote.floor, clock.now());
+    }
+    // else its callers would be taken for earlier ones, once the clocks of the nodes have been set forward
+    if (times.length >= panel.majority) this.fences.learn(Math.min(...times), clock.now());
+  }
+
   /** The release that this claim is made one step with. */
   private releaseBefore(claim: Claim): PendingRelease | undefined {
     const release = this.releases.takeFor(claim);
@@ -149,7 +158,6 @@ export class Claims {
 
   /** The fence that a majority remembers. */
   private async writeFence(attempt: Try, first: number): Promise<number> {
-    if (!this.isFenced) return first;
     const { majority } = this.assembly.panel;
     let fence = first;
     for (let more = 0; more < MOST_FENCES; more++) {

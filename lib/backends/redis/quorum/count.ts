@@ -41,11 +41,12 @@ export function countVotes(poll: Poll<Vote>): Result | undefined {
 
 /** The fence that a majority has for this claim: from this try, or from an earlier one whose answer was lost. */
 function writtenFence(poll: Poll<Vote>): number | undefined {
-  const fences = poll.answers.map((vote) => (vote?.kind === 'yes' ? vote.fence : undefined));
-  return fences.find(
-    (fence) =>
-      fence !== undefined && fences.filter((other) => other === fence).length >= poll.assembly.panel.majority,
-  );
+  for (const vote of poll.answers) {
+    if (vote?.kind !== 'yes' || vote.fence === undefined) continue;
+    const alike = poll.count((other) => other.kind === 'yes' && other.fence === vote.fence);
+    if (alike >= poll.assembly.panel.majority) return vote.fence;
+  }
+  return undefined;
 }
 
 /** Who has most votes, when they may be a majority; the nodes that said nothing may have voted for him. */

@@ -1,14 +1,13 @@
 import type { Clock } from '../../../seam/clock.js';
+import type { Question, TimeLimits } from './time-limits.js';
 import type { Panel, Voter } from './voter.js';
-
-/** After an event loop that stood still timers fire before the sockets are read; one more turn, and they have been. */
-const ANSWERS_IN_HAND_MS = 0;
 
 /** Who is asked, and for how long each has time. */
 export interface Assembly {
   readonly panel: Panel;
   readonly clock: Clock;
   readonly nodeTimeoutMs: number;
+  readonly limits: TimeLimits;
 }
 
 /** One question to all nodes, side by side: what each has said so far. */
@@ -45,16 +44,17 @@ export class Poll<T> {
     judge: (poll: this) => R | undefined,
     onLate?: (answer: T, nth: number) => void,
   ): Promise<R> {
-    const { panel, clock, nodeTimeoutMs } = this.assembly;
+    const { panel, limits } = this.assembly;
     const { voters, majority } = panel;
-    const heard = voters.reduce((count, { isSilent }) => (isSilent ? count : count + 1), 0);
+    // sent first: all else is done while the nodes work
+    const pending = voters.map(send);
+    let heard = 0;
+    for (const { isSilent } of voters) if (!isSilent) heard++;
     /** Whoever has not answered the last time is waited for only where it cannot be done without. */
     const waitsForAll = heard < majority;
-    const pending = new Set<Voter>();
     return new Promise((resolve, reject) => {
       let isDecided = false;
       const decide = (): void => {
-        if (isDecided) return;
         if (this.open === 0) this.isOver = true;
         try {
           const outcome = judge(this);
@@ -65,28 +65,24 @@ export class Poll<T> {
           reject(cause);
         }
         isDecided = true;
-        timer.clear();
+        limits.delete(question);
       };
-      const expire = (): void => {
-        for (const voter of pending) voter.isSilent = true;
-        this.open = 0;
-        decide();
-      };
-      let timer = clock.setTimer(
-        () => {
-          timer = clock.setTimer(expire, ANSWERS_IN_HAND_MS, true);
+      const question: Question = {
+        sentAtMs: this.sentAtMs,
+        expire: () => {
+          for (const [nth, voter] of voters.entries()) if (pending[nth]) voter.isSilent = true;
+          this.open = 0;
+          decide();
         },
-        nodeTimeoutMs,
-        true,
-      );
+      };
+      limits.add(question);
       voters.forEach((voter, nth) => {
-        const answer = send(voter, nth);
+        const answer = pending[nth];
         if (!answer) return;
         const isAwaited = waitsForAll || !voter.isSilent;
         if (isAwaited) this.open++;
-        pending.add(voter);
         const settle = (): void => {
-          pending.delete(voter);
+          pending[nth] = undefined;
           voter.isSilent = false;
           if (isAwaited && !this.isOver) this.open--;
         };

@@ -17,6 +17,7 @@ import { Endings } from './endings.js';
 import type { Assembly } from './poll.js';
 import { Renewals } from './renewals.js';
 import { Survey } from './survey.js';
+import { TimeLimits } from './time-limits.js';
 import type { Panel } from './voter.js';
 
 /** Between questions of who waits; hints come sooner. */
@@ -40,6 +41,7 @@ export interface OpenNodes {
 /** What there is between the start and the stop. */
 interface Running {
   readonly nodes: OpenNodes;
+  readonly limits: TimeLimits;
   readonly longestTtlMs: number;
   readonly claims: Claims;
   readonly renewals: Renewals;
@@ -86,10 +88,12 @@ export class QuorumBackend implements LockBackend {
   private async open(context: BackendContext): Promise<Running> {
     const nodes = await this.plan.open(context);
     const { nodeTimeoutMs, isFenced } = this.plan;
-    const assembly: Assembly = { panel: nodes.panel, clock: context.clock, nodeTimeoutMs };
+    const limits = new TimeLimits(context.clock, nodeTimeoutMs);
+    const assembly: Assembly = { panel: nodes.panel, clock: context.clock, nodeTimeoutMs, limits };
     const endings = new Endings(assembly);
     return {
       nodes,
+      limits,
       longestTtlMs: this.plan.longestTtlMs(context),
       claims: new Claims(assembly, isFenced, endings, this.releases),
       renewals: new Renewals(assembly),
@@ -160,6 +164,7 @@ export class QuorumBackend implements LockBackend {
     this.opening = undefined;
     this.running = undefined;
     await running?.nodes.close();
+    running?.limits.close();
   }
 
   /** A node that was restarted waits for the longest lock; one that nobody renews tells how long that is itself. */

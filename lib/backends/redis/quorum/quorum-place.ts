@@ -65,21 +65,29 @@ export class QuorumPlace implements Place {
    * the question that they refused.
    */
   takeOver(): Grant | undefined {
-    const { panel, clock } = this.assembly;
-    const votes = [...this.hinted].flatMap(([nth, given]) => {
-      const refused = this.refusedBy.get(nth);
-      // a message may be late, and the vote lost again by then
-      return given && refused && given.aliveUntil > refused.atUs ? [{ ...given, ...refused }] : [];
-    });
-    for (const { fence } of votes) {
-      const alike = votes.filter((vote) => vote.fence === fence);
-      if (alike.length < panel.majority) continue;
-      const stoodAtMs = Math.min(...alike.map(({ sentAtMs }) => sentAtMs));
-      const grant = takenOver(this.claim, fence, stoodAtMs, clock.now());
+    for (const given of this.hinted.values()) {
+      const stoodAtMs = given && this.majoritySinceMs(given.fence);
+      if (!given || stoodAtMs === undefined) continue;
+      const grant = takenOver(this.claim, given.fence, stoodAtMs, this.assembly.clock.now());
       if (grant) this.win();
       return grant;
     }
     return undefined;
+  }
+
+  /** From when the votes count that came with that fence; undefined when they are no majority. */
+  private majoritySinceMs(fence: bigint): number | undefined {
+    let count = 0;
+    let sinceMs = Infinity;
+    this.hinted.forEach((given, nth) => {
+      const refused = this.refusedBy.get(nth);
+      // a message may be late, and the vote lost again by then
+      const counts = refused && given?.fence === fence && given.aliveUntil > refused.atUs;
+      if (!counts) return;
+      count++;
+      sinceMs = Math.min(sinceMs, refused.sentAtMs);
+    });
+    return count >= this.assembly.panel.majority ? sinceMs : undefined;
   }
 
   leave(): void {

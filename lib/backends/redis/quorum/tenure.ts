@@ -62,9 +62,10 @@ export class Tenure {
       this.look(node).catch(() => undefined);
       return new BackendError('it is being asked since when it has been up', 'denied');
     }
-    const leftMs = this.leftMs(sinceMs, ttlMs);
+    const nowMs = this.clock.now();
+    const leftMs = this.leftMs(sinceMs, ttlMs, nowMs);
     if (leftMs <= 0) {
-      this.heardMs = this.clock.now();
+      this.heardMs = nowMs;
       return undefined;
     }
     return new BackendError(
@@ -82,8 +83,8 @@ export class Tenure {
     return Math.max(0, ...leftMs);
   }
 
-  private leftMs(sinceMs: number, ttlMs: number): number {
-    return sinceMs + Math.max(ttlMs, this.longestTtlMs) - this.clock.now();
+  private leftMs(sinceMs: number, ttlMs: number, nowMs = this.clock.now()): number {
+    return sinceMs + Math.max(ttlMs, this.longestTtlMs) - nowMs;
   }
 
   private look(node: RedisNode): Promise<void> {

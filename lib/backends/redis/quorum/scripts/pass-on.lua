@@ -18,10 +18,12 @@ local function now()
 end
 
 -- Without a fence, and for how long it is remembered ('' where there are none), the vote itself goes to nobody.
-local function passOn(fence, rememberedMs)
+-- Who has looked at the line says who is its first. True when the vote was written anew.
+local function passOn(fence, rememberedMs, first)
   local line, seen = vote .. ':line', vote .. ':seen'
   for _ = 1, MOST_DEAF do
-    local place = call('ZRANGE', line, '0', '0')[1]
+    local place = first or call('ZRANGE', line, '0', '0')[1]
+    first = nil
     if not place then
       return
     end
@@ -29,9 +31,10 @@ local function passOn(fence, rememberedMs)
     local seenAt, ttl = string.match(fence and takes == '=' and call('HGET', seen, place) or '', '^(%d+)|(%d+)$')
     call('ZREM', line, place)
     call('HDEL', seen, place)
-    local last = ttl and now() - seenAt < SILENT_US and (call('GET', vote .. ':fence') or '0')
+    local nowUs = now()
+    local last = ttl and nowUs - seenAt < SILENT_US and (call('GET', vote .. ':fence') or '0')
     local isHis = last and tonumber(last) < tonumber(fence)
-    local news = isHis and '=' .. fence .. '|' .. now() .. '|' .. owner or owner .. '#' .. now()
+    local news = isHis and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
     local heard = redis.pcall('PUBLISH', channel, news)
     if type(heard) == 'number' and heard > 0 then
       if isHis then
@@ -42,7 +45,7 @@ local function passOn(fence, rememberedMs)
       else
         call('SET', vote, '?' .. owner .. '|0|' .. KEPT_MS .. '|0|', 'PX', KEPT_MS)
       end
-      return
+      return true
     end
   end
 end

@@ -11,22 +11,22 @@
 local owner, lingerMs = ARGV[1], ARGV[3]
 local value = redis.call('GET', KEYS[1])
 local isHis = value and string.sub(value, 1, #owner + 1) == owner .. '|'
+local first = isHis and redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0')[1]
 -- the usual case: nobody waits
-if isHis and lingerMs == '0' and redis.call('EXISTS', KEYS[1] .. ':line') == 0 then
+if isHis and lingerMs == '0' and not first then
   return redis.call('DEL', KEYS[1])
 end
 
 include('pass-on')
 
 if isHis then
-  local fence = string.match(value, '^[^|]+|%d+|%d+|(%d+)|')
   if lingerMs ~= '0' then
+    local fence = string.match(value, '^[^|]+|%d+|%d+|(%d+)|')
     -- The expiry first: a script that has written may go on when the server is out of memory.
     call('PEXPIRE', vote, lingerMs)
     call('SET', vote, '|' .. owner .. '|0|' .. lingerMs .. '|' .. fence .. '|', 'PX', lingerMs)
-  else
+  elseif not passOn(ARGV[4], ARGV[5], first) then
     call('DEL', vote)
-    passOn(ARGV[4], ARGV[5])
   end
   return 1
 end

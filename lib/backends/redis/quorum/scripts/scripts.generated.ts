@@ -57,10 +57,11 @@ local function now()
 local time = call('TIME')
 return time[1] .. string.sub('00000' .. time[2], -6)
 end
-local function passOn(fence, rememberedMs)
+local function passOn(fence, rememberedMs, first)
 local line, seen = vote .. ':line', vote .. ':seen'
 for _ = 1, MOST_DEAF do
-local place = call('ZRANGE', line, '0', '0')[1]
+local place = first or call('ZRANGE', line, '0', '0')[1]
+first = nil
 if not place then
 return
 end
@@ -68,9 +69,10 @@ local takes, channel, owner = string.match(place, '^(=?)([^|]*)|(.*)$')
 local seenAt, ttl = string.match(fence and takes == '=' and call('HGET', seen, place) or '', '^(%d+)|(%d+)$')
 call('ZREM', line, place)
 call('HDEL', seen, place)
-local last = ttl and now() - seenAt < SILENT_US and (call('GET', vote .. ':fence') or '0')
+local nowUs = now()
+local last = ttl and nowUs - seenAt < SILENT_US and (call('GET', vote .. ':fence') or '0')
 local isHis = last and tonumber(last) < tonumber(fence)
-local news = isHis and '=' .. fence .. '|' .. now() .. '|' .. owner or owner .. '#' .. now()
+local news = isHis and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
 local heard = redis.pcall('PUBLISH', channel, news)
 if type(heard) == 'number' and heard > 0 then
 if isHis then
@@ -81,7 +83,7 @@ end
 else
 call('SET', vote, '?' .. owner .. '|0|' .. KEPT_MS .. '|0|', 'PX', KEPT_MS)
 end
-return
+return true
 end
 end
 end
@@ -112,18 +114,18 @@ return (isHis or type(answer) == 'table' and answer.err) and answer or { 0, answ
   release: `local owner, lingerMs = ARGV[1], ARGV[3]
 local value = redis.call('GET', KEYS[1])
 local isHis = value and string.sub(value, 1, #owner + 1) == owner .. '|'
-if isHis and lingerMs == '0' and redis.call('EXISTS', KEYS[1] .. ':line') == 0 then
+local first = isHis and redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0')[1]
+if isHis and lingerMs == '0' and not first then
 return redis.call('DEL', KEYS[1])
 end
 include('pass-on')
 if isHis then
-local fence = string.match(value, '^[^|]+|%d+|%d+|(%d+)|')
 if lingerMs ~= '0' then
+local fence = string.match(value, '^[^|]+|%d+|%d+|(%d+)|')
 call('PEXPIRE', vote, lingerMs)
 call('SET', vote, '|' .. owner .. '|0|' .. lingerMs .. '|' .. fence .. '|', 'PX', lingerMs)
-else
+elseif not passOn(ARGV[4], ARGV[5], first) then
 call('DEL', vote)
-passOn(ARGV[4], ARGV[5])
 end
 return 1
 end
