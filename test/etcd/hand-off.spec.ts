@@ -48,7 +48,7 @@ describe('a lock that the next caller of the process waits for', () => {
     expect(await released).toBe('released');
     expect(wire.commands - before).toBe(1);
     expect(second.fence).toBeGreaterThan(first.fence);
-    expect(await trial.entries()).toEqual([expect.stringContaining(second.claim.owner)]);
+    expect(await trial.inLine()).toEqual([second.claim.owner]);
   });
 
   it('goes to somebody of another process who came before', async () => {
@@ -114,7 +114,7 @@ describe('a lock that the next caller of the process waits for', () => {
     await backend.release(first);
     const second = granted(await backend.claim(claim));
     expect(await backend.renew([second])).toEqual(['renewed']);
-    expect(await trial.entries()).toEqual([expect.stringContaining(claim.owner)]);
+    expect(await trial.inLine()).toEqual([claim.owner]);
   });
 });
 
@@ -141,13 +141,13 @@ describe('whoever waits behind few others', () => {
     const holder = await trial.client();
     const waiter = await trial.client();
     granted(await holder.backend.claim(trial.claim()));
-    const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
-    const [, own] = await trial.entries();
+    const claim = trial.claim({ queue: true });
+    const { place, hint } = await waiting(waiter.backend, claim);
     await server.ctl('del', '--prefix', `interlock/${trial.key}/`);
     await hint;
     expect(place.takeOver!()).toBeUndefined();
     granted(await place.retry());
-    expect(await trial.entries()).toEqual([own]);
+    expect(await trial.inLine()).toEqual([claim.owner]);
   });
 });
 

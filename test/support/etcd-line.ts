@@ -81,6 +81,7 @@ function txnOf(message: Buffer): TxnRequest | undefined {
 }
 
 function wordsOf({ compare = [], success: [first] }: TxnRequest): string[] {
+  if (first?.requestPut?.ignoreValue && compare.length > 0) return ['touch'];
   const what = first?.requestPut ? 'put' : first?.requestDeleteRange ? 'delete' : 'range';
   return [what, compare.at(-1)?.target ?? ''];
 }

@@ -37,6 +37,12 @@ export class EtcdTrial extends BackendTrial implements AsyncDisposable {
     return this.server.keys(`interlock/${key}/`);
   }
 
+  /** Who that is. */
+  async inLine(): Promise<string[]> {
+    const text = await this.server.ctl('get', '--prefix', `interlock/${this.key}/`, '--print-value-only');
+    return [...text.matchAll(/"owner":"(.*?)"/g)].map(([, owner = '']) => owner);
+  }
+
   /** The leases of those who hold a key or wait for it. */
   async leases(key = this.key): Promise<string[]> {
     const text = await this.server.ctl('get', '--prefix', `interlock/${key}/`, '-w', 'json');

@@ -7,7 +7,7 @@ const place = { createRevision: '7', modRevision: '9', lease: '12' };
 it.each(['app:a', 'app:a/b', 'app://', 'app:.', 'app:a-b'])(
   'the key %s is found again in its entries',
   (key) => {
-    const name = names.of({ key, owner: 'web/1~x' });
+    const name = names.of(key, 'web%2F1~x');
     expect(names.keyOf(name)).toBe(key);
     expect(entryOf({ ...place, key: name, value: '' }).owner).toBe('web/1~x');
     const { key: from, rangeEnd } = names.lineOf(key);
@@ -18,15 +18,16 @@ it.each(['app:a', 'app:a/b', 'app://', 'app:.', 'app:a-b'])(
 it('the lines of keys of which one begins with the other have nothing in common', () => {
   const line = names.lineOf('app:a');
   for (const key of ['app:a/b', 'app:a-b', 'app:a0', 'app:a~']) {
-    const name = names.of({ key, owner: 'x' });
+    const name = names.of(key, 'x');
     expect(name > line.key && name < line.rangeEnd).toBe(false);
   }
 });
 
 it('what is written of a claim is read again', () => {
-  const value = valueOf({ mode: 'permits', take: 2, of: 5 }, 3_000, 'lasting');
-  const entry = entryOf({ ...place, key: names.of({ key: 'app:a', owner: 'x' }), value });
+  const value = valueOf({ owner: 'web/1~x', mode: 'permits', take: 2, of: 5 }, 3_000, 'lasting');
+  const entry = entryOf({ ...place, key: names.of('app:a', 'x'), value });
   expect(entry).toMatchObject({
+    owner: 'web/1~x',
     mode: 'permits',
     take: 2,
     of: 5,

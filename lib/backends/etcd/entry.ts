@@ -4,8 +4,8 @@ import type { Share } from '../company.js';
 import type { Compare, KeyValue } from './client/messages.js';
 
 /**
- * Who holds a key or waits for it, as etcd has it: `interlock/<key>/<owner>`, with the value
- * `{"mode":"exclusive","ttlMs":30000}`. In keys and owners a slash is `%2F`. The order is that of the creation revisions.
+ * Who holds a key or waits for it, as etcd has it: `interlock/<key>/<name>`, with the value
+ * `{"owner":"…","mode":"exclusive","ttlMs":30000}`. In keys a slash is `%2F`. The order is that of the creation revisions.
  *
  * What others put there with a lease, as `etcdctl lock` does, counts as exclusive. What has no lease is no lock.
  */
@@ -40,8 +40,8 @@ export class EntryNames {
 
   constructor(readonly folder: string) {}
 
-  of({ key, owner }: Pick<Claim, 'key' | 'owner'>): string {
-    return `${this.lineOf(key).key}${escaped(owner)}`;
+  of(key: string, name: string): string {
+    return this.lineOf(key).key + name;
   }
 
   /** All entries of a key. */
@@ -69,9 +69,10 @@ export function lineOf(kvs: readonly KeyValue[]): Entry[] {
 }
 
 export function entryOf({ key, value, createRevision, modRevision, lease }: KeyValue): Entry {
-  const owner = unescaped(key.slice(key.lastIndexOf('/') + 1));
-  const place = { name: key, owner, created: BigInt(createRevision), modified: modRevision, lease };
-  return { ...place, ...wordsOf(value) };
+  const words = wordsOf(value);
+  const { owner = unescaped(key.slice(key.lastIndexOf('/') + 1)), mode, take, of, ttlMs, timed } = words;
+  const created = BigInt(createRevision);
+  return { name: key, owner, created, modified: modRevision, lease, mode, take, of, ttlMs, timed };
 }
 
 /** Whether it is there as it was: not gone, not moved, not made anew. */
@@ -79,7 +80,10 @@ export function unchanged({ name, modified }: Entry): Compare {
   return { key: name, target: 'MOD', modRevision: modified };
 }
 
-type Words = Pick<Entry, 'mode' | 'take' | 'of' | 'ttlMs' | 'timed'>;
+/** Without an owner, the name stands for it. */
+type Words = Pick<Entry, 'mode' | 'take' | 'of' | 'ttlMs' | 'timed'> & {
+  readonly owner?: string | undefined;
+};
 
 /** Of somebody else, whose lease says how long it lasts. */
 const FOREIGN: Words = { mode: 'exclusive', take: 1, of: 1, ttlMs: Infinity, timed: 'lasting' };
@@ -87,6 +91,7 @@ const FOREIGN: Words = { mode: 'exclusive', take: 1, of: 1, ttlMs: Infinity, tim
 function wordsOf(value: string): Words {
   try {
     const {
+      owner,
       mode,
       take = 1,
       of = mode === 'shared' ? 0 : 1,
@@ -94,14 +99,27 @@ function wordsOf(value: string): Words {
       timed,
     } = JSON.parse(value) as Partial<Words>;
     if (!MODES.includes(mode) || ![take, of, ttlMs].every(Number.isFinite)) return FOREIGN;
-    return { mode: mode!, take, of, ttlMs: ttlMs!, timed };
+    return {
+      owner: typeof owner === 'string' ? owner : undefined,
+      mode: mode!,
+      take,
+      of,
+      ttlMs: ttlMs!,
+      timed,
+    };
   } catch {
     return FOREIGN;
   }
 }
 
-export function valueOf({ mode, take, of }: Share, ttlMs: number, timed?: Timed): string {
-  return JSON.stringify({ mode, ...(mode === 'permits' && { take, of }), ttlMs, ...(timed && { timed }) });
+export function valueOf(
+  { owner, mode, take, of }: Share & Pick<Claim, 'owner'>,
+  ttlMs: number,
+  timed?: Timed,
+): string {
+  return JSON.stringify(
+    mode === 'permits' ? { owner, mode, take, of, ttlMs, timed } : { owner, mode, ttlMs, timed },
+  );
 }
 
 function escaped(text: string): string {

@@ -143,7 +143,7 @@ export class EtcdBackend implements LockBackend {
       try {
         return await stake.ask(parting);
       } catch (error) {
-        throw stepFailed(this.where, what, error, stake.mayBeThere);
+        throw stepFailed(this.where, what, error, stake.foothold.mayBeThere);
       }
     });
     return parting ? answer.finally(() => parting.end()) : answer;

@@ -45,7 +45,7 @@ export class Holdings {
     const entry = await this.lines.read(claim);
     if (!entry) return false;
     if (entry.timed === 'lingering') return true;
-    const wasHeld = lingerMs === 0 ? await this.lines.remove(entry.name) : await this.linger(entry, lingerMs);
+    const wasHeld = lingerMs === 0 ? await this.lines.remove(entry) : await this.linger(entry, lingerMs);
     stake?.leave();
     return wasHeld;
   }
@@ -53,7 +53,7 @@ export class Holdings {
   /** Removes whatever that owner has, by whichever client it came. */
   async remove(claim: Claim): Promise<void> {
     const entry = await this.lines.read(claim);
-    if (entry && entry.timed !== 'lingering') await this.lines.remove(entry.name);
+    if (entry && entry.timed !== 'lingering') await this.lines.remove(entry);
   }
 
   private async linger(entry: Entry, lingerMs: number): Promise<boolean> {

@@ -1,7 +1,8 @@
 import type { Claim } from '../../seam/lock-backend.js';
 import type { EtcdClient } from './client/etcd-client.js';
-import type { Compare, KeyValue, Operation, Outcome, RangeRequest, TxnRequest } from './client/messages.js';
-import { entryOf, EntryNames, lineOf, unchanged, valueOf, type Entry, type Timed } from './entry.js';
+import { EtcdFailure } from './client/etcd-failure.js';
+import type { Compare, KeyValue, Operation, Outcome, RangeRequest } from './client/messages.js';
+import { EntryNames, lineOf, unchanged, valueOf, type Entry, type Timed } from './entry.js';
 import type { Gate } from './gate.js';
 import type { Lease } from './lease.js';
 
@@ -14,11 +15,16 @@ export interface Look {
   /** The claim joined it in this step. */
   readonly isNew: boolean;
   /** How many are in it, where all were counted. */
-  readonly count?: number;
+  readonly count?: number | undefined;
 }
 
 /** The lines of all keys, and single steps on them. */
 export class Lines {
+  /** How many claims in a row, of whichever keys, met nobody. */
+  private foundEmpty = 0;
+  /** Whether the latest line that was read was a short one. */
+  private wasShort = true;
+
   constructor(
     readonly client: EtcdClient,
     readonly names: EntryNames,
@@ -26,51 +32,57 @@ export class Lines {
   ) {}
 
   /**
-   * Joins the line of a key, and looks at it, in one step. Where nobody is in it there is nothing to look at, which is most
-   * often so.
+   * Joins the line of a key, and looks at it, in one step. Where nobody is in it there is nothing to look at: a process that
+   * has found it so many times in a row expects it, and joins on that condition.
    *
    * @param onlyIfEmpty else it only looks, and the line is without this claim
    * @param leaving goes in the same step, where it can
-   * @returns undefined when the gate had changed, or `leaving`; now it would do
+   * @returns undefined when the gate had changed, or `leaving`, or the line was not as expected; now it would do
    */
-  async join(claim: Claim, lease: Lease, onlyIfEmpty: boolean, leaving?: Entry): Promise<Look | undefined> {
-    const { condition } = this.gate;
-    const name = this.names.of(claim);
-    const line = this.names.lineOf(claim.key);
+  async join(
+    claim: Claim,
+    name: string,
+    lease: Lease,
+    onlyIfEmpty: boolean,
+    leaving?: Entry,
+  ): Promise<Look | undefined> {
+    const expectsEmpty = !leaving && this.foundEmpty >= EMPTY_IN_A_ROW;
+    const needsEmpty = onlyIfEmpty || expectsEmpty;
+    // those two seldom fail, and then the next try asks
+    const asksWhyNot = !expectsEmpty && !leaving;
+    const { key, rangeEnd } = this.names.lineOf(claim.key);
     const timed: Timed | undefined = lease.isShared ? undefined : 'lasting';
-    const put = { key: name, value: valueOf(claim, claim.ttlMs, timed), lease: lease.id };
-    const conditions = leaving ? [condition, inItsLease(leaving)] : [condition];
-    const steps: Operation[] = [{ requestPut: put }];
-    if (leaving) steps.push({ requestDeleteRange: { key: leaving.name } });
-    const asItIs: Operation[] = [
-      { requestRange: { key: condition.key } },
-      { requestRange: { key: name } },
-      { requestRange: line },
-    ];
-    const behindOthers: TxnRequest = {
-      compare: [...conditions, { key: name, target: 'CREATE', createRevision: ABSENT }],
-      success: [...steps, ...this.looks(claim)],
-      failure: asItIs,
-    };
-    const answer = await this.client.txn({
+    const compare: Compare[] = [
+      this.gate.condition,
       // of all in the line: there is none, or none but the one that leaves
-      compare: [
-        ...conditions,
-        { ...line, target: 'CREATE', createRevision: String(leaving?.created ?? ABSENT) },
-      ],
-      success: steps,
-      failure: onlyIfEmpty ? asItIs : [{ requestTxn: behindOthers }],
+      needsEmpty
+        ? { key, rangeEnd, target: 'CREATE', createRevision: leaving?.created.toString() ?? ABSENT }
+        : { key: name, target: 'CREATE', createRevision: ABSENT },
+    ];
+    const steps: Operation[] = [
+      { requestPut: { key: name, value: valueOf(claim, claim.ttlMs, timed), lease: lease.id } },
+    ];
+    if (leaving) {
+      compare.unshift(...same(leaving, leaving.lease));
+      steps.push({ requestDeleteRange: { key: leaving.name } });
+    }
+    const { succeeded, header, responses } = await this.client.txn({
+      compare,
+      success: needsEmpty ? steps : [...steps, ...this.looks(claim, undefined, leaving && this.wasShort)],
+      failure: asksWhyNot ? this.asItIs(claim.key, name) : [],
     });
-    const { revision } = answer.header;
-    if (answer.succeeded) {
+    const { revision } = header;
+    const isAlone = succeeded && (needsEmpty || responses[steps.length]?.responseRange?.count === '1');
+    this.foundEmpty = isAlone ? this.foundEmpty + 1 : 0;
+    if (isAlone) {
       const created = BigInt(revision);
       const { owner, mode, take, of, ttlMs } = claim;
-      const place = { name, owner, created, modified: revision, lease: lease.id };
-      const own: Entry = { ...place, mode, take, of, ttlMs, timed };
+      const own = { name, owner, created, modified: revision, lease: lease.id, mode, take, of, ttlMs, timed };
       return { line: [own], revision: created, isWhole: true, isNew: true, count: 1 };
     }
-    const { succeeded, responses } = answer.responses[0]?.responseTxn ?? answer;
-    if (succeeded) return this.lookOf(claim.key, revision, responses.slice(steps.length), true);
+    if (succeeded)
+      return this.lookOf(claim.key, revision, responses.slice(steps.length), true).catch(hasJoined);
+    if (!asksWhyNot) return undefined;
     const [gate, own] = responses.map((one) => one.responseRange?.kvs[0]);
     const isChanged = gate?.modRevision !== this.gate.revision;
     this.gate.learn(gate);
@@ -90,9 +102,8 @@ export class Lines {
     return lineOf((await this.client.call('KV/Range', this.names.lineOf(key))).kvs);
   }
 
-  async read(claim: Claim): Promise<Entry | undefined> {
-    const { kvs } = await this.client.call('KV/Range', { key: this.names.of(claim) });
-    return kvs[0] && entryOf(kvs[0]);
+  async read({ key, owner }: Claim): Promise<Entry | undefined> {
+    return (await this.all(key)).find((entry) => entry.owner === owner);
   }
 
   /**
@@ -100,18 +111,19 @@ export class Lines {
    *
    * @param lease only if it is in this one still: whoever has the handle of a lock may have taken it to another process
    */
-  async remove(name: string, lease?: string): Promise<boolean> {
+  async remove(entry: Meant, lease?: string): Promise<boolean> {
     const { responses } = await this.client.txn({
-      ...(lease !== undefined && { compare: [{ key: name, target: 'LEASE', lease }] }),
-      success: [{ requestDeleteRange: { key: name } }],
+      compare: same(entry, lease),
+      success: [{ requestDeleteRange: { key: entry.name } }],
     });
     return responses[0]?.responseDeleteRange?.deleted === '1';
   }
 
-  /** Changes nothing, and tells those who watch it; with the revision of that. */
-  async touch(name: string): Promise<string> {
-    const put = { key: name, ignoreValue: true, ignoreLease: true };
-    return (await this.client.txn({ success: [{ requestPut: put }] })).header.revision;
+  /** Changes nothing, and tells those who watch it; with the revision of that, unless it has gone. */
+  async touch(entry: Entry): Promise<string | undefined> {
+    const requestPut = { key: entry.name, ignoreValue: true, ignoreLease: true };
+    const { succeeded, header } = await this.client.txn({ compare: same(entry), success: [{ requestPut }] });
+    return succeeded ? header.revision : undefined;
   }
 
   /**
@@ -127,21 +139,26 @@ export class Lines {
     return succeeded ? { ...entry, ttlMs, timed, lease: lease.id, modified: header.revision } : undefined;
   }
 
+  /** Why a claim did not join: the gate, its own entry, the line. */
+  private asItIs(key: string, name: string): Operation[] {
+    const ranges = [{ key: this.gate.name }, { key: name }, this.names.lineOf(key)];
+    return ranges.map((requestRange) => ({ requestRange }));
+  }
+
   /**
    * Whoever is alone or waits for it goes by the first and by those before, and not by all of a long line.
    *
    * @param until the creation revision of whoever looks; default: the latest
+   * @param isShort probably, so that the first is among those before
    */
-  private looks({ key, mode }: Claim, until?: string): Operation[] {
-    const line: RangeRequest = { ...this.names.lineOf(key), sortTarget: 'CREATE' };
-    if (mode !== 'exclusive') return [{ requestRange: line }];
-    const latest = {
-      ...line,
-      sortOrder: 'DESCEND',
-      limit: SHORT_LINE,
-      ...(until && { maxCreateRevision: until }),
-    } as const;
-    return [{ requestRange: latest }, { requestRange: { ...line, sortOrder: 'ASCEND', limit: 1 } }];
+  private looks(claim: Claim, until?: string, isShort = false): Operation[] {
+    const { key, rangeEnd } = this.names.lineOf(claim.key);
+    const part = (sortOrder?: RangeRequest['sortOrder'], limit?: number, latest?: string): Operation => ({
+      requestRange: { key, rangeEnd, sortTarget: 'CREATE', sortOrder, limit, maxCreateRevision: latest },
+    });
+    if (claim.mode !== 'exclusive') return [part()];
+    const before = part('DESCEND', SHORT_LINE, until);
+    return isShort ? [before] : [before, part('ASCEND', 1)];
   }
 
   private async lookOf(
@@ -154,23 +171,38 @@ export class Lines {
     const kvs = new Map<string, KeyValue>();
     for (const range of ranges) for (const one of range.kvs) kvs.set(one.key, one);
     const line = lineOf([...kvs.values()]);
-    if (ranges.length > 1 && line.length < kvs.size) {
-      // what is no lock hides who stands before it
+    const isWhole = ranges[0]?.more === false;
+    this.wasShort = isWhole && kvs.size <= SHORT_LINE;
+    // the first was not asked for, or what is no lock hides who stands before it
+    if (!isWhole && (ranges.length === 1 || line.length < kvs.size)) {
       const answer = await this.client.txn({ success: [{ requestRange: this.names.lineOf(key) }] });
-      return this.lookOf(key, answer.header.revision, answer.responses, false);
+      return { ...(await this.lookOf(key, answer.header.revision, answer.responses, false)), isNew };
     }
-    const isWhole = ranges.length === 1 || ranges[0]?.more === false;
-    const count = isNew && ranges[0] && { count: Number(ranges[0].count) };
-    return { line, revision: BigInt(revision), isWhole, isNew, ...count };
+    const count = isNew && ranges[0] ? Number(ranges[0].count) : undefined;
+    return { line, revision: BigInt(revision), isWhole, isNew, count };
   }
 }
 
 /** So many of a line are read by whoever wants the key for itself; it is mostly shorter. */
 export const SHORT_LINE = 8;
+/** To expect an empty line in vain costs a call, which is what three or four save where it is right. */
+const EMPTY_IN_A_ROW = 8;
 /** The creation revision of what is not there. */
 const ABSENT = '0';
 
-/** Whoever has the handle of a lock may have taken it to another process. */
-function inItsLease({ name, lease }: Entry): Compare {
-  return { key: name, target: 'LEASE', lease };
+/** Whatever kept it from reading the line, the claim is in it. */
+function hasJoined(error: unknown): never {
+  const { message, isOfMember } = EtcdFailure.of(error);
+  throw new EtcdFailure(message, false, isOfMember);
+}
+
+/** An entry; without its creation revision, whichever has that name. */
+type Meant = Pick<Entry, 'name'> & Partial<Pick<Entry, 'created'>>;
+
+/** Whether it is not a later one of the same name, and still in that lease. */
+function same({ name: key, created }: Meant, lease?: string): Compare[] {
+  const all: Compare[] = [];
+  if (created !== undefined) all.push({ key, target: 'CREATE', createRevision: String(created) });
+  if (lease !== undefined) all.push({ key, target: 'LEASE', lease });
+  return all;
 }

@@ -51,7 +51,7 @@ export class Overview {
   /** The owners whom the key was taken from. */
   async evict(key: string): Promise<string[]> {
     const holders = holdersOf(await this.lines.all(key));
-    const removed = await Promise.all(holders.map(({ name }) => this.lines.remove(name)));
+    const removed = await Promise.all(holders.map((entry) => this.lines.remove(entry)));
     return holders.filter((_, nth) => removed[nth]).map(({ owner }) => owner);
   }
 

@@ -9,8 +9,7 @@ interface Stake {
   /** Undefined when it is not a lock. */
   readonly held: Entry | undefined;
   readonly lease: Lease | undefined;
-  /** What was sent for it may still be carried out. */
-  readonly mayCome: boolean;
+  readonly foothold: { readonly isSettled: boolean; vacate(removed: Entry): void };
   /** Nothing of it is there any more. */
   leave(): void;
 }
@@ -32,7 +31,7 @@ export class Parting {
   ): Parting | undefined {
     const stake = release && stakes?.find(release.claim);
     // a lease of its own has to be ended too
-    if (!release || !stake?.held || !stake.lease?.isShared || stake.mayCome) return undefined;
+    if (!release || !stake?.held || !stake.lease?.isShared || !stake.foothold.isSettled) return undefined;
     const parting = new Parting(stake, stake.held);
     release.pass(
       new Promise((resolve, reject) => {
@@ -44,6 +43,7 @@ export class Parting {
   }
 
   done(): void {
+    this.stake.foothold.vacate(this.entry);
     this.stake.leave();
     this.tell('released');
   }

@@ -5,11 +5,13 @@ import type { Gate } from './gate.js';
 import type { Leases } from './leases.js';
 import type { Lines } from './lines.js';
 import type { Lookouts } from './lookout.js';
+import type { NamePool } from './name-pool.js';
 
 /** What a stake needs of its backend. */
 export interface StakeHost {
   readonly clock: Clock;
   readonly lines: Lines;
+  readonly pool: NamePool;
   readonly leases: Leases;
   readonly gate: Gate;
   readonly lookouts: Lookouts;

@@ -5,6 +5,7 @@ import { holdersOf } from '../standing.js';
 import { Waker } from '../waker.js';
 import { EtcdFailure, isRefusal, Said } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';
+import { Foothold } from './foothold.js';
 import type { Lease } from './lease.js';
 import type { Look } from './lines.js';
 import { Lookout } from './lookout.js';
@@ -22,15 +23,9 @@ const MOST_LOOKS = 100;
  */
 export class Stake {
   private state: 'waits' | 'holds' | 'over' = 'waits';
-  private readonly name: string;
   private readonly waker: Waker;
-  /** Undefined while there is none that we know of. */
-  private own: Entry | undefined;
+  readonly foothold: Foothold;
   lease: Lease | undefined;
-  /** How many claims are on their way. */
-  private underWay = 0;
-  /** The revision of the gate by which a claim went whose answer was lost. */
-  private lostAt: string | undefined;
   /** Whoever does not wait joins a line only if it is sure, or almost, to hold the key then. */
   private isAdmitted = false;
   /** The lock, when it came with an event. */
@@ -51,10 +46,14 @@ export class Stake {
     public claim: Claim,
     private readonly stakes: StakeHost,
   ) {
-    this.name = stakes.lines.names.of(claim);
+    this.foothold = new Foothold(claim.key, stakes);
     this.waker = new Waker((error) => stakes.report(error));
     const onNews = (): void => void this.stir();
     this.lookout = new Lookout(stakes.lookouts, { onNews, onClear: () => this.onClear() });
+  }
+
+  private get own(): Entry | undefined {
+    return this.foothold.entry;
   }
 
   /** Its entry, while it has the key. */
@@ -71,21 +70,11 @@ export class Stake {
     return this.ending !== undefined;
   }
 
-  /** Something of it may be on the servers. */
-  get mayBeThere(): boolean {
-    return this.own !== undefined || this.underWay > 0 || this.lostAt !== undefined;
-  }
-
-  /** A claim that was sent for it may still be carried out, unless the gate changes. */
-  get mayCome(): boolean {
-    return this.underWay > 0 || this.lostAt === this.stakes.gate.revision;
-  }
-
   /** Its lease, or the patience with its silence, counts anew. */
   hold(entry: Entry, ttlMs: number): void {
     if (this.state === 'over') return;
     this.state = 'holds';
-    this.own = entry;
+    this.foothold.entry = entry;
     this.offered = undefined;
     this.lookout.ignore();
     this.last(ttlMs);
@@ -127,18 +116,19 @@ export class Stake {
     this.state = 'over';
     this.waker.close();
     this.lookout.ignore();
-    this.ending ??= this.finish().finally(() => {
-      this.ending = undefined;
-    });
-    return this.ending;
+    return (this.ending ??= this.finish());
   }
 
   private async finish(): Promise<boolean> {
     const { stakes, own, lease } = this;
-    const wasThere = await this.remove();
-    stakes.forget(this);
-    if (own && lease && !lease.isShared) stakes.leases.revoke(lease.id);
-    return wasThere;
+    try {
+      const wasThere = await this.foothold.remove();
+      stakes.forget(this);
+      if (own && lease && !lease.isShared) stakes.leases.revoke(lease.id);
+      return wasThere;
+    } finally {
+      this.ending = undefined;
+    }
   }
 
   /** Nothing of it is there any more, or what is there is somebody else's business. */
@@ -186,7 +176,7 @@ export class Stake {
     this.call();
   }
 
-  private readonly isOwn = ({ name }: Entry): boolean => name === this.name;
+  private readonly isOwn = ({ owner }: Entry): boolean => owner === this.claim.owner;
 
   private last(ms: number): void {
     this.dueAtMs = this.stakes.clock.now() + ms;
@@ -230,44 +220,23 @@ export class Stake {
     const alive = lease.cover(claim.ttlMs);
     try {
       const looked = own ? stakes.lines.look(claim, own) : this.join(lease);
-      const [look] = await Promise.all([looked, alive]);
-      return look;
+      return alive ? (await Promise.all([looked, alive]))[0] : await looked;
     } catch (error) {
       if (!lease.isOver && !isRefusal(error, Said.noLease)) throw error;
       // the servers ended it, with all that was in it
       lease.isOver = true;
       if (this.lease === lease) this.lease = undefined;
-      this.own = undefined;
+      this.foothold.entry = undefined;
       return undefined;
     }
   }
 
-  private async join(lease: Lease): Promise<Look | undefined> {
-    const { claim, stakes } = this;
-    const { gate } = stakes;
-    if (!gate.isOpen) await gate.open();
-    // its lease had ended, and there will be another
-    if (!gate.isOpen) return undefined;
-    const { revision } = gate;
-    const { parting } = this;
+  private join(lease: Lease): Promise<Look | undefined> {
+    const { claim, parting } = this;
+    const { gate } = this.stakes;
+    if (!gate.isOpen) return gate.open().then(() => undefined);
     this.parting = undefined;
-    this.underWay++;
-    try {
-      const isForced = claim.queue || this.isAdmitted;
-      const look = await stakes.lines.join(claim, lease, !isForced, parting?.entry);
-      if (look?.isNew) parting?.done();
-      // also when it comes to nothing because the lease cannot be prolonged; another try may know better than one in vain
-      if (look) this.own = look.line.find(this.isOwn);
-      return look;
-    } catch (error) {
-      if (!EtcdFailure.of(error).isDenied) {
-        this.lostAt = revision;
-        parting?.lose(error);
-      }
-      throw error;
-    } finally {
-      this.underWay--;
-    }
+    return this.foothold.join(claim, lease, !claim.queue && !this.isAdmitted, parting);
   }
 
   /** Undefined when the line changed meanwhile. */
@@ -275,10 +244,11 @@ export class Stake {
     const { claim, stakes } = this;
     const { line } = look;
     const at = line.findIndex(this.isOwn);
-    this.own = line[at];
+    this.foothold.entry = line[at];
     if (!this.own) {
       this.isAdmitted = holdersOf([...line, claim]).length > line.length;
       if (claim.queue || this.isAdmitted) return undefined;
+      this.foothold.vacate();
       const busy = await stakes.inTheWay(line, line.length);
       stakes.forget(this);
       return busy && this.place(busy);
@@ -293,7 +263,7 @@ export class Stake {
     if (!busy) return undefined;
     if (claim.queue) this.waitFor(look, at);
     else {
-      await this.remove();
+      await this.foothold.remove();
       stakes.forget(this);
     }
     return this.place(busy);
@@ -320,18 +290,11 @@ export class Stake {
     if (claim.mode !== 'permits' || !this.hasWaited || at === line.length - 1) return;
     this.hasWaited = false;
     // whoever misses it asks again by itself
-    stakes.lines.touch(line[at]!.name).then(
+    stakes.lines.touch(line[at]!).then(
       (modified) => {
-        if (this.own) this.own = { ...this.own, modified };
+        if (this.own && modified) this.foothold.entry = { ...this.own, modified };
       },
       () => undefined,
     );
-  }
-
-  private async remove(): Promise<boolean> {
-    const { own, name, stakes } = this;
-    if (!this.mayBeThere) return false;
-    if (this.mayCome) await stakes.gate.change();
-    return stakes.lines.remove(name, own?.lease);
   }
 }

@@ -9,6 +9,7 @@ import type { Lease } from './lease.js';
 import type { Leases } from './leases.js';
 import type { Lines } from './lines.js';
 import type { Lookouts } from './lookout.js';
+import { NamePool } from './name-pool.js';
 import { Stake } from './stake.js';
 import type { StakeHost } from './stake-host.js';
 
@@ -20,6 +21,7 @@ export const MOST_AT_ONCE = 120;
 /** What this process has on the servers, and who ends it when its time is over. */
 export class Stakes implements StakeHost {
   readonly clock: Clock;
+  readonly pool = new NamePool();
   private readonly byClaim = new Map<string, Stake>();
   /** With those that are being removed, until that has succeeded. */
   private readonly all = new Set<Stake>();

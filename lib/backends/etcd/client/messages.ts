@@ -23,12 +23,12 @@ export interface RangeRequest {
   readonly key: string;
   /** The first key behind those that are meant; without it, one key. */
   readonly rangeEnd?: string;
-  readonly limit?: number;
-  readonly sortOrder?: 'ASCEND' | 'DESCEND';
+  readonly limit?: number | undefined;
+  readonly sortOrder?: 'ASCEND' | 'DESCEND' | undefined;
   readonly sortTarget?: 'KEY' | 'CREATE';
   readonly keysOnly?: boolean;
   readonly countOnly?: boolean;
-  readonly maxCreateRevision?: Long;
+  readonly maxCreateRevision?: Long | undefined;
 }
 
 export interface RangeResponse {
@@ -52,13 +52,11 @@ export interface Operation {
   readonly requestRange?: RangeRequest;
   readonly requestPut?: PutRequest;
   readonly requestDeleteRange?: { readonly key: string; readonly rangeEnd?: string };
-  readonly requestTxn?: TxnRequest;
 }
 
 export interface Outcome {
   readonly responseRange?: RangeResponse | null;
   readonly responseDeleteRange?: { readonly deleted: Long } | null;
-  readonly responseTxn?: Pick<TxnResponse, 'succeeded' | 'responses'> | null;
 }
 
 /** 0 is the revision of what is not there. */
@@ -212,7 +210,6 @@ export const SCHEMA = {
             requestRange: ['RangeRequest', 1],
             requestPut: ['PutRequest', 2],
             requestDeleteRange: ['DeleteRangeRequest', 3],
-            requestTxn: ['TxnRequest', 4],
           },
           'request',
         ),
@@ -221,7 +218,6 @@ export const SCHEMA = {
             responseRange: ['RangeResponse', 1],
             responsePut: ['PutResponse', 2],
             responseDeleteRange: ['DeleteRangeResponse', 3],
-            responseTxn: ['TxnResponse', 4],
           },
           'response',
         ),
