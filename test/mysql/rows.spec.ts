@@ -39,7 +39,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
   });
 
   it.each([
-    { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v3('', 100)" },
+    { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v4('', 100)" },
     { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
   ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
     const { backend } = await trial.connect();
@@ -129,7 +129,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     expect(next.fence).toBeGreaterThan(first.fence);
     await backend.release(next);
     await trial.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
-    await trial.server.query(`CALL interlock_sweep_v3('', 100)`);
+    await trial.server.query(`CALL interlock_sweep_v4('', 100)`);
     expect(await trial.server.query('SELECT CAST(fence AS CHAR) AS fence FROM interlock_floor')).toEqual([
       { fence: String(next.fence - 2n * HOUR_US) },
     ]);

@@ -37,8 +37,6 @@ const CANNOT_PREPARE: ReadonlySet<number> = new Set([1243, 1295, 1461, 1615]);
 
 const TRANSACTION_OPEN = 1568;
 const ENDED = 1317;
-/** No such connection, and no such query. */
-const GONE: ReadonlySet<number> = new Set([1094, 1957]);
 const DUPLICATE_COLUMN = 1060;
 
 interface MysqlFailure {
@@ -81,11 +79,6 @@ export function cannotPrepare(reason: unknown): boolean {
 /** Somebody has ended the statement, and not the server by itself. */
 export function isEnded(reason: unknown): boolean {
   return numberOf(reason) === ENDED;
-}
-
-/** What was to be ended has come to its end. */
-export function isGone(reason: unknown): boolean {
-  return GONE.has(numberOf(reason) ?? 0);
 }
 
 /** Somebody has added it meanwhile. */

@@ -1,7 +1,7 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../sql/sql-names.js';
 
 /** A change of the procedures gets a number of its own, so that two releases of the package can share one database. */
-const VERSION = 'v3';
+const VERSION = 'v4';
 
 export const TABLES = ['lock', 'holder', 'waiter', 'gone', 'floor'] as const;
 export const PROCEDURES = [
@@ -10,10 +10,12 @@ export const PROCEDURES = [
   'claim',
   'claim_step',
   'count',
+  'enter',
   'evict',
   'evict_step',
   'pass',
   'pass_step',
+  'rejoin',
   'release',
   'release_step',
   'renew',
@@ -24,6 +26,7 @@ export const PROCEDURES = [
   'sweep',
   'sweep_step',
   'turn',
+  'wake',
 ] as const;
 
 type Names = Readonly<Record<(typeof TABLES)[number] | (typeof PROCEDURES)[number], string>>;

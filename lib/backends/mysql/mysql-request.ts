@@ -22,8 +22,6 @@ export interface MysqlAsk extends MysqlQuery {
    * when it is answered.
    */
   readonly fresh?: boolean;
-  /** What follows over the same connection, when something was found, and that has come to pass. */
-  readonly onFound?: { readonly sql: string; readonly after: Promise<unknown> };
 }
 
 /** Where statements go, and what each new connection is told first. */
@@ -77,14 +75,13 @@ export class MysqlRequest {
   };
 
   private send(connection: CoreConnection): void {
-    const { sql, values = [], prepared = false, fresh = false, onFound } = this.ask;
+    const { sql, values = [], rowsAsArray = false, prepared = false, fresh = false } = this.ask;
     this.isSent = true;
     try {
       if (fresh) this.sendAlone(connection);
-      else if (onFound) this.sendBoth(connection, { sql, values }, onFound);
       // by arguments, because mysql2 takes 5 µs to read them out of an object like ours
       else if (prepared) connection.execute(sql, values, this.onAnswer);
-      else connection.query({ ...this.ask, ...this.desk.reading }, this.onAnswer);
+      else connection.query({ sql, values, rowsAsArray, ...this.desk.reading }, this.onAnswer);
     } catch (error) {
       // what mysql2 will not send it throws, and here nobody else would catch it
       this.fail(new NotSent(error));
@@ -100,24 +97,6 @@ export class MysqlRequest {
       if (error) this.onAnswer(error, rows);
     });
     connection.query({ sql: COMMIT }, (error) => this.onAnswer(error, answer));
-  }
-
-  private sendBoth(
-    connection: CoreConnection,
-    first: MysqlQuery,
-    { sql, after }: NonNullable<MysqlAsk['onFound']>,
-  ): void {
-    connection.query(first, (error, found) => {
-      const isFound = !error && (found as { readonly affectedRows?: number }).affectedRows === 1;
-      if (!isFound) return this.onAnswer(error, found);
-      after.then(
-        () => {
-          // else it took so long that the connection is closed
-          if (!this.isSettled) connection.query({ sql }, this.onAnswer);
-        },
-        () => this.onAnswer(undefined, found),
-      );
-    });
   }
 
   private readonly onAnswer = (error: unknown, rows: unknown): void => {

@@ -22,14 +22,14 @@ import {
   type MysqlConnection,
   type MysqlPool,
 } from './mysql-client.js';
-import { cannotPrepare, isConflict, isGone, refusalOf } from './mysql-error.js';
+import { cannotPrepare, isConflict, refusalOf } from './mysql-error.js';
 import { namedIn, namesIn, type MysqlNames } from './mysql-names.js';
 import { ANSWER_LIMIT_MS, MysqlRequest, type MysqlAsk, type MysqlDesk } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { MysqlSleep } from './mysql-sleep.js';
 import { openSocket } from './mysql-socket.js';
 import { quickTexts, reserveText } from './quick-texts.js';
-import { NAMED, nextText, WAKE, WAKE_NEXT } from './sleep-texts.js';
+import { NAMED, wakeText } from './sleep-texts.js';
 import { checkDatabase } from './start-check.js';
 
 /** What `mysql()` was given. */
@@ -45,13 +45,12 @@ interface Change {
   readonly insertId: number | string;
 }
 
+type Routine = SqlRoutine | 'enter' | 'rejoin';
+
 /** For one step; whoever runs into another transaction has done nothing. */
 const TRIES = 4;
 const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
-const NOTHING_MORE = Promise.resolve();
-/** After a server that lets nobody be woken. */
-const NO_WAKING_MS = 10_000;
 /** Once for each connection of ours; the procedures do it for themselves. */
 const SET_UP =
   'SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED)';
@@ -71,7 +70,6 @@ export class MysqlSession implements SqlSession {
   private readonly desk: MysqlDesk;
   private names: MysqlNames;
   private prepares = true;
-  private wakesFromMs = -Infinity;
 
   private constructor(
     private readonly pool: MysqlPool,
@@ -144,12 +142,7 @@ export class MysqlSession implements SqlSession {
       if (verb === 'list' || verb === 'look') return this.list(verb, given);
       if (verb === 'keys') return this.keys(given);
       if (verb === 'reserve') return this.reserve(given as readonly (string | number)[]);
-      const call = (): Promise<readonly string[]> => {
-        const answer = this.call(verb, values);
-        // he is looked for while the key is being given back
-        if (verb === 'pass') this.wakeNext(String(given[1]), answer);
-        return answer;
-      };
+      const call = (): Promise<readonly string[]> => this.call(this.routineOf(verb, given), values);
       return this.quick?.take(verb, given, call) ?? call();
     });
   }
@@ -185,25 +178,27 @@ export class MysqlSession implements SqlSession {
   async close(): Promise<void> {
     this.hints.forgetAll();
     if (!this.connect) return;
-    await this.sleep?.close(CLOSE_LIMIT_MS / 2, (name) => this.ask({ sql: WAKE, values: [name] }));
+    await this.sleep?.close(CLOSE_LIMIT_MS / 2, (name) => this.ask({ sql: wakeText('?'), values: [name] }));
     const streams = streamsOf(this.core);
     await poolEnd(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
   }
 
-  private async call(verb: SqlRoutine, values: unknown[]): Promise<readonly string[]> {
+  private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
     const places = values.map((value) => (value instanceof Buffer ? DOCUMENT : '?'));
     const sql = `CALL ${this.names[verb]}(${places.join(', ')})`;
     const sets = await this.ask({ sql, values, rowsAsArray: true });
     return firstColumn(sets, true);
   }
 
-  /** Whoever is the first to wait for a key that was given back. */
-  private wakeNext(key: string, released: Promise<unknown>): void {
-    if (!this.sleep || this.clock.now() < this.wakesFromMs) return;
-    const onFound = { sql: WAKE_NEXT, after: released };
-    this.ask({ sql: nextText(this.names), values: [key], onFound }).catch((error: unknown) => {
-      if (!isGone(error)) this.wakesFromMs = this.clock.now() + NO_WAKING_MS;
-    });
+  /** The procedure that is probably the quickest for that step. */
+  private routineOf(verb: SqlRoutine, given: readonly SqlValue[]): Routine {
+    if (verb === 'pass' && this.quick) return 'rejoin';
+    return verb === 'claim' && this.quick?.isInLine(given) ? 'enter' : verb;
+  }
+
+  /** Whoever is the first to wait for a key that was given back; should that fail, he asks. */
+  private wakeNext(key: string): void {
+    this.ask({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
   }
 
   private quickSteps(): QuickSteps {
@@ -218,7 +213,7 @@ export class MysqlSession implements SqlSession {
         const made = await this.tryQuick(texts[verb], values);
         if (verb === 'release' && made === '1') {
           this.quick?.sawOthers(key);
-          this.wakeNext(key, NOTHING_MORE);
+          this.wakeNext(key);
         }
         return made;
       },

@@ -105,10 +105,11 @@ export class MysqlSleep implements Sleep {
     }
     newNames.clear();
     const sinceMs = clock.now();
-    connection.query({ sql: SLEEP, values: [this.night] }, (error, rows) => {
+    connection.query({ sql: SLEEP, values: [this.night] }, (error, found) => {
       if (this.connection !== connection) return;
       this.timer?.clear();
-      const isWoken = isEnded(error) || (!error && (rows as unknown[]).length > 0);
+      const isWoken =
+        isEnded(error) || (!error && (found as { readonly affectedRows?: number }).affectedRows === 1);
       // the other connection is gone, there is a limit for statements, or something in between has kept an answer
       const isOver = !error && !isWoken && clock.now() - sinceMs >= SLEEP_MS / 2;
       const isSleepless = !isWoken && !isOver;

@@ -1,6 +1,3 @@
-import type { MysqlNames } from './mysql-names.js';
-import { NOW, SILENCE_US } from './procedures/procedure.js';
-
 /** Short, because a session may outlive its process for so long. MySQL takes whole seconds. */
 export const SLEEP_MS = 900;
 /**
@@ -8,7 +5,7 @@ export const SLEEP_MS = 900;
  * do that share one mutex, and a `KILL` that finds it taken may hold the whole server up for two seconds. Ended by somebody
  * it fails on MySQL, and finds a row on MariaDB; when the time is over it finds none.
  */
-export const SLEEP = `SELECT 1 FROM DUAL WHERE GET_LOCK(?, ${SLEEP_MS / 1_000}) IS NULL /* interlock: until a lock comes free */`;
+export const SLEEP = `SELECT 1 INTO @interlock_sleeps FROM DUAL WHERE GET_LOCK(?, ${SLEEP_MS / 1_000}) IS NULL /* interlock: until a lock comes free */`;
 
 /** On MariaDB a limit for statements looks as if somebody had ended it. MySQL takes that for a comment. */
 export const NO_LIMIT = 'SET @interlock_sleeps = 1 /*M! , max_statement_time = 0 */';
@@ -34,19 +31,15 @@ export function nightOf(sleepName: string): string {
 /** Takes a name, unless another session has it. */
 export const NAMED = 'SELECT 1 FROM DUAL WHERE GET_LOCK(?, 0)';
 
-/** Finds the first in the line of a key, if it sleeps on this server, and keeps its name in the session. */
-export function nextText({ waiter }: MysqlNames): string {
-  return `SELECT w.name INTO @interlock_next
-  FROM (SELECT CONCAT('${NAME}', LEFT(SUBSTRING_INDEX(SUBSTRING_INDEX(owner, '~', -1), '-', 1), 40)) AS name
-          FROM ${waiter} WHERE \`key\` = ? AND seen_at > ${NOW} - ${SILENCE_US} ORDER BY ticket LIMIT 1) AS w
- WHERE IS_USED_LOCK(w.name) IS NOT NULL`;
+/** The same as {@link sleepNameOf}, worked out by the server. */
+export function sleepNameIn(owner: string): string {
+  return `CONCAT('${NAME}', LEFT(SUBSTRING_INDEX(SUBSTRING_INDEX(${owner}, '~', -1), '-', 1), 40))`;
 }
 
-const wakeText = (name: string): string => `KILL QUERY IS_USED_LOCK(${name})`;
-/** Ends the sleep of a name. */
-export const WAKE = wakeText('?');
 /**
- * Ends its sleep. Whichever server this comes to looks for the session by itself, and finds one that has the lock, or
- * none: so there is no number that could be of somebody else's by now.
+ * Ends the sleep of a name. Whichever server this comes to looks for the session by itself, and finds one that has the lock,
+ * or none: so there is no number that could be of somebody else's by now.
  */
-export const WAKE_NEXT = wakeText('@interlock_next');
+export function wakeText(name: string): string {
+  return `KILL QUERY IS_USED_LOCK(${name})`;
+}

@@ -44,6 +44,8 @@ interface KnownKey {
   takenAtMs: number;
   /** Whether whoever had it last here had it for himself. */
   isExclusive: boolean;
+  /** The owner who was last told to wait for it. */
+  waiter: SqlValue | undefined;
 }
 
 /**
@@ -85,6 +87,11 @@ export class QuickSteps {
     return answers;
   }
 
+  /** Whether that claim is of somebody who waits to have the key for himself, and asks again. */
+  isInLine([key, owner, mode, , , , , queue]: readonly SqlValue[]): boolean {
+    return mode === 'e' && Boolean(queue) && this.keys.get(String(key))?.waiter === owner;
+  }
+
   sawOthers(key: string): void {
     this.know(key).worthAtMs = Infinity;
   }
@@ -116,11 +123,12 @@ export class QuickSteps {
   }
 
   /** What the routine said of a request: whoever was granted a key for himself has seen nobody else there. */
-  private learn([key, , mode]: readonly SqlValue[], answer = ''): void {
+  private learn([key, owner, mode]: readonly SqlValue[], answer = ''): void {
     const known = this.know(String(key));
     const nowMs = this.clock.now();
     known.takenAtMs = nowMs;
     if (answer.startsWith('g')) known.isExclusive = mode === 'e';
+    else known.waiter = owner;
     if (mode !== 'e' || !answer.startsWith('g')) known.worthAtMs = Infinity;
     else if (known.worthAtMs === Infinity) known.worthAtMs = nowMs + CROWDED_MS;
   }
@@ -128,7 +136,7 @@ export class QuickSteps {
   private know(key: string): KnownKey {
     let known = this.keys.get(key);
     if (!known) {
-      known = { worthAtMs: 0, takenAtMs: 0, isExclusive: false };
+      known = { worthAtMs: 0, takenAtMs: 0, isExclusive: false, waiter: undefined };
       if (this.keys.size >= MOST_KEYS) this.keys.clear();
       this.keys.set(key, known);
     }

@@ -14,7 +14,7 @@ import {
   transaction,
 } from './procedure.js';
 
-const CLAIM = [
+export const CLAIM = [
   KEY,
   OWNER,
   'p_mode CHAR(1) CHARACTER SET ascii COLLATE ascii_bin',
@@ -25,8 +25,8 @@ const CLAIM = [
   'p_queue TINYINT',
   'p_channel VARCHAR(64)',
 ];
-const FROM = `p_from ${TEXT(128)}`;
-const CLAIM_VALUES = CLAIM.map((parameter) => parameter.split(' ')[0]).join(', ');
+export const FROM = `p_from ${TEXT(128)}`;
+export const CLAIM_VALUES = CLAIM.map((parameter) => parameter.split(' ')[0]).join(', ');
 
 /** Answers as on PostgreSQL: 'g FENCE', 'x', or 'b MS AHEAD HOLDER'. */
 export function claiming(names: MysqlNames): readonly string[] {

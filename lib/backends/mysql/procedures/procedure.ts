@@ -7,6 +7,7 @@ export const OWNER = `p_owner ${TEXT(128)}`;
 export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 /** Whatever `completion_type` says: by another one each end would begin the next transaction, or close the connection. */
 const END = 'AND NO CHAIN NO RELEASE';
+export const BEGIN = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED;\n  START TRANSACTION';
 export const ROLLBACK = `ROLLBACK ${END}`;
 export const COMMIT = `COMMIT ${END}`;
 /** Answers of a procedure, in a parameter of it. */
@@ -63,8 +64,7 @@ export function transaction(name: string, step: string, parameters: readonly str
     RESIGNAL;
   END;
   SET SESSION innodb_lock_wait_timeout = LEAST(v_limit, 1), SESSION group_concat_max_len = CAST(GREATEST(v_longest, 65536) AS UNSIGNED);
-  SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-  START TRANSACTION;
+  ${BEGIN};
   CALL ${step}(${[...values, 'v_reply'].join(', ')});
   COMMIT ${END};
   SET SESSION innodb_lock_wait_timeout = v_limit, SESSION group_concat_max_len = v_longest;
