@@ -16,13 +16,25 @@ import { root, run, script } from './run.mjs';
 /** Without Nest and rxjs, which take longer to load than all the rest: backends can do without. */
 const backends = {
   name: 'backends',
-  test: /[\\/](seam[\\/]|backends[\\/](?!memory))/,
+  test: /[\\/](seam[\\/]|backends[\\/](?!memory|sql|postgres|mysql))/,
+  minShareCount: 2,
+  priority: 2,
+};
+
+/** What only those load who have a database. */
+const sql = {
+  name: 'sql',
+  test: /[\\/]backends[\\/](sql|postgres|mysql)[\\/]/,
   minShareCount: 2,
   priority: 1,
 };
 
-/** But for what is loaded only when an application has jobs to record, or queues, or a console. */
-const locks = { name: 'locks', test: /^(?!.*[\\/](jobs[\\/]records|queues|console)[\\/])/, minShareCount: 2 };
+/** But for what is loaded only when an application has jobs to record, or queues, signals, latches or a console. */
+const locks = {
+  name: 'locks',
+  test: /^(?!.*[\\/](jobs[\\/]records|queues|signals|latches|console)[\\/])/,
+  minShareCount: 2,
+};
 
 /** @type {import('rolldown').OutputOptions} */
 const code = {
@@ -38,7 +50,7 @@ const code = {
   esModule: true,
   externalLiveBindings: false,
   minifyInternalExports: false,
-  codeSplitting: { groups: [backends, locks] },
+  codeSplitting: { groups: [backends, sql, locks] },
 };
 
 /** @type {import('rolldown').OutputOptions} */
