@@ -203,16 +203,20 @@ describe('a holder', () => {
     await locks.stop();
   });
 
-  it.each([1_000, 2_500, 90_000])('has a lease that is not shorter than its ttl of %i ms', async (ttlMs) => {
-    await using trial = new EtcdTrial(server);
-    const { backend } = await trial.client();
-    granted(await backend.claim(trial.claim({ ttlMs })));
-    const [lease = ''] = await trial.leases();
-    const text = await server.ctl('lease', 'timetolive', lease);
-    const seconds = Number(/granted with TTL\((\d+)s\)/.exec(text)?.[1]);
-    expect(seconds * 1_000).toBeGreaterThanOrEqual(ttlMs);
-    expect(seconds * 1_000).toBeLessThanOrEqual(ttlMs + 3_000);
-  });
+  it.each([1_000, 2_500, 20_000, 90_000])(
+    'has a lease of its ttl of %i ms and at most 3 s more, also beside a longer lock',
+    async (ttlMs) => {
+      await using trial = new EtcdTrial(server);
+      const { backend } = await trial.client();
+      granted(await backend.claim(trial.claim({ key: `${trial.key}:longer`, ttlMs: 1.4 * ttlMs })));
+      granted(await backend.claim(trial.claim({ ttlMs })));
+      const [lease = ''] = await trial.leases();
+      const text = await server.ctl('lease', 'timetolive', lease);
+      const seconds = Number(/granted with TTL\((\d+)s\)/.exec(text)?.[1]);
+      expect(seconds * 1_000).toBeGreaterThanOrEqual(ttlMs);
+      expect(seconds * 1_000).toBeLessThanOrEqual(ttlMs + 3_000);
+    },
+  );
 });
 
 describe('beside others on one prefix', () => {

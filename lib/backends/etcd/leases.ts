@@ -4,8 +4,6 @@ import { Lease } from './lease.js';
 
 /** A lock that is to last longer has a lease of its own: what a dead process claimed for hours is not to last for longer. */
 const LONGEST_SHARED_MS = 60_000;
-/** A lease is good enough for a lock that needs one a little shorter. */
-const MOST_ROOM = 1.5;
 /** So much longer than the locks in it, so that not each of them has to prolong it. */
 const SPARE_MS = 300;
 /** A lease that nobody needs any more is ended after that. */
@@ -19,7 +17,8 @@ const PULSE_MS = 250;
  * longer than its locks by the time that an election takes.
  */
 export class Leases {
-  private readonly shared = new Set<Lease>();
+  /** Each with the length that was asked for: the servers may have made it longer. */
+  private readonly shared = new Map<Lease, number>();
   private readonly opening = new Map<number, Promise<Lease>>();
   private marginMs = 0;
   private timer: Timer | undefined;
@@ -46,8 +45,9 @@ export class Leases {
   for(ttlMs: number): Promise<Lease> | Lease {
     if (ttlMs > LONGEST_SHARED_MS) return this.own(ttlMs);
     const neededMs = this.neededMs(ttlMs);
-    for (const lease of this.shared) {
-      if (lease.isOver || lease.ms < neededMs || lease.ms > MOST_ROOM * neededMs) continue;
+    // in a longer one it would outlive its process by the difference
+    for (const [lease, askedMs] of this.shared) {
+      if (lease.isOver || askedMs !== neededMs) continue;
       lease.usedAtMs = this.clock.now();
       return lease;
     }
@@ -56,7 +56,7 @@ export class Leases {
       lease = this.grant(neededMs, true).finally(() => this.opening.delete(neededMs));
       this.opening.set(neededMs, lease);
       lease.then(
-        (one) => this.shared.add(one),
+        (one) => this.shared.set(one, neededMs),
         () => undefined,
       );
     }
@@ -83,7 +83,7 @@ export class Leases {
    */
   async stop(held: ReadonlySet<Lease>): Promise<void> {
     this.rest();
-    const idle = [...this.shared].filter((lease) => !held.has(lease));
+    const idle = [...this.shared.keys()].filter((lease) => !held.has(lease));
     await Promise.allSettled(idle.map(({ id }) => this.client.call('Lease/LeaseRevoke', { ID: id })));
     this.shared.clear();
   }
@@ -110,7 +110,7 @@ export class Leases {
   private beat(): void {
     this.timer = this.clock.setTimer(
       () => {
-        for (const lease of this.shared) this.look(lease);
+        for (const lease of this.shared.keys()) this.look(lease);
         if (!this.isClosed) this.beat();
       },
       PULSE_MS,
