@@ -35,6 +35,8 @@ export class EtcdBackend implements LockBackend {
     wakeUp: 'queue',
     pollMs: 300,
     remote: true,
+    // a call of gRPC is much work for this process: more at once keep its event loop from the renewals
+    sideBySide: 32,
   };
   private readonly users = new BackendUsers('etcd');
   private readonly releases = new PendingReleases();

@@ -48,7 +48,7 @@ export class EtcdClient {
       : credentials.createInsecure();
     return new EtcdClient(
       speech,
-      addresses.map((address) => new Member(address, speech, way, clock)),
+      addresses.map((address) => new Member(address, speech, way, clock, addresses.length > 1)),
       login,
     );
   }

@@ -4,8 +4,11 @@ import { EtcdFailure } from './etcd-failure.js';
 import type { Method, Speech } from './grpc.js';
 import type { Methods } from './messages.js';
 
-/** A member that was silent for so long is asked for a sign of life, and left after as long again. */
-const SILENCE_MS = 500;
+/** A member that is silent for so long is left; after a third of it, it was asked for a sign of life. */
+const SILENCE_MS = 1_000;
+/** The same where another one can be asked, and the connection has been made. */
+const SHORT_SILENCE_MS = 600;
+const LOOK_MS = 50;
 const LATE_MS = 100;
 /** A member that shows life may still not come to an end: the others take that long to replace a leader. */
 const CALL_LIMIT_MS = 5_000;
@@ -36,6 +39,8 @@ export class Member {
   private heardAtMs = -Infinity;
   private timer: Timer | undefined;
   private isProbed = false;
+  /** Over this connection. */
+  private hasAnswered = false;
 
   /** @param address `host:port` */
   constructor(
@@ -43,6 +48,7 @@ export class Member {
     private readonly speech: Speech,
     private readonly credentials: ChannelCredentials,
     private readonly clock: Clock,
+    private readonly hasOthers: boolean,
   ) {}
 
   /** One call; rejects with an EtcdFailure. */
@@ -61,6 +67,7 @@ export class Member {
         if (!this.pending.delete(pending)) return;
         const failure = answer ? undefined : EtcdFailure.of(error);
         if (!failure?.isOfMember) this.heardAtMs = this.clock.now();
+        this.hasAnswered = !failure?.isOfMember;
         if (failure) reject(failure);
         else resolve(answer as Methods[M][1]);
       };
@@ -100,6 +107,7 @@ export class Member {
   close(why = 'the connection was closed'): void {
     const { client } = this;
     this.client = undefined;
+    this.hasAnswered = false;
     this.timer?.clear();
     this.timer = undefined;
     for (const call of this.pending) call.fail(new EtcdFailure(why, false, true));
@@ -115,27 +123,26 @@ export class Member {
   /** While somebody waits for an answer, looks whether there is still anybody to give one. */
   private listen(): void {
     if (this.timer) return;
-    const dueAtMs = this.clock.now() + SILENCE_MS;
-    this.timer = this.clock.setTimer(
-      () => {
-        this.timer = undefined;
-        const [oldest] = this.pending;
-        if (!oldest) return;
-        const nowMs = this.clock.now();
-        // whoever stood still has not read what was said meanwhile
-        if (nowMs - dueAtMs > LATE_MS) this.heardAtMs = nowMs;
-        const silentMs = nowMs - Math.max(this.heardAtMs, oldest.sentAtMs);
-        if (silentMs >= 2 * SILENCE_MS && this.isProbed) return this.close('the server does not answer');
-        for (const call of this.pending)
-          if (nowMs - call.sentAtMs > CALL_LIMIT_MS)
-            call.fail(new EtcdFailure(`no answer within ${CALL_LIMIT_MS} ms`, false, true));
-        if (silentMs < SILENCE_MS) this.isProbed = false;
-        else if (!this.isProbed) this.probe();
-        this.listen();
-      },
-      SILENCE_MS,
-      true,
-    );
+    const dueAtMs = this.clock.now() + LOOK_MS;
+    this.timer = this.clock.setTimer(() => this.look(dueAtMs), LOOK_MS, true);
+  }
+
+  private look(dueAtMs: number): void {
+    this.timer = undefined;
+    const [oldest] = this.pending;
+    if (!oldest) return;
+    const nowMs = this.clock.now();
+    const silentMs = dueAtMs - Math.max(this.heardAtMs, oldest.sentAtMs);
+    const limitMs = this.hasOthers && this.hasAnswered ? SHORT_SILENCE_MS : SILENCE_MS;
+    // whoever stood still has not read what was said meanwhile, so that time does not count
+    if (nowMs - dueAtMs > LATE_MS) this.heardAtMs = nowMs - Math.max(0, silentMs);
+    else if (silentMs >= limitMs && this.isProbed) return this.close('the server does not answer');
+    for (const call of this.pending)
+      if (nowMs - call.sentAtMs > CALL_LIMIT_MS)
+        call.fail(new EtcdFailure(`no answer within ${CALL_LIMIT_MS} ms`, false, true));
+    if (silentMs < limitMs / 3) this.isProbed = false;
+    else if (!this.isProbed) this.probe();
+    this.listen();
   }
 
   /** A server answers this by itself, also when it is slow to write, or has lost the others. */

@@ -132,6 +132,8 @@ export const sessionExpired: Play = {
     await holder.road.endSessions?.();
     await stage.served(waiting, 1_000);
     await stage.recover(1_000);
+    // etcd tells nobody of a lease that was revoked: the next renewal finds it out
+    if (stage.world.kind === 'etcd') await sleep(stage.ttlMs / 2);
     if (await holder.with('check', lock))
       stage.blame('I3', 'the holder is told that it holds without a session');
     if (await holder.with('commit', lock)) stage.blame('I1', 'a stale write was accepted');
