@@ -78,6 +78,22 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     }
   });
 
+  it('are woken when it is given back in one step with the next claim of its holder', async () => {
+    const [holder, waiter] = [await quiet(), await quiet()];
+    try {
+      const held = await granted(holder, claim('holder'));
+      const waiting = claim('waiter');
+      const place = await busy(waiter, waiting);
+      const ear = listenTo(place);
+      await asleep(1, [waiter, waiting]);
+      await Promise.all([holder.release(held, 0, true), busy(holder, claim('holder'))]);
+      await until(() => ear.hints > 0, 'the hint');
+      expect(isGrant(await place.retry())).toBe(true);
+    } finally {
+      await Promise.all([holder.stop(), waiter.stop()]);
+    }
+  });
+
   it('are woken one at a time, in their order', async () => {
     const { backend: holder } = await trial.connect();
     const waiters = await Promise.all([quiet(), quiet()]);

@@ -94,7 +94,8 @@ export class EtcdServer extends DatabaseServer {
     const env = { ...process.env, ETCDCTL_API: '3' };
     const options = { env, maxBuffer: MOST_OUTPUT_BYTES };
     const told = run(found.etcdctl, ['--endpoints', this.url, ...this.access, ...args], options);
-    told.child.stdin?.end(input);
+    // it may have ended without reading; how it did is told by its exit
+    told.child.stdin?.on('error', () => undefined).end(input);
     return (await told).stdout;
   }
 

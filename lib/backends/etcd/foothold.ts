@@ -71,9 +71,17 @@ export class Foothold {
 
   /** True when something was there. */
   async remove(): Promise<boolean> {
-    const { entry } = this;
-    const wasFound = !this.isSettled && (await this.removeUnknown());
-    if (!entry || !(await this.host.lines.remove(entry, entry.lease))) return wasFound;
+    const { entry, name } = this;
+    const { gate, lines } = this.host;
+    if (!this.isSettled && name !== undefined) {
+      this.isInDoubt = true;
+      // else a claim that was sent may still be carried out
+      if (this.underWay > 0 || this.lostAt === gate.revision) await gate.change();
+      const own = { name: lines.names.of(this.key, name) };
+      if (!entry || entry.name === own.name) return lines.remove(own, entry?.lease);
+      await lines.remove(own);
+    }
+    if (!entry || !(await lines.remove(entry, entry.lease))) return false;
     this.vacate(entry);
     return true;
   }
@@ -84,16 +92,5 @@ export class Foothold {
     if (name === undefined || !this.isSettled || this.entry?.created !== removed?.created) return;
     this.name = undefined;
     this.host.pool.giveBack(this.key, name);
-  }
-
-  private async removeUnknown(): Promise<boolean> {
-    const { entry, name } = this;
-    const { gate, lines } = this.host;
-    this.isInDoubt = true;
-    // else a claim that was sent may still be carried out
-    if (this.underWay > 0 || this.lostAt === gate.revision) await gate.change();
-    if (name === undefined) return false;
-    const path = lines.names.of(this.key, name);
-    return lines.remove({ name: path }, entry?.name === path ? entry.lease : undefined);
   }
 }

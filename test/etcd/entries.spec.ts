@@ -1,5 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { EtcdClient } from '../../lib/backends/etcd/client/etcd-client.js';
+import { EtcdFailure } from '../../lib/backends/etcd/client/etcd-failure.js';
+import type { Operation } from '../../lib/backends/etcd/client/messages.js';
 import type { LockBackend } from '../../lib/seam/lock-backend.js';
 import { isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
@@ -77,6 +79,38 @@ describe('the names in a line, all of which etcd goes through until it compacts,
     expect([again.fence, await trial.inLine()]).toEqual([fence, [claim.owner]]);
     expect(await other.backend.release(again)).toBe('released');
     expect(await trial.inLine()).toEqual([]);
+  });
+});
+
+describe('a step that was carried out is not said to be denied when the server refuses what follows:', () => {
+  function refuseAfter(operation: keyof Operation): void {
+    const { txn } = EtcdClient.prototype;
+    let isDone = false;
+    jest.spyOn(EtcdClient.prototype, 'txn').mockImplementation(function (this: EtcdClient, request) {
+      if (isDone) return Promise.reject(new EtcdFailure('refused', true, false));
+      isDone = request.success.some((one) => operation in one);
+      return txn.call(this, request);
+    });
+  }
+
+  it('the release of a lock whose first answer was lost', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim();
+    wire.loseReply(isClaim);
+    await failureOf(backend.claim(claim));
+    const grant = await granted(backend, claim);
+    refuseAfter('requestDeleteRange');
+    expect(await backend.release(grant)).toBe('released');
+  });
+
+  it('a claim that has joined a line, and cannot read all of it', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    for (let nth = 0; nth < 9; nth++) await server.put(`interlock/${trial.key}/stray${nth}`, 'x');
+    const claim = trial.claim({ queue: true });
+    refuseAfter('requestPut');
+    expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
   });
 });
 
