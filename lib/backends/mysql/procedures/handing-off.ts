@@ -28,26 +28,26 @@ export function handingOff(names: MysqlNames): readonly string[] {
 }
 
 /** Ends the sleep of the owner `v_first`, if that is on this server. Whoever may not be woken asks. */
-const WAKE = `BEGIN
+const waking = (name: string): string => `BEGIN
     DECLARE EXIT HANDLER FOR ${NOBODY_THERE} BEGIN END;
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION SET @interlock_wakes_from = UNIX_TIMESTAMP() + ${NO_WAKING_S};
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION SET @${name}_wakes_from = UNIX_TIMESTAMP() + ${NO_WAKING_S};
     SET v_first = ${sleepNameIn('v_first')};
-    IF IS_USED_LOCK(v_first) IS NOT NULL AND (@interlock_wakes_from > UNIX_TIMESTAMP()) IS NOT TRUE THEN
+    IF IS_USED_LOCK(v_first) IS NOT NULL AND (@${name}_wakes_from > UNIX_TIMESTAMP()) IS NOT TRUE THEN
       ${wakeText('v_first')};
     END IF;
   END;`;
 
-function wakeFirst({ waiter }: MysqlNames): string {
+function wakeFirst({ name, waiter }: MysqlNames): string {
   return `
   DECLARE v_first ${TEXT(128)};
   SELECT ${FIRST_OWNER} INTO v_first FROM ${waiter} WHERE \`key\` = p_key AND seen_at > ${NOW} - ${SILENCE_US};
   IF v_first IS NOT NULL THEN
-  ${WAKE}
+  ${waking(name)}
   END IF;`;
 }
 
 /** The holder leaves while others wait, and the next caller of its process goes to the end of the line. */
-function rejoin({ lock, waiter, gone, pass, wake }: MysqlNames): string {
+function rejoin({ name, lock, waiter, gone, pass, wake }: MysqlNames): string {
   return `
   DECLARE v_now BIGINT DEFAULT ${NOW};
   DECLARE v_ahead, v_seen, v_usual BIGINT;
@@ -65,7 +65,7 @@ function rejoin({ lock, waiter, gone, pass, wake }: MysqlNames): string {
     INSERT INTO ${waiter} (\`key\`, owner, mode, take, permits, seen_at)
     VALUES (p_key, p_owner, p_mode, p_take, p_permits, ${NOW});
     ${COMMIT};
-    ${WAKE}
+    ${waking(name)}
     SELECT CONCAT('1 b ', (v_seen + ${SILENCE_US} - v_now) / 1000, ' ', v_ahead, ' ') AS reply;
   ELSE
     ${ROLLBACK};
