@@ -1,3 +1,4 @@
+import { Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { postgres } from '../../lib/backends/postgres/index.js';
@@ -77,14 +78,23 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
   });
 
   it('[49] leave no socket behind when they end while the server stands still', async () => {
-    const mine = pool();
+    // the process has others too, of the files that it played before
+    const sockets: Socket[] = [];
+    const stream = (): Socket => {
+      const socket = new Socket();
+      sockets.push(socket);
+      return socket;
+    };
+    const open = (): number => sockets.filter(({ connecting, pending }) => connecting || !pending).length;
+    const mine = pool({ stream });
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
     await granted(backend, trial.claim());
+    expect(open()).toBe(mine.totalCount + LISTENING + 1);
     await trial.server.freeze();
     const claim = backend.claim(trial.claim({ key: 'late' })).catch(() => undefined);
     await backend.stop();
-    await until(() => sockets() === mine.totalCount, 'the end of our sockets');
+    await until(() => open() === mine.totalCount, 'the end of our sockets');
     await trial.server.thaw();
     await claim;
   });
@@ -164,10 +174,6 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await locks.stop();
   });
 });
-
-function sockets(): number {
-  return process.getActiveResourcesInfo().filter((kind) => kind.startsWith('TCP')).length;
-}
 
 /** Of the pool itself, whose methods do not know of a proxy. */
 function valueOf(target: pg.Pool, name: string | symbol): unknown {

@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { frozen } from './frozen.js';
 
 /**
  * The shell starts the program, tells its process id, and waits for its own standard input to end. That ends with this
@@ -37,6 +38,7 @@ export class GuardedProcess {
 
   /** Stops all its processes, with their connections left open; resolves when they stand still. */
   async freeze(): Promise<void> {
+    frozen.add(this);
     // the parent first: it makes no more of them then
     this.signal(this.processId, 'SIGSTOP');
     const children = await this.children();
@@ -45,12 +47,14 @@ export class GuardedProcess {
   }
 
   async thaw(): Promise<void> {
+    frozen.delete(this);
     for (const child of await this.children()) this.signal(child, 'SIGCONT');
     this.signal(this.processId, 'SIGCONT');
   }
 
   /** All its processes, at once, as in a crash. */
   async kill(): Promise<void> {
+    frozen.delete(this);
     if (!this.alive) return;
     const exit = once(this.guard, 'exit');
     this.guard.stdin?.end();

@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { findRedisServer } from '../../scripts/servers.mjs';
+import { frozen } from './frozen.js';
 
 const BOOT_LIMIT_MS = 60_000;
 const CALL_LIMIT_MS = 15_000;
@@ -70,7 +71,6 @@ export class RedisServer implements AsyncDisposable {
   private guard: ChildProcess | undefined;
   /** Of the server that runs now. */
   processId = 0;
-  private frozen = false;
 
   private constructor(
     readonly port: number,
@@ -107,7 +107,7 @@ export class RedisServer implements AsyncDisposable {
 
   /** One command, over a connection of its own, so that it works in every state; rejects when no reply comes. */
   async call(command: string, ...given: (string | number)[]): Promise<unknown> {
-    const limitMs = this.frozen ? FROZEN_LIMIT_MS : CALL_LIMIT_MS;
+    const limitMs = frozen.has(this) ? FROZEN_LIMIT_MS : CALL_LIMIT_MS;
     const client = new Redis({
       port: this.port,
       lazyConnect: true,
@@ -138,12 +138,12 @@ export class RedisServer implements AsyncDisposable {
   /** Stops answering, with all connections left open. */
   freeze(): void {
     process.kill(this.processId, 'SIGSTOP');
-    this.frozen = true;
+    frozen.add(this);
   }
 
   thaw(): void {
     process.kill(this.processId, 'SIGCONT');
-    this.frozen = false;
+    frozen.delete(this);
   }
 
   /** Ends at once, as in a crash. */
@@ -151,7 +151,7 @@ export class RedisServer implements AsyncDisposable {
     const { guard } = this;
     if (!guard) return;
     this.guard = undefined;
-    this.frozen = false;
+    frozen.delete(this);
     const exit = once(guard, 'exit');
     guard.stdin?.end();
     await exit;
