@@ -163,6 +163,24 @@ describe('three members', () => {
     await Promise.all([locks.stop(), other.stop()]);
   });
 
+  it('do not leave a claim waiting that was passed on to a frozen leader, once another one leads', async () => {
+    const trial = new BackendTrial();
+    const leader = await cluster.leader();
+    const [follower] = await cluster.followers();
+    const { backend } = await trial.start(etcd(follower!.url));
+    await backend.release(granted(await backend.claim(trial.claim({ key: 'passed-on' }))));
+    await leader.freeze();
+    const claim = trial.claim({ key: 'passed-on' });
+    expect(await failureOf(backend.claim(claim))).toMatchObject({
+      certainty: 'unknown',
+      message: expect.stringContaining('the leader changed meanwhile'),
+    });
+    await backend.release(granted(await backend.claim(claim)));
+    await leader.thaw();
+    await cluster.untilUp();
+    await trial.stopAll();
+  });
+
   it('give no lock when only one is left, which says why, and nobody is said to have lost one', async () => {
     const trial = new BackendTrial();
     const { backend } = await trial.start(etcd(cluster.url));

@@ -4,6 +4,7 @@ import { EtcdFailure } from './etcd-failure.js';
 import { loadSpeech, type Method, type Speech } from './grpc.js';
 import { Member } from './member.js';
 import type { Methods, TxnRequest, TxnResponse, WatchRequest, WatchResponse } from './messages.js';
+import { Terms } from './terms.js';
 
 export interface Login {
   readonly name: string;
@@ -46,9 +47,10 @@ export class EtcdClient {
     const way = tls
       ? credentials.createSsl(pem(tls.ca), pem(tls.key), pem(tls.cert))
       : credentials.createInsecure();
+    const terms = new Terms();
     return new EtcdClient(
       speech,
-      addresses.map((address) => new Member(address, speech, way, clock, addresses.length > 1)),
+      addresses.map((address) => new Member(address, speech, way, clock, addresses.length > 1, terms)),
       login,
     );
   }

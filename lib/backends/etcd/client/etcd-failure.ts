@@ -9,6 +9,7 @@ export const Said = {
   wrongPassword: 'authentication failed',
   noAuth: 'authentication is not enabled',
   noLeader: 'no leader',
+  newLeader: 'leader changed',
   noUser: 'user name is empty',
 } as const;
 
@@ -52,9 +53,9 @@ export class EtcdFailure extends Error {
     }
     const words = details.slice(FROM_SERVER.length);
     const isUndecided = UNDECIDED.test(words);
-    return new EtcdFailure(words, !isUndecided, isUndecided || words.includes(Said.noLeader), {
-      cause: error,
-    });
+    // one that knows of the new leader is well, and the next in the list may be the old one
+    const isOfMember = isUndecided ? !words.includes(Said.newLeader) : words.includes(Said.noLeader);
+    return new EtcdFailure(words, !isUndecided, isOfMember, { cause: error });
   }
 }
 

@@ -2,7 +2,8 @@ import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@
 import type { Clock, Timer } from '../../../seam/clock.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, Speech } from './grpc.js';
-import type { Methods } from './messages.js';
+import type { Answer, Methods } from './messages.js';
+import type { Terms } from './terms.js';
 
 /** A member that is silent for so long is left; after a third of it, it was asked for a sign of life. */
 const SILENCE_MS = 1_000;
@@ -49,6 +50,7 @@ export class Member {
     private readonly credentials: ChannelCredentials,
     private readonly clock: Clock,
     private readonly hasOthers: boolean,
+    private readonly terms: Terms,
   ) {}
 
   /** One call; rejects with an EtcdFailure. */
@@ -63,11 +65,12 @@ export class Member {
           call.cancel();
         },
       };
-      const settle = (error: unknown, answer?: object): void => {
+      const settle = (error: unknown, answer?: Answer): void => {
         if (!this.pending.delete(pending)) return;
         const failure = answer ? undefined : EtcdFailure.of(error);
         if (!failure?.isOfMember) this.heardAtMs = this.clock.now();
         this.hasAnswered = !failure?.isOfMember;
+        if (answer?.header?.raftTerm) this.terms.learn(answer.header.raftTerm, this.heardAtMs);
         if (failure) reject(failure);
         else resolve(answer as Methods[M][1]);
       };
@@ -140,6 +143,8 @@ export class Member {
     for (const call of this.pending)
       if (nowMs - call.sentAtMs > CALL_LIMIT_MS)
         call.fail(new EtcdFailure(`no answer within ${CALL_LIMIT_MS} ms`, false, true));
+      else if (this.terms.isOutlived(call.sentAtMs, dueAtMs))
+        call.fail(new EtcdFailure('the leader changed meanwhile', false, false));
     if (silentMs < limitMs / 3) this.isProbed = false;
     else if (!this.isProbed) this.probe();
     this.listen();

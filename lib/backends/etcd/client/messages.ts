@@ -10,6 +10,11 @@ export interface Header {
   readonly revision: Long;
 }
 
+/** What any answer may have. */
+export interface Answer {
+  readonly header?: { readonly raftTerm?: number } | null;
+}
+
 export interface KeyValue {
   readonly key: string;
   readonly createRevision: Long;
@@ -156,6 +161,8 @@ function service(name: string, ...calls: readonly string[]): object {
   return { [name]: { methods } };
 }
 
+/** It has 64 bits there; the lower ones are enough to count elections, and are read as a plain number. */
+const raftTerm = ['uint32', 4] as const;
 const header = ['ResponseHeader', 1] as const;
 
 /** In the form in which protobufjs has a .proto. */
@@ -169,9 +176,9 @@ export const SCHEMA = {
         FilterType: numbered('NOPUT', 'NODELETE'),
         AlarmAction: numbered('GET', 'ACTIVATE', 'DEACTIVATE'),
         AlarmType: numbered('NONE', 'NOSPACE', 'CORRUPT'),
-        ResponseHeader: message({ revision: ['int64', 3] }),
+        ResponseHeader: message({ revision: ['int64', 3], raftTerm }),
         // the same one, where it matters who answered
-        MemberHeader: message({ memberId: ['uint64', 2] }),
+        MemberHeader: message({ memberId: ['uint64', 2], raftTerm }),
         KeyValue: message({
           key: ['string', 1],
           createRevision: ['int64', 2],
