@@ -46,7 +46,6 @@ function answer(request: ResourceRequest): ResourceReply {
 
 const server = createServer((socket) => {
   socket.setNoDelay(true);
-  socket.on('error', () => undefined);
   readLines<ResourceRequest>(socket, (request) => writeLine(socket, answer(request)));
 }).listen(0, '127.0.0.1', () => writeLine(process.stdout, server.address() as object));
 process.stdin.on('close', () => process.exit()).resume();

@@ -1,17 +1,28 @@
 import { expect, test } from '@jest/globals';
 import { once } from 'node:events';
-import { createConnection } from 'node:net';
+import { createConnection, type Socket } from 'node:net';
 import { Resource } from './resource.js';
 
-test('what the locks guard outlives a client that is killed in the middle of a request', async () => {
+const AUDIT = { key: 'any', do: 'audit' } as const;
+
+test.each<[string, (socket: Socket) => void]>([
+  ['reset', (socket) => socket.resetAndDestroy()],
+  ['closed', (socket) => socket.end().resume()],
+])('what the locks guard outlives a connection that is %s in the middle of a request', async (_how, end) => {
   await using resource = await Resource.start();
   const socket = createConnection(resource.port, '127.0.0.1');
   await once(socket, 'connect');
   await new Promise((resolve) => {
     socket.write('{"id":', resolve);
   });
-  socket.resetAndDestroy();
+  end(socket);
   await once(socket, 'close');
-  for (let id = 0; id < 10; id++)
-    expect(await resource.client.ask({ key: 'any', do: 'audit' })).toMatchObject({ accepted: true });
+  for (let id = 0; id < 10; id++) expect(await resource.client.ask(AUDIT)).toMatchObject({ accepted: true });
+});
+
+test('nobody waits for the answer of a resource that has ended', async () => {
+  await using resource = await Resource.start();
+  resource.child.kill('SIGKILL');
+  await expect(resource.client.ask(AUDIT)).rejects.toThrow('is gone');
+  await expect(resource.client.ask(AUDIT)).rejects.toThrow('is gone');
 });

@@ -10,15 +10,26 @@ export const ROOT = join(import.meta.dirname, '..', '..', '..');
 
 type Wish<T> = T extends unknown ? Omit<T, 'id'> : never;
 
+interface Asker {
+  resolve(reply: ResourceReply): void;
+  reject(error: Error): void;
+}
+
+const GONE = 'The guarded resource is gone.';
+
 /** A connection to the guarded resource. */
 export class ResourceClient {
-  private readonly open = new Map<number, (reply: ResourceReply) => void>();
+  private readonly open = new Map<number, Asker>();
   private asked = 0;
 
   private constructor(private readonly socket: Socket) {
     readLines<ResourceReply>(socket, (reply) => {
-      this.open.get(reply.id)?.(reply);
+      this.open.get(reply.id)?.resolve(reply);
       this.open.delete(reply.id);
+    });
+    socket.on('close', () => {
+      for (const asker of this.open.values()) asker.reject(new Error(GONE));
+      this.open.clear();
     });
   }
 
@@ -29,9 +40,10 @@ export class ResourceClient {
   }
 
   ask(wish: Wish<ResourceRequest>): Promise<ResourceReply> {
+    if (this.socket.destroyed) return Promise.reject(new Error(GONE));
     const id = ++this.asked;
-    return new Promise((resolve) => {
-      this.open.set(id, resolve);
+    return new Promise((resolve, reject) => {
+      this.open.set(id, { resolve, reject });
       writeLine(this.socket, { id, ...wish });
     });
   }
@@ -44,7 +56,7 @@ export class ResourceClient {
 /** The process that keeps what the locks guard. */
 export class Resource implements AsyncDisposable {
   private constructor(
-    private readonly child: ChildProcess,
+    readonly child: ChildProcess,
     readonly port: number,
     readonly client: ResourceClient,
   ) {}
@@ -60,6 +72,7 @@ export class Resource implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.client.close();
+    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
     const exit = once(this.child, 'exit');
     this.child.stdin?.end();
     await exit;
