@@ -124,16 +124,29 @@ describe('what is kept of a job', () => {
     expect(run?.error).toMatch(/^(é\n){250}… \(2000 characters\)$/);
   });
 
-  it('takes no more room after a thousand runs, and has the last failure still', async () => {
-    const one = await apps.start(Reports);
-    apps.wall.nowMs = Date.parse('2026-06-01T03:00:00Z');
-    await apps.fire('wordy', one);
-    for (let minute = 0; minute < 300; minute++) {
-      apps.wall.nowMs += 60_000;
-      await apps.fire('often', one);
+  it('takes no more room after 3,000 runs than after 300, and has the last failure still', async () => {
+    class Pulse {
+      @Cron('*/5 * * * * *', { name: 'beat' })
+      @OncePerTick()
+      async beat(): Promise<void> {
+        if (ran++ === 0) throw new Error('the first one fails');
+      }
     }
-    expect(ran).toBe(300);
-    expect(await jobsOf(one).runs('Reports.often', { limit: 100 })).toHaveLength(20);
-    expect(await jobsOf(one).runs('Reports.wordy')).toHaveLength(1);
+    const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
+    const one = await apps.start(Pulse);
+    const journal = exchange.mock.contexts[0] as MemoryJournal;
+    exchange.mockRestore();
+    /** Of all that is stored, which is the most that any query reads. */
+    const lengths: number[] = [];
+    for (let nth = 0; nth < 3_000; nth++) {
+      await apps.pass(5_000);
+      await apps.fire('beat', one);
+      lengths.push(JSON.stringify(await journal.exchange(undefined, 'all')).length);
+    }
+    expect(ran).toBe(3_000);
+    // counters gain a digit
+    expect(Math.max(...lengths)).toBeLessThan(1.02 * Math.max(...lengths.slice(0, 300)));
+    const runs = await jobsOf(one).runs('Pulse.beat', { limit: 100 });
+    expect(runs.map(({ outcome }) => outcome)).toEqual([...Array.from({ length: 20 }, () => 'done'), 'failed']);
   });
 });

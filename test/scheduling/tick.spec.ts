@@ -110,6 +110,14 @@ describe('the nominal tick of a run', () => {
     expect(looked).toBeGreaterThan(300);
   });
 
+  it('is another one for each of the six runs in each of the two equal hours', () => {
+    const options = { cronTime: '*/10 * * * *', timeZone: 'Europe/Berlin' };
+    const { ticks } = ticksOf(options.cronTime, options.timeZone);
+    const times = Array.from({ length: 12 }, (_, nth) => Date.parse('2026-10-25T00:00:00Z') + nth * 600_000);
+    const schedule = { kind: 'cron', name: 'job', options } as const;
+    expect(times.map((atMs) => ticks.latest(schedule, 'x', atMs + 20, HOUR_MS))).toEqual(times);
+  });
+
   it('goes by a fixed offset, by a date, and by the name of a job whose time was changed', () => {
     const fixed = ticksOf('0 0 12 * * *', undefined, -330);
     const at = (options: object, name?: string) => ({ kind: 'cron', name, options }) as const;
