@@ -14,7 +14,7 @@ import { imports, ownImports } from './imports.js';
 import { queues } from './queues.js';
 import { onFiveNodes } from './quorum.js';
 import { renewals } from './renewal.js';
-import { sequential } from './sequential.js';
+import { keysInTurn, sequential } from './sequential.js';
 import { signal } from './signal.js';
 import { start, startNest } from './start.js';
 import { telemetry } from './telemetry.js';
@@ -22,6 +22,7 @@ import { onZookeeper } from './zookeeper.js';
 
 export const disciplines: readonly Discipline[] = [
   sequential,
+  keysInTurn,
   callers,
   handOffInside,
   handOffAcross,

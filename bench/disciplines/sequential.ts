@@ -5,10 +5,26 @@ import { entriesOf, type Discipline } from './discipline.js';
 
 export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller', limit: 1.1 });
 
-/** @param limit of what we take, in times of `bare` */
+export const keysInTurn = sequentialOf(onRedis, {
+  name: 'keys-in-turn',
+  title: 'One caller, 50 keys in turn, on cores that it shares with the server',
+  limit: 1.1,
+  keys: 50,
+  sharesCores: true,
+});
+
+interface Terms {
+  readonly name: string;
+  readonly title: string;
+  /** Of what we take, in times of `bare`. */
+  readonly limit: number;
+  readonly keys?: number;
+  readonly sharesCores?: boolean;
+}
+
 export function sequentialOf(
   { contestants, server }: Field,
-  { name, title, limit }: { name: string; title: string; limit: number },
+  { name, title, limit, keys = 1, sharesCores = false }: Terms,
 ): Discipline {
   return {
     name,
@@ -26,9 +42,9 @@ export function sequentialOf(
       },
     ],
     entries: entriesOf(contestants, async (contestant, rig) => {
-      const replica = await rig.soloist(contestant);
+      const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.soloist(contestant));
       const times = rig.size(300);
-      const terms = { contestant: idOf(contestant), key: rig.freshKey(), times };
+      const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys };
       // whoever had no turn for a while is slow at first
       await replica.ask('pace', { ...terms, times: rig.size(100) });
       const { typicalMs, calls } = await replica.ask('pace', terms);

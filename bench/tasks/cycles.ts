@@ -45,15 +45,20 @@ export interface Pace {
   readonly calls: number;
 }
 
+export interface PaceTerms extends CyclesTerms {
+  /** So many are taken in turn. Default 1. */
+  readonly keys?: number;
+}
+
 /** The same, each cycle timed by itself. */
-export async function pace({ contestant, key, times }: CyclesTerms): Promise<Pace> {
+export async function pace({ contestant, key, times, keys = 1 }: PaceTerms): Promise<Pace> {
   const locks = await instanceOf(contestant);
   const callsBefore = commandsSent();
   const tookMs: number[] = [];
   const acquiredMs: number[] = [];
   let startedAt = performance.now();
   for (let time = 0; time < times; time++) {
-    const release = await locks.acquire(key);
+    const release = await locks.acquire(keys === 1 ? key : `${key}-${time % keys}`);
     acquiredMs.push(performance.now() - startedAt);
     await release();
     const endedAt = performance.now();

@@ -83,6 +83,7 @@ test('every contestant has figures in every kind of discipline, or a reason, and
     expect(machine).toMatch(new RegExp(`\\b${name} \\d+\\.\\d+`));
   expect(sections.map(({ name, table }) => [name, table.rows.map(([entry]) => entry)])).toEqual([
     ['sequential', everybody],
+    ['keys-in-turn', everybody],
     ['callers', everybody],
     ['hand-off', [...everybody, 'BLPOP']],
     ['hand-off-across', [...everybody, 'BLPOP']],
