@@ -5,7 +5,12 @@ import { Redis } from 'ioredis';
 import { redlock, type RedlockOptions } from '../../lib/backends/redis/index.js';
 import type { RedisScript } from '../../lib/backends/redis/scripts/redis-script.js';
 import { voteName } from '../../lib/backends/redis/quorum/vote-names.js';
-import { voteScript, withdrawScript } from '../../lib/backends/redis/quorum/vote-scripts.js';
+import {
+  abandonScript,
+  evictScript,
+  voteScript,
+  withdrawScript,
+} from '../../lib/backends/redis/quorum/vote-scripts.js';
 import { Locks } from '../../lib/core/locks.js';
 import { isGrant } from '../../lib/seam/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
@@ -24,6 +29,11 @@ async function serve(options: Partial<RedlockOptions> = {}, ttl = 1_000): Promis
   return locks;
 }
 
+const ask = ({ source }: RedisScript, ...given: string[]): Promise<unknown> =>
+  quorum.server(0).call('EVAL', source, 1, voteName('app:a'), ...given);
+const vote = (owner: string, fence = ''): Promise<unknown> =>
+  ask(voteScript, `${owner}|1|60000|${fence || 0}|`, '60000', fence);
+
 afterEach(async () => {
   await trial.stopAll();
   await Promise.all(services.splice(0).map((locks) => locks.stop()));
@@ -34,15 +44,26 @@ it('[47] a node that takes a vote back after the last fence has expired keeps no
   quorum = await RedisQuorum.start(1);
   const server = quorum.server(0);
   const name = voteName('app:a');
-  const ask = ({ source }: RedisScript, ...given: string[]): Promise<unknown> =>
-    server.call('EVAL', source, 1, name, ...given);
   const last = Date.now() * 1000;
   await server.call('SET', `${name}:fence`, last, 'PX', 10_000);
-  expect(await ask(voteScript, 'w', '1', '60000', '', `${last + 1}`)).toBe(1);
+  expect(await vote('w', `${last + 1}`)).toBe(1);
   // as ten minutes later
   await server.call('DEL', `${name}:fence`);
   expect(await ask(withdrawScript, 'w', '1')).toBe(1);
   expect(await quorum.names(0)).toEqual([]);
+});
+
+it.each([
+  { how: 'abandoned', end: () => ask(abandonScript, 'late', '', '60000') },
+  { how: 'taken back', end: () => ask(withdrawScript, 'late', '1', '', '60000') },
+  { how: 'evicted', end: () => vote('late').then(() => ask(evictScript)) },
+])('[44] a node gives a free key to anybody but a try that was $how before it arrived', async ({ end }) => {
+  quorum = await RedisQuorum.start(1);
+  await end();
+  expect(await vote('late')).toBe(0);
+  expect(await vote('late', String(Date.now() * 1000))).toBe(0);
+  await vote('other');
+  expect(await quorum.server(0).call('GET', voteName('app:a'))).toBe('other|1|60000|0|');
 });
 
 describe('redlock() refuses, in a sentence,', () => {

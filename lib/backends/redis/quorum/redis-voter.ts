@@ -27,7 +27,7 @@ import {
 } from './vote-scripts.js';
 import type { Passing, Sight, Try, Vote, Voter } from './voter.js';
 
-/** What arrives after it was given up is refused for so long. */
+/** What arrives after it was given up is refused for so long; `evict.lua` has the same, and no mark may have more. */
 const REMEMBERED_MS = '60000';
 /** Clocks of nodes differ by less; after that, a fence by the time of any node is higher anyway. */
 const FENCE_MS = '600000';
@@ -104,7 +104,9 @@ export class RedisVoter implements Voter {
   }
 
   private wishOf({ claim, round, fence }: Try): string[] {
-    return [claim.owner, round, String(claim.ttlMs), this.earOf(claim), fence?.toString() ?? ''];
+    const { owner, ttlMs } = claim;
+    const wanted = `${owner}|${round}|${ttlMs}|${fence ?? 0}|${this.earOf(claim)}`;
+    return [wanted, String(ttlMs), fence?.toString() ?? ''];
   }
 
   /** @throws BackendError when it does not count */

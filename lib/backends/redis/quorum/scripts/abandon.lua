@@ -18,5 +18,6 @@ if holder == owner or holder == '?' .. owner then
 end
 -- A try that is withdrawn after this takes the fence back that it wrote here. When the server is too short of memory for the
 -- mark, it is so for the late claim as well.
+redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[3])
 redis.pcall('SET', vote .. ':gone:' .. owner, holder == owner and value or '', 'PX', ARGV[3])
 return holder == owner and 1 or 0

@@ -12,6 +12,7 @@ end
 call('DEL', vote)
 if mark == '' then
   -- a renewal may be on its way that other nodes have confirmed already: it must not give him this vote back
+  redis.pcall('SET', vote .. ':gone:', '', 'PX', '60000')
   redis.pcall('SET', vote .. ':gone:' .. owner, '', 'PX', '60000')
   redis.pcall('PUBLISH', channel, '!' .. owner .. '#' .. now())
 end

@@ -9,6 +9,7 @@ if holder == owner or holder == '?' .. owner then
 call('DEL', vote)
 passOn()
 end
+redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[3])
 redis.pcall('SET', vote .. ':gone:' .. owner, holder == owner and value or '', 'PX', ARGV[3])
 return holder == owner and 1 or 0`,
   evict: `include('pass-on')
@@ -18,6 +19,7 @@ return 0
 end
 call('DEL', vote)
 if mark == '' then
+redis.pcall('SET', vote .. ':gone:', '', 'PX', '60000')
 redis.pcall('SET', vote .. ':gone:' .. owner, '', 'PX', '60000')
 redis.pcall('PUBLISH', channel, '!' .. owner .. '#' .. now())
 end
@@ -92,18 +94,18 @@ call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. 
 call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)
 end`,
   pass: `local value = redis.call('GET', KEYS[1])
-local isHis = value and string.sub(value, 1, #ARGV[7] + 1) == ARGV[7] .. '|'
+local isHis = value and string.sub(value, 1, #ARGV[5] + 1) == ARGV[5] .. '|'
 local first
 if isHis then
 first = redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0', 'WITHSCORES')[2]
 redis.call('DEL', KEYS[1])
 end
-if not isHis or first and tonumber(first) + 1000 < (tonumber(ARGV[6]) or math.huge) then
+if not isHis or first and tonumber(first) + 1000 < (tonumber(ARGV[4]) or math.huge) then
 include('pass-on')
 if isHis then
-passOn(ARGV[8], ARGV[9])
+passOn(ARGV[6], ARGV[7])
 else
-leaveLine(string.gsub(ARGV[4], '^=', ''), ARGV[7])
+leaveLine(string.match(ARGV[1], '|=?([^|]*)$'), ARGV[5])
 end
 end
 local function claim()
@@ -165,14 +167,13 @@ call('SET', vote .. ':fence', fence, 'PX', ARGV[5])
 end
 return 1`,
   vote: `local call = redis.call
-local vote, owner, ttl, fence = KEYS[1], ARGV[1], ARGV[3], ARGV[5]
+local vote, wanted, ttl, fence = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local REMEMBERED_MS = '600000'
 local LATE = 50000
 local AHEAD = 1000000
-local mark = vote .. ':gone:' .. owner
-local isKnown = call('EXISTS', vote, mark, mark .. '|' .. ARGV[2], vote .. ':line') > 0
+local isKnown = call('EXISTS', vote, vote .. ':gone:', vote .. ':line') > 0
 if not isKnown and fence == '' then
-call('SET', vote, owner .. '|' .. ARGV[2] .. '|' .. ttl .. '|0|' .. ARGV[4], 'PX', ttl)
+call('SET', vote, wanted, 'PX', ttl)
 return 1
 end
 if not isKnown and fence ~= '0' then
@@ -185,8 +186,7 @@ local time = call('TIME')
 isNew = fence + LATE >= time[1] * 1000000 + time[2]
 end
 if isNew then
-local kept = owner .. '|' .. ARGV[2] .. '|' .. ttl .. '|' .. fence .. '|' .. ARGV[4] .. '|' .. (last or '0')
-call('SET', vote, kept, 'PX', ttl)
+call('SET', vote, wanted .. '|' .. (last or '0'), 'PX', ttl)
 return 1
 end
 if last then
@@ -195,9 +195,11 @@ else
 call('DEL', vote .. ':fence')
 end
 end
-local round, channel, ticket = ARGV[2], ARGV[4], ARGV[6] ~= '-' and ARGV[6]
+local owner, round, channel = string.match(wanted, '^(.*)|(%d+)|%d+|%d+|([^|]*)$')
+local ticket = ARGV[4] ~= '-' and ARGV[4]
 local value
 if isKnown then
+local mark = vote .. ':gone:' .. owner
 if call('EXISTS', mark, mark .. '|' .. round) > 0 then
 return 0
 end
@@ -272,6 +274,7 @@ end
 end
 end
 if ARGV[3] == '' then
+redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[4])
 redis.pcall('SET', vote .. ':gone:' .. mine, '', 'PX', ARGV[4])
 elseif found and ARGV[3] then
 local ticket = ARGV[4]

@@ -10,31 +10,31 @@
 --   vote:seen        hash    of the latter → when they last showed life|ttlMs
 --   vote:gone:OWNER  string  abandoned or evicted: OWNER gets no vote any more; OWNER|ROUND: that try alone. In it, the vote
 --                            that an abandoned one had
+--   vote:gone:       string  there may be such marks; it is written before each, and lasts as long
 --
 -- KEYS[1]  the vote
--- ARGV[1]  owner
--- ARGV[2]  round: which of its tries this is, so that a late withdrawal takes no later vote away
--- ARGV[3]  ttl in ms
--- ARGV[4]  the channel that this process listens to at this node, with a = when the vote may come with a message
--- ARGV[5]  the fence that it is to have, if none as high is known here; 0 to be told what it has to be above; '' for none
--- ARGV[6]  absent or '-': leave no trace when refused; '' to take a place, or the ticket that it has
+-- ARGV[1]  the vote as it is wanted: owner|round|ttlMs|fence|channel. The round is which of its tries this is, so that a late
+--          withdrawal takes no later vote away. This process listens to the channel at this node; it begins with a = when the
+--          vote may come with a message
+-- ARGV[2]  ttl in ms
+-- ARGV[3]  the fence that it is to have, if none as high is known here; 0 to be told what it has to be above; '' for none
+-- ARGV[4]  absent or '-': leave no trace when refused; '' to take a place, or the ticket that it has
 --
 -- Answers 1, when it has the vote, and that fence; a larger number, when it has the vote, and a fence has to be above that;
 -- '=fence' when another one is written for it here; 0 when the owner has been abandoned; or { whose vote it is, as it is written;
 -- for how long still, in ms; ticket or ''; the time in µs or 0 }.
 local call = redis.call
-local vote, owner, ttl, fence = KEYS[1], ARGV[1], ARGV[3], ARGV[5]
+local vote, wanted, ttl, fence = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local REMEMBERED_MS = '600000'
 -- Where the last fence is not known, the time stands for it: one may be behind that by so much, in µs.
 local LATE = 50000
 -- Nobody comes later than now. A ticket that is ahead by more than clocks may differ, in µs, is none.
 local AHEAD = 1000000
-local mark = vote .. ':gone:' .. owner
 
--- The usual case, free and not abandoned, and nobody waits, by one look, and with few texts made: they cost as much as commands.
-local isKnown = call('EXISTS', vote, mark, mark .. '|' .. ARGV[2], vote .. ':line') > 0
+-- The usual case, free, and nobody waits or was abandoned, by one look, and with few texts made: they cost as much as commands.
+local isKnown = call('EXISTS', vote, vote .. ':gone:', vote .. ':line') > 0
 if not isKnown and fence == '' then
-  call('SET', vote, owner .. '|' .. ARGV[2] .. '|' .. ttl .. '|0|' .. ARGV[4], 'PX', ttl)
+  call('SET', vote, wanted, 'PX', ttl)
   return 1
 end
 if not isKnown and fence ~= '0' then
@@ -48,8 +48,7 @@ if not isKnown and fence ~= '0' then
     isNew = fence + LATE >= time[1] * 1000000 + time[2]
   end
   if isNew then
-    local kept = owner .. '|' .. ARGV[2] .. '|' .. ttl .. '|' .. fence .. '|' .. ARGV[4] .. '|' .. (last or '0')
-    call('SET', vote, kept, 'PX', ttl)
+    call('SET', vote, wanted .. '|' .. (last or '0'), 'PX', ttl)
     return 1
   end
   if last then
@@ -59,9 +58,11 @@ if not isKnown and fence ~= '0' then
   end
 end
 
-local round, channel, ticket = ARGV[2], ARGV[4], ARGV[6] ~= '-' and ARGV[6]
+local owner, round, channel = string.match(wanted, '^(.*)|(%d+)|%d+|%d+|([^|]*)$')
+local ticket = ARGV[4] ~= '-' and ARGV[4]
 local value
 if isKnown then
+  local mark = vote .. ':gone:' .. owner
   if call('EXISTS', mark, mark .. '|' .. round) > 0 then
     return 0
   end

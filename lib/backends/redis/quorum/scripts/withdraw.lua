@@ -31,6 +31,7 @@ if value and string.sub(value, 1, #mine + 1) == mine .. '|' then
   end
 end
 if ARGV[3] == '' then
+  redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[4])
   redis.pcall('SET', vote .. ':gone:' .. mine, '', 'PX', ARGV[4])
 elseif found and ARGV[3] then
   local ticket = ARGV[4]
