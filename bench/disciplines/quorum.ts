@@ -1,7 +1,7 @@
 import { idOf } from '../contestants/contestant.js';
 import { onQuorum } from '../contestants/quorum.js';
 import { median } from '../stats.js';
-import { alsoColumn, callsColumn, spreadColumns, timesColumn, turnsOf } from './columns.js';
+import { alsoColumn, callsColumn, spreadColumns, timesColumn, timesOf } from './columns.js';
 import { entriesOf, type Bar, type Discipline, type Results } from './discipline.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { herdOfProcessesOf } from './herd.js';
@@ -13,16 +13,16 @@ const OTHERS = ['redlock', 'redlock-universal', 'redis-semaphore'];
 const BEHIND = 'µs right after a release';
 const CYCLE = 'µs/cycle';
 
-/** How many times what we take the quickest of the others takes. */
+/** How many times what we take the quickest of the others takes, turn by turn. */
 function timesOurs(results: Results, ours: string): number {
-  const theirs = OTHERS.filter((name) => results.has(name)).map((name) => median(turnsOf(name, results)));
-  return theirs.length > 0 ? Math.min(...theirs) / median(turnsOf(ours, results)) : NaN;
+  const theirs = OTHERS.filter((name) => results.has(name)).map((name) => timesOf(name, ours, results));
+  return theirs.length > 0 ? Math.min(...theirs) : NaN;
 }
 
 function bar(title: string, limit: number, ours = 'interlock'): Bar {
   return {
     title,
-    digits: 1,
+    digits: 2,
     figure: (results) => timesOurs(results, ours),
     side: 'at least',
     limit,
