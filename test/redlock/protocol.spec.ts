@@ -55,6 +55,34 @@ async function grantedByThree(): Promise<Grant> {
 const holders = (): (string | undefined)[] => quorum.nodes.map((node) => node.holderOf(KEY));
 
 describe('a holder', () => {
+  it.each([
+    { renewed: [1], down: [], freeInMs: 4_000 },
+    { renewed: [1, 2], down: [], freeInMs: 4_000 },
+    { renewed: [1, 2, 3], down: [], freeInMs: TTL_MS },
+    { renewed: [1, 2], down: [4, 5], freeInMs: TTL_MS },
+  ])(
+    '[16, 44] whose last renewal reached the nodes $renewed is waited for until a majority is free, with $down away',
+    async ({ renewed, down, freeInMs }) => {
+      const grant = await granted(client.backend);
+      await clock.advance(6_000);
+      set(
+        [1, 2, 3, 4, 5].filter((number) => !renewed.includes(number)),
+        (road) => (road.isDown = true),
+      );
+      await client.backend.renew([grant]).catch(() => undefined);
+      client = await quorum.connect();
+      set(down, (road) => (road.isDown = true));
+      const sinceMs = clock.now();
+      for (let asked = 1; ; asked++) {
+        const answer = await client.backend.claim(claimOf());
+        if (isGrant(answer)) break;
+        expect(asked).toBeLessThan(3);
+        await clock.advance(answer.busy.expiresInMs!);
+      }
+      expect(clock.now() - sinceMs).toBe(freeInMs);
+    },
+  );
+
   it('[44] with three votes of five survives the loss of one once it has been renewed', async () => {
     const grant = await grantedByThree();
     expect(await client.backend.renew([grant])).toEqual(['renewed']);

@@ -35,7 +35,7 @@ export function countVotes(poll: Poll<Vote>): Result | undefined {
   if (yes >= majority) return { kind: 'won', floor, fence: writtenFence(poll) };
   const isOpen = !poll.isOver && poll.open > 0;
   if (isOpen && yes + poll.open >= majority) return undefined;
-  if (yes + no >= majority) return whoHasIt(poll);
+  if (yes + no >= majority) return whoHasIt(poll, majority - yes - poll.open);
   return isOpen && yes + no + poll.open >= majority ? undefined : FAILED;
 }
 
@@ -49,20 +49,27 @@ function writtenFence(poll: Poll<Vote>): number | undefined {
   return undefined;
 }
 
-/** Who has most votes, when they may be a majority; the nodes that said nothing may have voted for him. */
-function whoHasIt(poll: Poll<Vote>): Result {
+/**
+ * Who has most votes, when they may be a majority; the nodes that said nothing may have voted for him.
+ *
+ * @param lacking how many of those who refused have to be free before it is worth asking again. Not all: a holder that
+ *   stopped in the middle of a renewal has a few votes for longer than the lock
+ */
+function whoHasIt(poll: Poll<Vote>, lacking: number): Result {
   const { voters, majority } = poll.assembly.panel;
-  const votes = new Map<Holder, { count: number; leftMs: number }>();
+  const votes = new Map<Holder, number>();
+  const leftMs: number[] = [];
   let said = 0;
   for (const vote of poll.answers) {
     if (vote) said++;
     if (vote?.kind !== 'no') continue;
-    const { count, leftMs } = votes.get(vote.holder) ?? { count: 0, leftMs: 0 };
-    votes.set(vote.holder, { count: count + 1, leftMs: Math.max(leftMs, vote.leftMs) });
+    votes.set(vote.holder, (votes.get(vote.holder) ?? 0) + 1);
+    leftMs.push(vote.leftMs);
   }
-  for (const [holder, { count, leftMs }] of votes) {
+  for (const [holder, count] of votes) {
     if (count + voters.length - said < majority || count * 2 <= said) continue;
-    return { kind: 'busy', busy: { ...(isOwner(holder) && { holder }), expiresInMs: leftMs } };
+    const expiresInMs = leftMs.sort((one, other) => one - other)[lacking - 1] ?? 0;
+    return { kind: 'busy', busy: { ...(isOwner(holder) && { holder }), expiresInMs } };
   }
   return SPLIT;
 }
