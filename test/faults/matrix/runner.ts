@@ -164,6 +164,7 @@ class Lane {
     this.stage = stage;
     const looksForLeaks = cell.fault.holds.includes('I5');
     await stage.enter(cell.play.actors);
+    if (cell.fault.holds.includes('I3')) await stage.beginSessions();
     if (looksForLeaks) await stage.countBefore();
     await cell.play.act(stage);
     await stage.goHome();

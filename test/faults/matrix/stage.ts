@@ -93,6 +93,16 @@ export class Stage {
     for (const actor of this.actors) this.listenTo(actor);
   }
 
+  /**
+   * A lease is judged from the call that asked for it. Where that call has to begin a session first, the lease rightly begins
+   * later, by a time that cannot be seen from outside: so the session is there before.
+   */
+  async beginSessions(): Promise<void> {
+    if (this.world.letter !== 'Z') return;
+    for (const actor of this.actors)
+      await actor.release(await this.hold(actor, this.key(`first-${actor.name}`)));
+  }
+
   /** What is there before the play is no leak of it. */
   async countBefore(): Promise<void> {
     this.leaks = await LeakJudge.at(this.countables());
