@@ -97,10 +97,10 @@ export class Stage {
    * A lease is judged from the call that asked for it. Where that call has to begin a session first, the lease rightly begins
    * later, by a time that cannot be seen from outside: so the session is there before.
    */
-  async beginSessions(): Promise<void> {
+  async beginSessions(actors: readonly Actor[] = this.actors, ttlMs = this.ttlMs): Promise<void> {
     if (this.world.letter !== 'Z') return;
-    for (const actor of this.actors)
-      await actor.release(await this.hold(actor, this.key(`first-${actor.name}`)));
+    for (const actor of actors)
+      await actor.release(await this.hold(actor, this.key(`first-${actor.name}`), { ttlMs }));
   }
 
   /** What is there before the play is no leak of it. */

@@ -57,6 +57,7 @@ export const majorityLost: Play = {
     const [holder, waiter] = await cast(stage);
     // they have just started, and what they do for the first time takes them longer than the margin of a short lease
     const ttlMs = 5 * stage.ttlMs;
+    await stage.beginSessions([holder], ttlMs);
     const lock = await stage.hold(holder, stage.key(), { ttlMs });
     await holder.with('write', lock);
     const waiting = await stage.wait(waiter);
