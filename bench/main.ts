@@ -71,7 +71,9 @@ async function run(rig: Rig, title: string): Promise<Report> {
   return { machine: title, sections };
 }
 
-const servers = await Servers.start(chosen(disciplines).map(({ server = 'redis' }) => server));
+const servers = await Servers.start(
+  chosen(disciplines).flatMap(({ server = 'redis', moreServers = [] }) => [server, ...moreServers]),
+);
 const rig = new Rig(servers, options.quick);
 try {
   const title = machine(servers);

@@ -5,6 +5,7 @@ import { MariadbServer } from '../test/support/mariadb-server.js';
 import { PostgresServer } from '../test/support/postgres-server.js';
 import { RedisQuorum } from '../test/support/redis-quorum.js';
 import { RedisServer } from '../test/support/redis-server.js';
+import { until } from '../test/support/until.js';
 import { ZookeeperServer } from '../test/support/zookeeper-server.js';
 import type { ServerName } from './contestants/contestant.js';
 import { setApart } from './cores.js';
@@ -26,6 +27,7 @@ interface Server {
 
 const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   redis: startRedis,
+  replicated: startReplicated,
   quorum: startQuorum,
   postgres: startPostgres,
   mariadb: startMariadb,
@@ -103,6 +105,23 @@ async function startRedis(): Promise<Server> {
     title: `Redis ${/redis_version:(\S+)/.exec(info)?.[1] ?? 'unknown'}`,
     apart: setApart(processId),
     stop: () => server.stop(),
+  };
+}
+
+async function startReplicated(): Promise<Server> {
+  const pair = await RedisQuorum.start(2, ['--repl-diskless-sync-delay', '0']);
+  const { servers } = pair;
+  const primary = pair.server(0);
+  await pair.server(1).call('REPLICAOF', '127.0.0.1', primary.port);
+  const isOnline = async (): Promise<boolean> =>
+    String(await primary.call('INFO', 'replication')).includes('state=online');
+  await until(isOnline, 'the replica');
+  return {
+    url: primary.url,
+    processIds: servers.map(({ processId }) => processId),
+    title: 'one with a replica',
+    apart: servers.every(({ processId }) => setApart(processId)),
+    stop: () => pair.stop(),
   };
 }
 

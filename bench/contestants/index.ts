@@ -2,6 +2,7 @@ import { idOf, type Contestant, type Field } from './contestant.js';
 import { databases } from './databases.js';
 import { etcdctl, onEtcd } from './etcd.js';
 import { onQuorum } from './quorum.js';
+import { safeties } from './safeties.js';
 import { onZookeeper, watch } from './zookeeper.js';
 
 export const interlock: Contestant = {
@@ -89,6 +90,7 @@ const everybody = [
   blpop,
   watch,
   etcdctl,
+  ...safeties,
   ...fields.flatMap((field) => field.contestants),
 ];
 

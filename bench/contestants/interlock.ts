@@ -4,3 +4,5 @@ import { through } from './lock-service.js';
 export const openInterlock = through((url) => redis(url));
 
 export const openWithTurns = through((url) => redis(url), { turns: '5ms' });
+
+export const openReplicated = through((url) => redis(url, { replicas: 1 }));

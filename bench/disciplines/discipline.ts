@@ -9,6 +9,7 @@ export interface Discipline {
   readonly entries: readonly Entry[];
   /** What it needs beside Redis. */
   readonly server?: ServerName;
+  readonly moreServers?: readonly ServerName[];
   /**
    * A round is made of so many turns of each entry; default 1. The shorter a turn, the more alike are the
    * circumstances of those who are compared.

@@ -14,6 +14,7 @@ import { imports, ownImports } from './imports.js';
 import { queues } from './queues.js';
 import { onFiveNodes } from './quorum.js';
 import { renewals } from './renewal.js';
+import { safety } from './safety.js';
 import { keysInTurn, sequential } from './sequential.js';
 import { signal } from './signal.js';
 import { start, startNest } from './start.js';
@@ -39,6 +40,7 @@ export const disciplines: readonly Discipline[] = [
   startNest,
   imports,
   ownImports,
+  safety,
   ...onFiveNodes,
   ...inDatabases,
   ...onZookeeper,

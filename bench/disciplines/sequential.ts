@@ -1,7 +1,7 @@
-import { idOf, type Field } from '../contestants/contestant.js';
+import { idOf, type Contestant, type Field } from '../contestants/contestant.js';
 import { onRedis } from '../contestants/index.js';
 import { callsColumn, spreadColumns, timesColumn, timesOf } from './columns.js';
-import { entriesOf, type Discipline } from './discipline.js';
+import { entriesOf, type Discipline, type Entry } from './discipline.js';
 
 export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller', limit: 1.1 });
 
@@ -13,18 +13,22 @@ export const keysInTurn = sequentialOf(onRedis, {
   sharesCores: true,
 });
 
-interface Terms {
-  readonly name: string;
-  readonly title: string;
-  /** Of what we take, in times of `bare`. */
-  readonly limit: number;
+interface Manner {
+  /** So many are taken in turn. */
   readonly keys?: number;
   readonly sharesCores?: boolean;
 }
 
+interface Terms extends Manner {
+  readonly name: string;
+  readonly title: string;
+  /** Of what we take, in times of `bare`. */
+  readonly limit: number;
+}
+
 export function sequentialOf(
   { contestants, server }: Field,
-  { name, title, limit, keys = 1, sharesCores = false }: Terms,
+  { name, title, limit, ...manner }: Terms,
 ): Discipline {
   return {
     name,
@@ -41,14 +45,21 @@ export function sequentialOf(
         limit,
       },
     ],
-    entries: entriesOf(contestants, async (contestant, rig) => {
-      const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.soloist(contestant));
-      const times = rig.size(300);
-      const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys };
-      // whoever had no turn for a while is slow at first
-      await replica.ask('pace', { ...terms, times: rig.size(100) });
-      const { typicalMs, calls } = await replica.ask('pace', terms);
-      return { values: [typicalMs * 1000], calls, acquisitions: times };
-    }),
+    entries: pacesOf(contestants, manner),
   };
+}
+
+export function pacesOf(
+  contestants: readonly Contestant[],
+  { keys = 1, sharesCores = false }: Manner = {},
+): readonly Entry[] {
+  return entriesOf(contestants, async (contestant, rig) => {
+    const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.soloist(contestant));
+    const times = rig.size(300);
+    const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys };
+    // whoever had no turn for a while is slow at first
+    await replica.ask('pace', { ...terms, times: rig.size(100) });
+    const { typicalMs, calls } = await replica.ask('pace', terms);
+    return { values: [typicalMs * 1000], calls, acquisitions: times };
+  });
 }

@@ -110,6 +110,7 @@ test('every contestant has figures in every kind of discipline, or a reason, and
     ['start', everybody],
     ['start-nest', ['without locks', 'LockModule, memory', 'LockModule, redis']],
     ['import-own', ['nestjs-interlock to @nestjs/core', 'nestjs-interlock/redis to ioredis']],
+    ['safety', ['one primary', 'replicas: 1', 'five masters']],
     ...['sequential', 'hand-off', 'herd'].map((name) => [`quorum-${name}`, onQuorum]),
     ['quorum-minority', ['interlock', 'interlock, unfenced']],
     ...inDatabases,
