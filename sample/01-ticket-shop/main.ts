@@ -54,6 +54,8 @@ async function stageFor(
       throw new FlagError('The backend etcd starts a server itself; leave --url away.');
     return processStage([await startEtcd(cleanup)], store, locked, cleanup);
   }
+  if (flags.backend !== undefined && !['memory', 'redis'].includes(flags.backend))
+    throw new FlagError(`There is no backend "${flags.backend}" here; use memory, redis, redlock or etcd.`);
   const redisUrl = await redisFor(flags, cleanup);
   return redisUrl === undefined
     ? embeddedStage(store, locked, cleanup)

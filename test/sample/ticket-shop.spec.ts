@@ -72,6 +72,16 @@ describe('The ticket shop', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
+  it('sells each seat exactly once over five servers of their own, of which two are stopped', async () => {
+    const { code, output } = await samples.start('--backend', 'redlock').run;
+
+    expect(output).toContain('2 lock servers are stopped');
+    expect(output).toContain('sold exactly once   20 of 20 seats');
+    expect(output).toContain('✔ Every seat was sold exactly once.');
+    expect(code).toBe(0);
+    expect(await samples.leftovers()).toEqual([]);
+  });
+
   it('sells each seat exactly once, with three processes and an etcd of their own', async () => {
     const { code, output } = await samples.start('--backend', 'etcd').run;
 
@@ -109,7 +119,7 @@ describe('The ticket shop', () => {
   });
 
   it.each([
-    [['--backend', 'mongo'], 'There is no backend "mongo" here; use memory or redis.'],
+    [['--backend', 'mongo'], 'There is no backend "mongo" here; use memory, redis, redlock or etcd.'],
     [['--fast'], "Unknown option '--fast'."],
     [
       ['--url', 'localhost'],
