@@ -151,7 +151,8 @@ describe('whoever waits', () => {
     const place = waiting(await waiter.backend.claim(claim));
     waiter.wire.deaf = true;
     await holder.backend.release(grant);
-    await called(waiter.backend, claim);
+    // a waiter shows life three times a second, and the first sign has to find it out
+    expect(await waiter.backend.stay!([claim])).toEqual([true]);
     granted(await place.retry());
     await until(() => waiter.wire.unheard > 0, 'the event that does not come');
   });

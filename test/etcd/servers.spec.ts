@@ -199,3 +199,28 @@ describe('three members', () => {
     await trial.stopAll();
   });
 });
+
+it('a holder and a waiter leave a member that answers them, but has lost the others', async () => {
+  await using cluster = await EtcdCluster.startDivisible();
+  const leader = await cluster.leader();
+  const [asked, other] = await cluster.followers();
+  const url = [asked, other, leader].map((server) => server!.url).join(',');
+  const [holder, waiter] = [0, 1].map(() => new Locks(etcd(url), { prefix: 'apart', ttl: '6s' }));
+  // both ask the first one
+  const random = jest.spyOn(Math, 'random').mockReturnValue(0);
+  await Promise.all([holder!.start(), waiter!.start()]);
+  random.mockRestore();
+  try {
+    const lease = await holder!.acquire('k');
+    const next = waiter!.acquire('k', { wait: '60s' });
+    await until(async () => (await holder!.inspect('k'))?.waiting === 1, 'the waiter');
+    await cluster.cutOff(asked!);
+    await until(async () => JSON.stringify(await holder!.health()).includes('it has no leader'), 'its word');
+    await sleep(6_000);
+    expect(lease.signal.aborted).toBe(false);
+    expect(await lease.release()).toBe(true);
+    expect((await next).fence).toBeGreaterThan(lease.fence);
+  } finally {
+    await Promise.all([holder!.stop(), waiter!.stop()]);
+  }
+});

@@ -14,6 +14,7 @@ import {
 import { Locks } from '../../lib/core/locks.js';
 import { isGrant } from '../../lib/seam/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
+import { RedisClusterWorld } from '../support/redis-cluster.js';
 import { RedisQuorum } from '../support/redis-quorum.js';
 import { until } from '../support/until.js';
 import { Wire } from '../support/wire.js';
@@ -287,4 +288,28 @@ describe('of nodes that forget everything when they are restarted', () => {
     const { backend } = await trial.start(quorum.backend({ durable: true, maxTtl: '1h' }));
     expect(await backend.nodes()).toEqual(Array(3).fill(expect.objectContaining({ state: 'down' })));
   });
+});
+
+it('[44, 45] a node may be a cluster, whose vote decides while another node is away', async () => {
+  quorum = await RedisQuorum.start(2);
+  const world = await RedisClusterWorld.start();
+  try {
+    const nodes = [...quorum.urls, { cluster: world.nodes }];
+    const [one, other] = [
+      await serve({ nodes, maxTtl: '3s' }, 3_000),
+      await serve({ nodes, maxTtl: '3s' }, 3_000),
+    ];
+    await quorum.server(0).kill();
+    // in all slots
+    const keys = Array.from({ length: 12 }, (_, nth) => `key-${nth}`);
+    const lease = await one.acquire(keys, { wait: '30s' });
+    await lease.extend('3s');
+    for (const key of keys) expect(await other.tryAcquire(key)).toBeNull();
+    const next = other.acquire(keys, { wait: '30s' });
+    expect(await lease.release()).toBe(true);
+    expect((await next).fence).toBeGreaterThan(lease.fence);
+  } finally {
+    await Promise.all(services.splice(0).map((locks) => locks.stop()));
+    await world.stop();
+  }
 });

@@ -1,7 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LeaderService, LockService, ShardService, type Duration } from 'nestjs-interlock';
+import { etcd } from 'nestjs-interlock/etcd';
 import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { EtcdServer } from '../support/etcd-server.js';
 import { RedisServer } from '../support/redis-server.js';
 import { until } from '../support/redis-trial.js';
 import { ZookeeperServer } from '../support/zookeeper-server.js';
@@ -18,10 +20,11 @@ interface Replica {
 const WORLDS = [
   { name: 'Redis', Server: RedisServer, backend: redis },
   { name: 'ZooKeeper', Server: ZookeeperServer, backend: zookeeper },
+  { name: 'etcd', Server: EtcdServer, backend: etcd },
 ];
 
 describe.each(WORLDS)('on $name', ({ Server, backend }) => {
-  let server: RedisServer | ZookeeperServer;
+  let server: RedisServer | ZookeeperServer | EtcdServer;
   const open: Replica[] = [];
   beforeAll(async () => {
     server = await Server.start();

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { findEtcd } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
 import { freePort } from './guarded-process.js';
+import { PeerRoad } from './peer-road.js';
 
 /** It does not mind. */
 const USER = 'root';
@@ -16,6 +17,8 @@ interface Member {
   readonly name: string;
   readonly port: number;
   readonly peerPort: number;
+  /** Where the others do not come straight to its port. */
+  readonly road?: PeerRoad;
 }
 
 /** A real etcd server on a free port and in a scratch folder. */
@@ -159,8 +162,8 @@ export class EtcdServer extends DatabaseServer {
         `--listen-client-urls=${client}`,
         `--advertise-client-urls=${client}`,
         `--listen-peer-urls=${peer}`,
-        `--initial-advertise-peer-urls=${peer}`,
-        `--initial-cluster=${this.cluster.map((one) => `${one.name}=http://127.0.0.1:${one.peerPort}`).join(',')}`,
+        `--initial-advertise-peer-urls=${peerUrlOf(this.member)}`,
+        `--initial-cluster=${this.cluster.map((one) => `${one.name}=${peerUrlOf(one)}`).join(',')}`,
         // the shortest leases are a second long then
         '--heartbeat-interval=50',
         '--election-timeout=500',
@@ -179,13 +182,30 @@ export class EtcdServer extends DatabaseServer {
 
 /** Three servers that agree among themselves. */
 export class EtcdCluster implements AsyncDisposable {
-  private constructor(readonly servers: readonly EtcdServer[]) {}
+  private constructor(
+    readonly servers: readonly EtcdServer[],
+    private readonly roads: readonly PeerRoad[],
+  ) {}
 
   static async start(...settings: string[]): Promise<EtcdCluster> {
-    const members: Member[] = [];
-    for (const name of ['one', 'two', 'three']) members.push(await newMember(name));
+    return EtcdCluster.of(await threeMembers(), settings);
+  }
+
+  /** One that knows `cutOff`. */
+  static async startDivisible(): Promise<EtcdCluster> {
+    const withRoad = async (one: Member): Promise<Member> => ({
+      ...one,
+      road: await PeerRoad.to(one.peerPort),
+    });
+    return EtcdCluster.of(await Promise.all((await threeMembers()).map(withRoad)), []);
+  }
+
+  private static async of(members: readonly Member[], settings: readonly string[]): Promise<EtcdCluster> {
     const servers = await Promise.all(members.map((member) => EtcdServer.make(member, members, settings)));
-    const cluster = new EtcdCluster(servers);
+    const cluster = new EtcdCluster(
+      servers,
+      members.flatMap(({ road }) => road ?? []),
+    );
     // none of them serves before there are two
     await Promise.all(servers.map((server) => server.begin()));
     await cluster.untilUp();
@@ -207,11 +227,18 @@ export class EtcdCluster implements AsyncDisposable {
     return this.servers.filter((server) => server !== leader);
   }
 
+  /** It and the others hear nothing of each other any more; clients reach all of them still. */
+  async cutOff(server: EtcdServer): Promise<void> {
+    const id = await server.id();
+    this.roads.forEach((road, nth) => road.bar((from) => from === id || this.servers[nth] === server));
+  }
+
   async untilUp(): Promise<void> {
     await Promise.all(this.servers.map((server) => server.untilUp()));
   }
 
   async stop(): Promise<void> {
+    for (const road of this.roads) road.stop();
     await Promise.all(this.servers.map((server) => server.stop()));
   }
 
@@ -222,6 +249,14 @@ export class EtcdCluster implements AsyncDisposable {
 
 async function newMember(name: string): Promise<Member> {
   return { name, port: await freePort(), peerPort: await freePort() };
+}
+
+async function threeMembers(): Promise<Member[]> {
+  return [await newMember('one'), await newMember('two'), await newMember('three')];
+}
+
+function peerUrlOf({ road, peerPort }: Member): string {
+  return `http://127.0.0.1:${road?.port ?? peerPort}`;
 }
 
 function programs(): { etcd: string; etcdctl: string } {

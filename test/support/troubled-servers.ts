@@ -5,6 +5,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { EtcdCluster } from './etcd-server.js';
+import { freePort } from './guarded-process.js';
 import { MariadbServer } from './mariadb-server.js';
 import { PostgresServer } from './postgres-server.js';
 import { RedisClusterWorld } from './redis-cluster.js';
@@ -120,7 +121,7 @@ function oneRedis(): TroubledServers {
       'the server takes no writes': {
         is: 'down',
         says: /\(replica\): it is a replica, which takes no writes/,
-        begin: () => server.call('REPLICAOF', '127.0.0.1', 1),
+        begin: async () => server.call('REPLICAOF', '127.0.0.1', await freePort()),
         end: () => server.call('REPLICAOF', 'NO', 'ONE'),
       },
     },

@@ -146,7 +146,15 @@ export class ZookeeperServer extends DatabaseServer {
 export class ZookeeperEnsemble implements AsyncDisposable {
   private constructor(readonly servers: readonly ZookeeperServer[]) {}
 
-  static async start(...settings: string[]): Promise<ZookeeperEnsemble> {
+  static start(...settings: string[]): Promise<ZookeeperEnsemble> {
+    return ZookeeperEnsemble.startWith([], settings);
+  }
+
+  /** @param properties of Java, as in `readonlymode.enabled=true` */
+  static async startWith(
+    properties: readonly string[],
+    settings: readonly string[] = [],
+  ): Promise<ZookeeperEnsemble> {
     const members: Member[] = [];
     for (const id of [1, 2, 3])
       members.push({ id, port: await freePort(), peerPort: await freePort(), votePort: await freePort() });
@@ -154,7 +162,7 @@ export class ZookeeperEnsemble implements AsyncDisposable {
       ({ id, peerPort, votePort }) => `server.${id}=127.0.0.1:${peerPort}:${votePort}`,
     );
     const servers = await Promise.all(
-      members.map((member) => ZookeeperServer.make(member.port, [...list, ...settings], member)),
+      members.map((member) => ZookeeperServer.make(member.port, [...list, ...settings], member, properties)),
     );
     const ensemble = new ZookeeperEnsemble(servers);
     // none of them serves before there are two

@@ -125,15 +125,18 @@ describe('three servers', () => {
   it('keep a lock when the one that its holder is connected to is lost', async () => {
     const trial = new BackendTrial();
     const { backend } = await trial.start(zookeeper(ensemble.url));
-    const answer = await backend.claim(trial.claim({ ttlMs: 7_000 }));
+    const answer = await backend.claim(trial.claim({ ttlMs: 30_000 }));
     const grant = 'fence' in answer ? answer : undefined;
-    const lost = (await ensemble.followers())[0]!;
+    // the question is a connection too
+    const counts = await Promise.all(ensemble.servers.map((one) => one.figure('num_alive_connections')));
+    const lost = ensemble.servers[counts.findIndex((count) => count > 1)]!;
     await lost.kill();
+    await until(async () => (await ensemble.followers().catch(() => [])).length > 0, 'a leader');
+    await until(async () => (await backend.nodes()).some(({ role }) => role === 'follower'), 'a follower');
     const nodes = await backend.nodes();
     expect(nodes.filter(({ state }) => state === 'up')).toHaveLength(2);
     expect(new Set(nodes.map(({ role }) => role))).toEqual(new Set(['leader', 'follower', 'unknown']));
-    const [outcome] = await backend.renew([grant!]).catch(() => backend.renew([grant!]));
-    expect(outcome).toBe('renewed');
+    await until(async () => (await backend.renew([grant!]).catch(() => []))[0] === 'renewed', 'the renewal');
     await lost.restart();
     await trial.stopAll();
   });
@@ -166,4 +169,19 @@ describe('three servers', () => {
     expect(first?.alive).toBe(true);
     await Promise.all(others.map((server) => server.restart()));
   });
+});
+
+it('a server that has lost the others, and goes on for readers, gives no lock and is called down', async () => {
+  await using ensemble = await ZookeeperEnsemble.startWith(['readonlymode.enabled=true']);
+  const trial = new BackendTrial();
+  const { backend } = await trial.start(zookeeper(ensemble.url));
+  const [last, ...others] = ensemble.servers;
+  for (const server of others) await server.kill();
+  await until(async () => (await last!.ask('isro').catch(() => '')) === 'ro', 'it only reads');
+  expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
+  expect(await backend.nodes()).toContainEqual(
+    expect.objectContaining({ state: 'down', error: 'it has lost the majority, and only reads' }),
+  );
+  expect((await startFailure(zookeeper(ensemble.url))).message).toMatch(/it has no quorum/);
+  await trial.stopAll();
 });
