@@ -19,6 +19,7 @@ import {
 } from 'nestjs-interlock/opentelemetry';
 import type { HeldLease } from '../../lib/core/holding/lease.js';
 import type { Terms } from '../../lib/core/options.js';
+import { runnerOf } from '../../lib/locks/runner-of.js';
 import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { Reader } from '../support/telemetry-ledger.js';
@@ -171,6 +172,24 @@ describe('the metrics', () => {
     expect(await points('interlock.cleanups')).toEqual([
       [{ 'interlock.state': 'owed' }, 1],
       [{ 'interlock.state': 'paid' }, 1],
+    ]);
+  });
+
+  it('count the jobs that failed or were missed, by job and outcome', async () => {
+    instrument();
+    const failure = {
+      type: 'job-failed',
+      job: 'nightly',
+      run: 'any',
+      error: '',
+      attempt: 1,
+      cause: 'cron',
+    } as const;
+    for (const outcome of ['failed', 'missed', 'failed'] as const)
+      runnerOf(locks).announce({ ...failure, outcome });
+    expect(await points('interlock.job.failures')).toEqual([
+      [{ 'interlock.job': 'nightly', 'interlock.outcome': 'failed' }, 2],
+      [{ 'interlock.job': 'nightly', 'interlock.outcome': 'missed' }, 1],
     ]);
   });
 

@@ -1,7 +1,7 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { LockModule, memory, type LockBackend } from 'nestjs-interlock';
+import { LockModule, LockService, memory, type LockBackend } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
 import { Gate } from '../support/gate.js';
 import { guardedApp } from '../support/guarded-app.js';
@@ -78,6 +78,47 @@ describe('@Consumes', () => {
     await expect(queues.push('mail', 'late')).rejects.toThrow(
       'Could not push to the queue mail: the application is closed, and with it its queues.',
     );
+  });
+
+  /** One message whose way from the server ends when the gate opens. */
+  async function withLateMessage() {
+    const gate = new Gate();
+    const take = QueueService.prototype.take;
+    const late: Message[] = [];
+    const spy = jest.spyOn(QueueService.prototype, 'take').mockImplementation(async function (
+      this: QueueService,
+      ...given
+    ) {
+      const message = await take.apply(this, given);
+      if (message && late.push(message) === 1) await gate.opened;
+      return message;
+    });
+    const started = await guardedApp({ imports, providers: [Mails] });
+    await started.app.get(QueueService).push('mail', '1');
+    await started.clock.settle();
+    spy.mockRestore();
+    return { ...started, gate, message: late[0]!, mails: started.app.get(Mails) };
+  }
+
+  it('does not begin with a message that stopped being its own on the way [8]', async () => {
+    const { app, clock, gate, message, mails } = await withLateMessage();
+    clock.skip(60_000);
+    await clock.advance(5_000);
+    expect(message.signal.aborted).toBe(true);
+    gate.open();
+    await clock.settle();
+    expect(mails.sent).toEqual(['1:2']);
+    await app.close();
+  });
+
+  it('hands back what comes when the application closes, and does not begin with it [7]', async () => {
+    const { app, clock, gate, message, mails } = await withLateMessage();
+    const handBack = jest.spyOn(message, 'handBack');
+    await app.get(LockService).onModuleDestroy();
+    gate.open();
+    await clock.settle();
+    expect([mails.sent, handBack.mock.calls.length]).toEqual([[], 1]);
+    expect(await app.get(QueueService).take('mail', { wait: 0 })).toMatchObject({ data: '1', deliveries: 1 });
   });
 
   it('is refused on what is no method, and with options that there are not', () => {

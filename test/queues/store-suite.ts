@@ -328,6 +328,30 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await again()).toMatchObject([{ duplicate: false }]);
     });
 
+    it('names the first of two with the same id while that one is delayed, or dead [14]', async () => {
+      for (const given of [{ delayMs: LONG_MS }, {}]) {
+        const dedupe = { id: JSON.stringify(given), ttlMs: LONG_MS };
+        const first = await a.push('1', { dedupe, ...given });
+        if (!given.delayMs) await b.end(await b.take(), 'bury');
+        expect(await a.push('2', { dedupe })).toBe(first);
+      }
+      expect(await a.store.count(queue)).toMatchObject({ waiting: 0, delayed: 1, dead: 1 });
+    });
+
+    it('keeps a dead letter for its time from when it died, however old it was [13]', async () => {
+      const rules = { keepDeadMs: 4 * SHORT_MS };
+      const buryOne = async (): Promise<void> => {
+        const { id, fence } = (await b.take(LONG_MS, rules))!;
+        await b.serve({ endings: [{ how: 'bury', id, fence, delayMs: 0, reason: '' }] }, rules);
+      };
+      for (const data of ['1', '2']) await a.push(data, {}, rules);
+      await buryOne();
+      await options.wait(4 * SHORT_MS + 50);
+      await buryOne();
+      await a.store.redrive(a.rules(rules), 9);
+      expect(await b.data()).toBe('2');
+    });
+
     it('refuses what has no room, as a whole, and never what comes back [16, 17]', async () => {
       const rules = { maxLength: 2 };
       const batch = ['1', '2', '3'].map((data) => a.arrival(data));

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { LockService, OncePerTick, OnJobFailed, type JobRecord, type LockEvent } from 'nestjs-interlock';
+import { OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
 import { JobApps, jobsOf, story } from '../support/job-apps.js';
 
 let apps: JobApps;
@@ -57,12 +57,12 @@ describe('a tick at which no replica lived', () => {
     await apps.leapTo('2026-06-01T03:05:00Z');
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
-    const events: LockEvent[] = [];
-    for (const { app } of [one, two])
-      app.get(LockService).events$.subscribe((event) => void events.push(event));
     await apps.pass(10_000);
     expect(ran).toEqual([]);
     expect(await story(one, 'Reports.nightly')).toEqual(['03:00:00 cron 1 missed']);
+    expect([...one.events, ...two.events].filter(({ type }) => type === 'job-failed')).toMatchObject([
+      { job: 'Reports.nightly', outcome: 'missed' },
+    ]);
     expect(told).toMatchObject([
       {
         outcome: 'missed',
@@ -71,14 +71,17 @@ describe('a tick at which no replica lived', () => {
     ]);
   });
 
-  it('has a run for each with misfire: all, up to a hundred', async () => {
+  it.each([
+    { ticks: 5, back: '00:05:10', runs: 5 },
+    { ticks: 300, back: '05:00:10', runs: 100 },
+  ])('has $runs runs for $ticks with misfire: all', async ({ back, runs }) => {
     const Reports = release('* * * * *', 'all');
     await apps.stop(await apps.start(Reports));
-    await apps.leapTo('2026-06-01T00:05:10Z');
+    await apps.leapTo(`2026-06-01T${back}Z`);
     await apps.start(Reports);
     await apps.start(Reports);
-    await apps.pass(20_000);
-    expect(ran).toHaveLength(5);
+    await apps.pass(40_000);
+    expect(ran).toHaveLength(runs);
   });
 
   it('has one run with misfire: last, though the ticks are so close that the last ones may come still', async () => {

@@ -147,6 +147,9 @@ describe('what is kept of a job', () => {
     // counters gain a digit
     expect(Math.max(...lengths)).toBeLessThan(1.02 * Math.max(...lengths.slice(0, 300)));
     const runs = await jobsOf(one).runs('Pulse.beat', { limit: 100 });
-    expect(runs.map(({ outcome }) => outcome)).toEqual([...Array.from({ length: 20 }, () => 'done'), 'failed']);
+    expect(runs.map(({ outcome }) => outcome)).toEqual([
+      ...Array.from({ length: 20 }, () => 'done'),
+      'failed',
+    ]);
   });
 });

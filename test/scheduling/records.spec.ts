@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
-import { Cron } from '@nestjs/schedule';
-import { OncePerTick } from 'nestjs-interlock';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { LockModule, memory, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
 import { MemoryJournal } from '../../lib/jobs/records/memory-journal.js';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/guarded-app.js';
@@ -113,5 +114,64 @@ describe('the record of a job', () => {
     gate.open();
     await turns(10);
     expect(await story(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 done']);
+  });
+
+  it('calls a run timed-out that took longer than atMost, and tells the listeners of that job alone', async () => {
+    const told: string[] = [];
+    class Limited {
+      @Cron('0 * * * *', { name: 'limited' })
+      @OncePerTick({ atMost: '5s' })
+      async limited(): Promise<void> {
+        await gate.opened;
+      }
+
+      @OnJobFailed('Limited.limited')
+      ofThis({ outcome }: JobRecord): void {
+        told.push(outcome);
+      }
+
+      @OnJobFailed('Reports.failing')
+      ofAnother(): void {
+        told.push('another');
+      }
+    }
+    const one = await apps.start(Limited, Reports);
+    await apps.passUntil('2026-06-01T12:00:00Z');
+    await apps.fire('limited', one);
+    await apps.pass(6_000);
+    gate.open();
+    await turns(10);
+    expect(await story(one, 'Limited.limited')).toEqual(['12:00:00 cron 1 timed-out']);
+    expect(told).toEqual(['timed-out']);
+  });
+
+  it.each([
+    { settings: { records: false }, why: 'LockModule has records: false' },
+    {
+      settings: { backend: Object.assign(memory(), { link: undefined }) },
+      why: 'the backend "memory" keeps none',
+    },
+  ])('is missed at the start by a job that needs it, where $why', async ({ settings, why }) => {
+    class Retried {
+      @Cron('0 * * * *')
+      @OncePerTick({ retry: { times: 1 } })
+      async report(): Promise<void> {}
+    }
+    const imports = [LockModule.forRoot(settings), ScheduleModule.forRoot()];
+    const module = await Test.createTestingModule({ imports, providers: [Retried] }).compile();
+    const app = module.createNestApplication({ logger: false });
+    await expect(app.init()).rejects.toThrow(
+      `Retried.report has the option retry, which goes by the records of jobs, and ${why}`,
+    );
+    await app.close();
+  });
+
+  it('is not begun with a time zone that there is not: the start fails, and says so', async () => {
+    class Elsewhere {
+      @Cron('0 * * * *', { timeZone: 'Europe/Atlantis' })
+      @OncePerTick()
+      async report(): Promise<void> {}
+    }
+    await expect(apps.start(Elsewhere)).rejects.toThrow(/time ?zone/i);
   });
 });
