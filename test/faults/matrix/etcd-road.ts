@@ -7,6 +7,8 @@ const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;
 
 /** A wire to each of the members. */
 export class EtcdRoad implements Road {
+  private readonly revoked = new Set<string>();
+
   private constructor(
     private readonly wires: readonly Wire[],
     private readonly servers: readonly EtcdServer[],
@@ -54,11 +56,14 @@ export class EtcdRoad implements Road {
 
   /** Revokes all leases by which something was put this way, as an administrator would. */
   async endSessions(): Promise<void> {
-    const leases = new Set(this.wires.flatMap((wire) => [...leasesOn(wire)]));
+    const seen = new Set(this.wires.flatMap((wire) => [...leasesOn(wire)]));
+    // each takes a process, whose time would count as that of the locks
+    const leases = [...seen].filter((id) => !this.revoked.has(id));
+    for (const id of leases) this.revoked.add(id);
     // some have ended by themselves
     const revoke = async (id: string): Promise<unknown> =>
       this.servers[0]?.ctl('lease', 'revoke', id).catch(() => undefined);
-    await Promise.all([...leases].map(revoke));
+    await Promise.all(leases.map(revoke));
   }
 
   mend(): void {
