@@ -866,21 +866,26 @@ function sharing(scene: Scene): void {
 
   scene('[42] permits never exceed the maximum, and a large request is not starved', async (stage) => {
     const services = await stage.all(3);
-    const endMs = performance.now() + 1_000;
-    const small = Array.from({ length: 9 }, async (_, n) => {
-      while (performance.now() < endMs) {
-        const take = 1 + (n % 2);
-        await stage.using(services[n % 3]!, 'k', { permits: 4, take, wait: '10s', ttl: '5s' }, () =>
-          sleep(2),
-        );
+    const terms = { permits: 4, wait: '30s', ttl: '5s' } as const;
+    let served = 0;
+    let isOver = false;
+    const keepAsking = async (n: number): Promise<void> => {
+      for (;;) {
+        await stage.using(services[n % 3]!, 'k', { ...terms, take: 1 + (n % 2) }, () => sleep(2));
+        served++;
+        if (isOver) return;
       }
-    });
-    await sleep(100);
-    const { tookMs } = await timed(() =>
-      stage.using(services[0]!, 'k', { permits: 4, take: 4, wait: '10s', ttl: '5s' }, () => sleep(2)),
-    );
-    await Promise.all(small);
-    expect(tookMs).toBeLessThan(SLACK_MS);
+    };
+    const askForAll = async (): Promise<number> => {
+      await until(() => served >= 50, 'a crowd of small ones', 60_000);
+      const before = served;
+      await stage.using(services[0]!, 'k', { ...terms, take: 4 }, () => sleep(2));
+      return served - before;
+    };
+    const large = askForAll().finally(() => (isOver = true));
+    const [meanwhile] = await Promise.all([large, ...Array.from({ length: 9 }, (_, n) => keepAsking(n))]);
+    // nine were there before it, and some come again while it moves up in its own process
+    expect(meanwhile).toBeLessThan(100);
   });
 
   scene("[42] dead holders' permits return at expiry", async (stage) => {
