@@ -9,12 +9,14 @@ import { guardedApp } from '../support/guarded-app.js';
 @Injectable()
 class Mails {
   readonly sent: string[] = [];
+  begun = 0;
   atOnce = 0;
   most = 0;
   gate: Gate | undefined;
 
   @Consumes('mail', { concurrency: 3 })
   async send({ data, deliveries, signal }: Message<string>): Promise<void> {
+    this.begun++;
     expect(signal.aborted).toBe(false);
     this.most = Math.max(this.most, ++this.atOnce);
     await this.gate?.opened;
@@ -107,7 +109,7 @@ describe('@Consumes', () => {
     expect(message.signal.aborted).toBe(true);
     gate.open();
     await clock.settle();
-    expect(mails.sent).toEqual(['1:2']);
+    expect([mails.begun, mails.sent]).toEqual([1, ['1:2']]);
     await app.close();
   });
 
