@@ -66,6 +66,8 @@ class Tally {
 /** Sends signals, and learns whom they reach. */
 export class Dispatch {
   private readonly tallies = new Map<string, Tally>();
+  private readonly nonce = randomBytes(12).toString('base64url');
+  private ids = 0;
 
   /** @param patienceMs how long it is worth waiting for the answers to a signal */
   constructor(
@@ -85,14 +87,14 @@ export class Dispatch {
 
   /** @returns how many have said in time that they have heard it */
   async toAll(signal: Outgoing): Promise<number> {
-    return (await this.send(newId(), signal, false)).reached;
+    return (await this.send(this.newId(), signal, false)).reached;
   }
 
   /** @returns whether somebody has it */
   async toOne(signal: Outgoing): Promise<boolean> {
     const endMs = this.clock.now() + this.patienceMs;
     for (;;) {
-      const id = newId();
+      const id = this.newId();
       const tally = await this.send(id, signal, true);
       if (tally.reached > 0) return true;
       if (!tally.cameBack) return this.isTaken(id, signal.name);
@@ -100,9 +102,13 @@ export class Dispatch {
     }
   }
 
+  private newId(): string {
+    return this.nonce + (this.ids++).toString(36);
+  }
+
   /** Whoever has not taken it by now will not have it any more. */
   private async isTaken(id: string, name: string): Promise<boolean> {
-    const sender = newId();
+    const sender = this.newId();
     return this.insist(`take back the signal ${quote(name)}`, async (server) => {
       return (await server.take(id, sender)) === 'gone';
     });
@@ -174,6 +180,3 @@ export class Dispatch {
   }
 }
 
-function newId(): string {
-  return randomBytes(12).toString('base64url');
-}

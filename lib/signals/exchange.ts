@@ -39,7 +39,8 @@ export class Exchange {
     await this.server();
   }
 
-  async wait(patterns: readonly string[], needsAll: boolean, terms: WaitTerms): Promise<readonly Signal[]> {
+  /** @throws at once, when the signal has aborted or the application is closing */
+  wait(patterns: readonly string[], needsAll: boolean, terms: WaitTerms): Promise<readonly Signal[]> {
     if (terms.signal?.aborted) throw terms.signal.reason;
     this.assertOpen();
     return waitFor(patterns, needsAll, terms, this.attendance, this.access.settings.clock);

@@ -8,7 +8,12 @@ import {
   type Visit,
 } from './signal-server.js';
 
-type Run = { readonly what: string; readonly script: string; readonly given: readonly (string | number)[] };
+interface Run {
+  readonly what: string;
+  readonly script: string;
+  readonly given: readonly (string | number)[];
+  readonly tells?: boolean;
+}
 
 /** Signals on Redis. All that they keep shares a slot, because a signal and a pattern have to find each other. */
 export class RedisSignals implements SignalServer {
@@ -50,7 +55,7 @@ export class RedisSignals implements SignalServer {
   async post({ id, names, letter, isForOne, rememberMs, patienceMs }: Posting): Promise<readonly string[]> {
     const flags = [rememberMs, isForOne ? 1 : 0, patienceMs, this.link.isDivided ? 1 : 0, MOST_OWED_BYTES];
     const given = [id, letter, ...flags, ...names];
-    return (await this.run({ what: 'send a signal', script: scripts.post, given })) as string[];
+    return (await this.run({ what: 'send a signal', script: scripts.post, given, tells: true })) as string[];
   }
 
   async take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
@@ -63,7 +68,7 @@ export class RedisSignals implements SignalServer {
     this.address.close();
   }
 
-  private run({ what, script, given }: Run): Promise<unknown> {
-    return this.link.run({ what, script, keys: this.keys, given: given.map(String) });
+  private run({ what, script, given, tells = false }: Run): Promise<unknown> {
+    return this.link.run({ what, script, keys: this.keys, given: given.map(String), tells });
   }
 }

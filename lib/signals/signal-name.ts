@@ -32,10 +32,16 @@ export function checkPattern(pattern: unknown): string {
 
 /** A name and all patterns that it matches: itself first. */
 export function patternsOf(name: string): readonly string[] {
-  let patterns: readonly (readonly string[])[] = [[]];
-  for (const part of name.split('.'))
-    patterns = [part, '*'].flatMap((one) => patterns.map((others) => [...others, one]));
-  return patterns.map((parts) => parts.join('.'));
+  let patterns = [''];
+  let dot = '';
+  for (const part of name.split('.')) {
+    const longer: string[] = [];
+    for (const before of patterns) longer.push(before + dot + part);
+    for (const before of patterns) longer.push(`${before}${dot}*`);
+    patterns = longer;
+    dot = '.';
+  }
+  return patterns;
 }
 
 /** Whether somebody who waits for that hears a signal of that name. */

@@ -81,7 +81,8 @@ export class SignalService
    * @throws the reason of `signal` when that aborts first
    */
   async wait<T = unknown>(name: string, options: SignalWaitOptions = {}): Promise<Signal<T>> {
-    return this.waitAny<T>([name], options);
+    const signals = await this.exchange.wait([checkPattern(name)], false, this.terms(options));
+    return signals[0] as Signal<T>;
   }
 
   /** The same, with null when it does not come in time. */

@@ -103,17 +103,21 @@ class Wait {
   /** Whichever of its names the signal has come by, it counts once. */
   hear(letter: Letter): boolean {
     if (this.isOver) return false;
-    const open = this.places.filter(({ signal, pattern }) => !signal && matches(pattern, letter.name));
-    for (const place of open) {
-      place.signal = signalOf(letter);
-      this.attendance.leave(place);
+    const signals: Signal[] = [];
+    let isOfUse = false;
+    for (const place of this.places) {
+      if (!place.signal && matches(place.pattern, letter.name)) {
+        isOfUse = true;
+        place.signal = signalOf(letter);
+        if (this.needsAll) this.attendance.leave(place);
+      }
+      if (place.signal) signals.push(place.signal);
     }
-    const signals = this.places.flatMap(({ signal }) => signal ?? []);
-    if (open.length > 0 && (!this.needsAll || signals.length === this.places.length)) {
+    if (isOfUse && (!this.needsAll || signals.length === this.places.length)) {
       this.leave();
       this.resolve(signals);
     }
-    return open.length > 0;
+    return isOfUse;
   }
 
   looked(): void {
