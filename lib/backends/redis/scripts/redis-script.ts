@@ -20,17 +20,25 @@ function assemble(source: string): string {
   });
 }
 
-/** A verb, carried out by the server in one atomic step. */
+/** A verb, carried out by the server in one atomic step. Nothing of it is worked out before it is needed. */
 export class RedisScript {
-  readonly source: string;
-  readonly sha: string;
-  /** How a call of it begins, behind the number of its parts. */
-  readonly head: string;
+  private whole: string | undefined;
+  private hash: string | undefined;
+  private beginning: string | undefined;
 
-  constructor(source: string) {
-    this.source = assemble(source);
-    this.sha = createHash('sha1').update(this.source).digest('hex');
-    this.head = `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`;
+  constructor(private readonly text: string) {}
+
+  get source(): string {
+    return (this.whole ??= assemble(this.text));
+  }
+
+  get sha(): string {
+    return (this.hash ??= createHash('sha1').update(this.source).digest('hex'));
+  }
+
+  /** How a call of it begins, behind the number of its parts. */
+  get head(): string {
+    return (this.beginning ??= `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`);
   }
 
   load(client: RedisNode): Promise<unknown> {
