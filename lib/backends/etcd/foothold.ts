@@ -81,7 +81,7 @@ export class Foothold {
       if (!entry || entry.name === own.name) return lines.remove(own, entry?.lease);
       await lines.remove(own);
     }
-    if (!entry || !(await lines.remove(entry, entry.lease))) return false;
+    if (!entry || !(await lines.removeOwn(entry))) return false;
     this.vacate(entry);
     return true;
   }

@@ -63,7 +63,7 @@ export class Lines {
       { requestPut: { key: name, value: valueOf(claim, claim.ttlMs, timed), lease: lease.id } },
     ];
     if (leaving) {
-      compare.unshift(...same(leaving, leaving.lease));
+      compare.unshift(unchanged(leaving));
       steps.push({ requestDeleteRange: { key: leaving.name } });
     }
     const { succeeded, header, responses } = await this.client.txn({
@@ -117,6 +117,15 @@ export class Lines {
       success: [{ requestDeleteRange: { key: entry.name } }],
     });
     return responses[0]?.responseDeleteRange?.deleted === '1';
+  }
+
+  /** The same for an entry in its lease. Mostly it is as it was, and each condition is one more read for the server. */
+  async removeOwn(entry: Entry): Promise<boolean> {
+    const { succeeded } = await this.client.txn({
+      compare: [unchanged(entry)],
+      success: [{ requestDeleteRange: { key: entry.name } }],
+    });
+    return succeeded || this.remove(entry, entry.lease);
   }
 
   /** Changes nothing, and tells those who watch it; with the revision of that, unless it has gone. */
