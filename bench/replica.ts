@@ -52,6 +52,16 @@ export class Replica {
     return word.answer as Awaited<ReturnType<Tasks[Name]>>;
   }
 
+  /** Does something while this process stands still. */
+  async whileFrozen<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.child.kill('SIGSTOP');
+    try {
+      return await work();
+    } finally {
+      this.child.kill('SIGCONT');
+    }
+  }
+
   /** At once, whatever it is about. */
   async kill(): Promise<void> {
     const { child } = this;

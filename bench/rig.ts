@@ -13,6 +13,7 @@ import { collectGarbage } from './garbage.js';
 import { monotonicMs } from './monotonic.js';
 import { Replica } from './replica.js';
 import type { Servers } from './server.js';
+import { sum } from './stats.js';
 
 /** `--quick`: everything is done this much less often. */
 const QUICK = 10;
@@ -22,6 +23,10 @@ const QUICK_LIMIT_MS = 1_000;
 
 /** So long a process works before it is timed. */
 const WARM_UP_MS = 2_000;
+/** Of each process. Before that the engine is still compiling the hand-off, on cores that the others need. */
+const FEWEST_TURNS = 2_000;
+/** For those who are slow: so many times the warm-up, and no more. */
+const MOST_MEETINGS = 8;
 
 /** Until the server has done what the last discipline left to it. */
 const QUIET_MS = 50;
@@ -206,8 +211,13 @@ export class Rig {
     const { met } = this;
     if (replicas.every((one) => met.get(one)?.has(contestant))) return;
     for (const one of replicas) met.set(one, new Set(met.get(one)).add(contestant));
-    const terms = { contestant: idOf(contestant), key: this.freshKey(), startAtMs: monotonicMs(), callers };
-    await Promise.all(replicas.map((one) => one.ask('compete', { ...terms, forMs: this.size(WARM_UP_MS) })));
+    const terms = { contestant: idOf(contestant), callers, forMs: this.size(WARM_UP_MS) };
+    let turns = 0;
+    for (let left = this.quick ? 1 : MOST_MEETINGS; left > 0 && turns < FEWEST_TURNS; left--) {
+      const meeting = { ...terms, key: this.freshKey(), startAtMs: monotonicMs() };
+      const all = await Promise.all(replicas.map((one) => one.ask('compete', meeting)));
+      turns += sum(all.map(({ acquisitions }) => acquisitions)) / replicas.length;
+    }
   }
 
   private replicaAt(name: string, server: ServerName, apart = false, start?: Contestant['start']): Replica {

@@ -27,6 +27,7 @@ interface Server {
 
 const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   redis: startRedis,
+  twin: async () => ({ ...(await startRedis()), title: 'its twin' }),
   replicated: startReplicated,
   quorum: startQuorum,
   postgres: startPostgres,

@@ -1,7 +1,8 @@
 import type { ChildProcess } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-export type ServerName = 'redis' | 'replicated' | 'quorum' | 'postgres' | 'mariadb' | 'zookeeper' | 'etcd';
+export type ServerName =
+  'redis' | 'twin' | 'replicated' | 'quorum' | 'postgres' | 'mariadb' | 'zookeeper' | 'etcd';
 
 /** One of those that the bench compares. Its code is loaded only by the processes in which it takes part. */
 export interface Contender<Open> {

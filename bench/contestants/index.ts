@@ -73,6 +73,9 @@ export const withTurns: Contestant = {
   renews: true,
 };
 
+/** Ours on a second server, for what the first one would do if it had nothing else to keep. */
+export const twin: Contestant = { ...interlock, server: 'twin' };
+
 /** What people write by hand. */
 export const impatient: Contestant = {
   name: 'bare, asks every 10 ms',
@@ -86,6 +89,7 @@ export const onRedis: Field = { server: 'redis', contestants, bare };
 const fields = [onRedis, onQuorum, onZookeeper, onEtcd, ...databases];
 const everybody = [
   withTurns,
+  twin,
   impatient,
   blpop,
   watch,

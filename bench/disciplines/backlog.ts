@@ -1,80 +1,94 @@
-import { idOf } from '../contestants/contestant.js';
-import { interlock } from '../contestants/index.js';
+import { idOf, type Contestant } from '../contestants/contestant.js';
+import { interlock, twin } from '../contestants/index.js';
+import type { Replica } from '../replica.js';
+import type { Rig } from '../rig.js';
 import { median, ratio } from '../stats.js';
 import { alsoColumn, alsoOf } from './columns.js';
-import type { Bar, Discipline } from './discipline.js';
+import type { Bar, Discipline, Measurement } from './discipline.js';
 
 const MESSAGES = 1_000_000;
 /** Enough to see that it works. */
 const QUICK_MESSAGES = 10_000;
-const CYCLES = 2_000;
+/** Of a turn: the pace of a machine changes within a second, and two that are compared should meet the same one. */
+const CYCLES = 250;
+const TURNS = 30;
 
-const EMPTY = 'lock, empty queue';
-const FULL = 'lock, full queue';
-const PURGE = 'lock, during the purge';
-const BUSY = 'lock, beside messages';
-const QUEUE_EMPTY = 'message, empty queue';
-const QUEUE_FULL = 'message, full queue';
+const LOCK = 'a lock beside a full queue';
+const PURGE = 'a lock during the purge';
+const MESSAGE = 'a message of a full queue';
+const CASES = [LOCK, PURGE, MESSAGE];
+
+const times = (title: string): string => `${title}, × an empty server`;
+
+/** What one turn took on the full server, and on the empty one. */
+type Pair = readonly [fullUs: number, emptyUs: number];
 
 /** What waits in a queue is nobody's business but that of who takes it. */
 export const backlog: Discipline = {
   name: 'queue-backlog',
   title: `µs for a lock (acquire and release) and for a message (push, take and ack) on a server where ${MESSAGES.toLocaleString('en')} messages wait`,
+  moreServers: [twin.server],
   rounds: 3,
   warmUp: false,
-  columns: [EMPTY, FULL, PURGE, BUSY, QUEUE_EMPTY, QUEUE_FULL].map((title) => alsoColumn(title, 0)),
-  bars: [
-    bar('a lock beside a full queue, × an empty one', FULL, EMPTY),
-    bar('a lock during the purge, × an empty queue', PURGE, EMPTY),
-    bar('a message of a full queue, × an empty one', QUEUE_FULL, QUEUE_EMPTY),
-  ],
-  entries: [
-    {
-      name: 'interlock',
-      async measure(rig) {
-        const locking = await rig.soloist(interlock);
-        const queueing = rig.replica(interlock, 1);
-        const queue = rig.freshKey();
-        const lockUs = async (): Promise<number> => {
-          const terms = { contestant: idOf(interlock), key: rig.freshKey(), times: rig.size(CYCLES) };
-          return 1000 * (await locking.ask('pace', terms)).typicalMs;
-        };
-        const messageUs = async (): Promise<number> =>
-          1000 * (await queueing.ask('queuePace', { queue, times: rig.size(CYCLES) }));
-        const lockUsDuring = async (work: Promise<unknown>): Promise<number> => {
-          const over = new AbortController();
-          const meanwhile = async (): Promise<number> => {
-            const us: number[] = [];
-            while (!over.signal.aborted) us.push(await lockUs());
-            return median(us);
-          };
-          const ended = work.finally(() => over.abort());
-          const [us] = await Promise.all([meanwhile(), ended]);
-          return us;
-        };
-        // whoever had no turn for a while is slow at first
-        await Promise.all([lockUs(), messageUs()]);
-        const also: Record<string, number> = {};
-        also[EMPTY] = await lockUs();
-        also[QUEUE_EMPTY] = await messageUs();
-        const messages = rig.quick ? QUICK_MESSAGES : MESSAGES;
-        await queueing.ask('fill', { contestant: interlock.name, queue, messages });
-        await lockUs();
-        also[FULL] = await lockUs();
-        also[QUEUE_FULL] = await messageUs();
-        also[BUSY] = await lockUsDuring(messageUs());
-        also[PURGE] = await lockUsDuring(queueing.ask('purge', { queue }));
-        return { values: [], calls: 0, acquisitions: 0, also };
-      },
-    },
-  ],
+  columns: CASES.flatMap((title) => [
+    alsoColumn(title, 0),
+    { ...alsoColumn(times(title), 2), title: '× empty' },
+  ]),
+  bars: CASES.map(bar),
+  entries: [{ name: 'interlock', measure }],
 };
 
-function bar(title: string, column: string, base: string): Bar {
+async function measure(rig: Rig): Promise<Measurement> {
+  const queue = rig.freshKey();
+  const full = await sideOf(interlock, queue, rig);
+  const empty = await sideOf(twin, queue, rig);
+  const messages = rig.quick ? QUICK_MESSAGES : MESSAGES;
+  await full.queueing.ask('fill', { contestant: interlock.name, queue, messages });
+  const locks: Pair[] = [];
+  const taken: Pair[] = [];
+  for (let turn = 0; turn < rig.size(TURNS); turn++) {
+    locks.push([await full.lockUs(), await empty.lockUs()]);
+    taken.push([await full.messageUs(), await empty.messageUs()]);
+  }
+  const over = new AbortController();
+  const purging: Pair[] = [];
+  const meanwhile = async (): Promise<void> => {
+    while (!over.signal.aborted)
+      purging.push([await full.lockUs(), await full.queueing.whileFrozen(empty.lockUs)]);
+  };
+  await Promise.all([full.queueing.ask('purge', { queue }).finally(() => over.abort()), meanwhile()]);
+  const also = { ...figures(LOCK, locks), ...figures(PURGE, purging), ...figures(MESSAGE, taken) };
+  return { values: [], calls: 0, acquisitions: 0, also };
+}
+
+interface Side {
+  readonly queueing: Replica;
+  readonly lockUs: () => Promise<number>;
+  readonly messageUs: () => Promise<number>;
+}
+
+async function sideOf(contestant: Contestant, queue: string, rig: Rig): Promise<Side> {
+  const locking = await rig.soloist(contestant);
+  const queueing = rig.replica(contestant, 1);
+  const terms = { contestant: idOf(contestant), key: rig.freshKey(), times: rig.size(CYCLES) };
   return {
-    title,
+    queueing,
+    lockUs: async () => 1000 * (await locking.ask('pace', terms)).typicalMs,
+    messageUs: async () => 1000 * (await queueing.ask('queuePace', { queue, times: terms.times })),
+  };
+}
+
+function figures(title: string, pairs: readonly Pair[]): Record<string, number> {
+  const fullUs = pairs.map(([us]) => us);
+  const emptyUs = pairs.map(([, us]) => us);
+  return { [title]: median(fullUs), [times(title)]: ratio(fullUs, emptyUs) };
+}
+
+function bar(title: string): Bar {
+  return {
+    title: times(title),
     digits: 2,
-    figure: (results) => ratio(alsoOf(column, 'interlock', results), alsoOf(base, 'interlock', results)),
+    figure: (results) => median(alsoOf(times(title), 'interlock', results)),
     side: 'at most',
     limit: 1.2,
   };

@@ -1,7 +1,9 @@
 import { interlock } from '../contestants/index.js';
+import type { Signaller } from '../contestants/signals.js';
+import type { Replica } from '../replica.js';
 import { median, quantile } from '../stats.js';
-import { alsoColumn, quantileColumn, valuesOf } from './columns.js';
-import type { Discipline } from './discipline.js';
+import { alsoColumn, quantileColumn, timesColumn, valuesOf } from './columns.js';
+import type { Discipline, Entry } from './discipline.js';
 
 const PROCESSES = 4;
 const WAITERS = 100;
@@ -9,6 +11,10 @@ const TIMES = 100;
 /** Until nobody has anything left to do of the last one. */
 const PAUSE_MS = 10;
 
+/** Until the engine has compiled what runs once for a signal, as it has in a replica that is up for a while. */
+const WARM_UP_TIMES = 2_000;
+
+const BARE = 'Pub/Sub';
 const EACH = 'p50 of each waiter';
 
 export const signal: Discipline = {
@@ -20,6 +26,7 @@ export const signal: Discipline = {
     quantileColumn('min', 0, 2),
     quantileColumn('max', 1, 2),
     alsoColumn(EACH, 2),
+    timesColumn(BARE),
   ],
   bars: [
     {
@@ -30,26 +37,30 @@ export const signal: Discipline = {
       limit: 2,
     },
   ],
-  entries: [
-    {
-      name: 'interlock',
-      async measure(rig) {
-        const [sender, ...listeners] = rig.crowd(interlock, 1 + PROCESSES);
-        if (!sender) throw new Error('There is no process to send signals.');
-        const values: number[] = [];
-        const each: number[] = [];
-        for (let time = 0; time < rig.size(TIMES); time++) {
-          const name = rig.freshKey();
-          const terms = { name, waiters: rig.size(WAITERS) / listeners.length };
-          await Promise.all(listeners.map((listener) => listener.ask('listen', terms)));
-          const sentAtMs = await sender.ask('broadcast', { name, afterMs: PAUSE_MS });
-          const heardAtMs = await Promise.all(listeners.map((listener) => listener.ask('heard', {})));
-          const tookMs = heardAtMs.flat().map((atMs) => atMs - sentAtMs);
-          values.push(Math.max(...tookMs));
-          each.push(...tookMs);
-        }
-        return { values, calls: 0, acquisitions: 0, also: { [EACH]: median(each) } };
-      },
-    },
-  ],
+  entries: [entryOf('interlock'), entryOf(BARE)],
 };
+
+function entryOf(contestant: Signaller): Entry {
+  const warm = new WeakSet<Replica>();
+  return {
+    name: contestant,
+    async measure(rig) {
+      const [sender, ...listeners] = rig.crowd(interlock, 1 + PROCESSES);
+      if (!sender) throw new Error('There is no process to send signals.');
+      const waiters = rig.size(WAITERS) / listeners.length;
+      const once = async (afterMs: number): Promise<number[]> => {
+        const terms = { contestant, name: rig.freshKey() };
+        await Promise.all(listeners.map((listener) => listener.ask('listen', { ...terms, waiters })));
+        const sentAtMs = await sender.ask('broadcast', { ...terms, afterMs });
+        const heardAtMs = await Promise.all(listeners.map((listener) => listener.ask('heard', {})));
+        return heardAtMs.flat().map((atMs) => atMs - sentAtMs);
+      };
+      if (!warm.has(sender) && !rig.quick) for (let time = 0; time < WARM_UP_TIMES; time++) await once(0);
+      warm.add(sender);
+      const tookMs: number[][] = [];
+      for (let time = 0; time < rig.size(TIMES); time++) tookMs.push(await once(PAUSE_MS));
+      const values = tookMs.map((all) => Math.max(...all));
+      return { values, calls: 0, acquisitions: 0, also: { [EACH]: median(tookMs.flat()) } };
+    },
+  };
+}

@@ -1,33 +1,30 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockService } from 'nestjs-interlock';
-import { redis } from 'nestjs-interlock/redis';
-import { SignalService } from 'nestjs-interlock/signals';
+import { signallers, type Signaller, type Signals } from '../contestants/signals.js';
 import { monotonicMs } from '../monotonic.js';
 import { AFTERWARDS_MS } from './hand-offs.js';
 import { serverUrl } from './instances.js';
 
-let service: SignalService | undefined;
+export interface SignalTerms {
+  readonly contestant: Signaller;
+  readonly name: string;
+}
+
+const opened: Partial<Record<Signaller, Signals>> = {};
 let waits: Promise<number[]> = Promise.resolve([]);
 
-function signals(): SignalService {
-  return (service ??= new SignalService(new LockService(redis(serverUrl()))));
+function signalsOf(contestant: Signaller): Signals {
+  return (opened[contestant] ??= signallers[contestant](serverUrl()));
 }
 
 /** So many begin to wait for a signal; resolves when all of them do. */
-export async function listen({
-  name,
-  waiters,
-}: {
-  readonly name: string;
-  readonly waiters: number;
-}): Promise<void> {
+export async function listen(terms: SignalTerms & { readonly waiters: number }): Promise<void> {
+  const signals = signalsOf(terms.contestant);
   const hear = async (): Promise<number> => {
-    await signals().wait(name, { timeout: '10s' });
+    await signals.wait(terms.name);
     return monotonicMs();
   };
-  waits = Promise.all(Array.from({ length: waiters }, hear));
-  // whoever comes behind the others is there when they are
-  await signals().tryWait('nothing', { timeout: 0 });
+  waits = Promise.all(Array.from({ length: terms.waiters }, hear));
+  await signals.ready();
 }
 
 /** When each of them had it, on the monotonic clock. */
@@ -36,16 +33,11 @@ export function heard(_terms: object): Promise<number[]> {
 }
 
 /** Sends it so long from now; when that was called, on the monotonic clock. */
-export async function broadcast({
-  name,
-  afterMs,
-}: {
-  readonly name: string;
-  readonly afterMs: number;
-}): Promise<number> {
-  await sleep(afterMs);
+export async function broadcast(terms: SignalTerms & { readonly afterMs: number }): Promise<number> {
+  const signals = signalsOf(terms.contestant);
+  if (terms.afterMs > 0) await sleep(terms.afterMs);
   const calledAtMs = monotonicMs();
-  await signals().broadcast(name, { paid: true });
-  await sleep(AFTERWARDS_MS);
+  await signals.broadcast(terms.name, { paid: true });
+  if (terms.afterMs > 0) await sleep(AFTERWARDS_MS);
   return calledAtMs;
 }
