@@ -6,7 +6,7 @@ import type { LockBackend } from '../../lib/seam/lock-backend.js';
 import { isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';
-import { busy, failureOf, granted } from '../support/redis-trial.js';
+import { busy, failureOf, granted, until } from '../support/redis-trial.js';
 
 let server: EtcdServer;
 beforeAll(async () => {
@@ -140,5 +140,23 @@ describe('a process that has come to expect free keys', () => {
     await failureOf(backend.claim(claim));
     await granted(backend, claim);
     expect(await trial.inLine()).toEqual([claim.owner]);
+  });
+});
+
+describe('the entry of a lock whose time is over', () => {
+  it.each([
+    ['in one step when it is as it was', false, 1],
+    ['in two when somebody has written it anew meanwhile', true, 2],
+  ])('is removed %s', async (_how, isTouched, steps) => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const { mock } = jest.spyOn(EtcdClient.prototype, 'txn');
+    const heard = overhear();
+    await granted(backend, trial.claim({ ttlMs: 1_000 }));
+    const key = [...heard.names()].find((name) => name.includes(trial.key)) ?? '';
+    const touch = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
+    if (isTouched) await (mock.contexts[0] as EtcdClient).txn({ success: [touch] });
+    await until(async () => (await trial.entries()).length === 0, 'the end of the lock');
+    expect(heard.removals()).toHaveLength(steps);
   });
 });
