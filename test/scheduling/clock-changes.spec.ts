@@ -4,8 +4,8 @@ import { CronTicks } from '../../lib/jobs/cron-ticks.js';
 
 const DAYS = 4;
 
-/** The dates on which a job that `cron` fires has a tick, from the day before a change of clocks on. */
-function datesOf(pattern: string, timeZone: string, dayBefore: string): string[] {
+/** The ticks of a job that `cron` fires, from the day before a change of clocks on. */
+function ticksOf(pattern: string, timeZone: string, dayBefore: string): Date[] {
   const cronTime = new CronTime(pattern, timeZone);
   const jobs = new Map([['job', { cronTime }]]);
   const ticks = new CronTicks(() => [{ getCronJobs: () => jobs, addCronJob: () => undefined }]);
@@ -17,7 +17,7 @@ function datesOf(pattern: string, timeZone: string, dayBefore: string): string[]
     const tickMs = ticks.latest(schedule, 'Jobs.nightly', fired.getTime(), 1_000);
     if (tickMs !== undefined) found.add(tickMs);
   }
-  return [...found].map((tickMs) => new Date(tickMs).toLocaleDateString('sv', { timeZone }));
+  return [...found].map((tickMs) => new Date(tickMs));
 }
 
 describe('a job of once a day has one tick a date', () => {
@@ -33,10 +33,20 @@ describe('a job of once a day has one tick a date', () => {
   ])('[54] in %s, where clocks are set %s', (zone, _how, day) => {
     for (let hour = 0; hour < 6; hour++) {
       for (const pattern of [`0 ${hour} * * *`, `30 ${hour} * * *`]) {
-        const dates = datesOf(pattern, zone, day);
+        const dates = ticksOf(pattern, zone, day).map((tick) =>
+          tick.toLocaleDateString('sv', { timeZone: zone }),
+        );
         expect([pattern, dates]).toEqual([pattern, [...new Set(dates)]]);
         expect(dates.length).toBeGreaterThanOrEqual(DAYS - 1);
       }
     }
+  });
+
+  it.each([
+    ['comes twice, at the first of them', '2026-10-23', ['24T00:30', '25T00:30', '26T01:30', '27T01:30']],
+    ['is left out, at the leap', '2026-03-27', ['28T01:30', '29T01:00', '30T00:30', '31T00:30']],
+  ])('also when its 02:30 %s', (_how, day, expected) => {
+    const ticks = ticksOf('30 2 * * *', 'Europe/Berlin', day);
+    expect(ticks.map((tick) => tick.toISOString().slice(8, 16))).toEqual(expected);
   });
 });

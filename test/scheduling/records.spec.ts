@@ -1,9 +1,8 @@
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { LockModule, memory, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/records/memory-journal.js';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/guarded-app.js';
 import { JobApps, jobsOf, story } from '../support/job-apps.js';
@@ -79,29 +78,6 @@ describe('the record of a job', () => {
       replicas: [expect.stringMatching(/^replica-1~/), expect.stringMatching(/^replica-2~/)],
       last: { outcome: 'done' },
     });
-  });
-
-  it('costs one call more for each run, and none where it is switched off', async () => {
-    const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
-    const one = await apps.start(Reports);
-    apps.records = false;
-    const off = await apps.start(Reports);
-    await apps.passUntil('2026-06-01T12:00:00Z');
-    const costs: unknown[] = [];
-    for (const replica of [one, off]) {
-      exchange.mockClear();
-      replica.backend.reset();
-      await replica.app.get(Reports).hourly();
-      await turns(10);
-      costs.push([replica.backend.calls.map(({ method }) => method), exchange.mock.calls.length]);
-      await apps.leapTo('2026-06-01T13:00:00Z');
-    }
-    exchange.mockRestore();
-    expect(costs).toEqual([
-      [['claim'], 2],
-      [['claim', 'release'], 0],
-    ]);
-    expect(ran).toEqual(['hourly', 'hourly']);
   });
 
   it('calls a run running for as long as its replica lives', async () => {

@@ -236,6 +236,31 @@ describe('a cancelled run', () => {
     });
   });
 
+  it('sees it by jobs.current where its guard is not that of a tick', async () => {
+    class Imports {
+      constructor(private readonly jobs: JobService) {}
+
+      @Cron('0 * * * *', { name: 'load' })
+      @Locked('load')
+      async load(): Promise<void> {
+        await gate.opened;
+        this.jobs.current?.signal.throwIfAborted();
+      }
+    }
+    Reflect.defineMetadata('design:paramtypes', [JobService], Imports);
+    const one = await apps.start(Imports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    await apps.fire('load', one);
+    const [run] = await jobsOf(one).runs('Imports.load');
+    await jobsOf(one).cancel(run!.id, { by: 'anna' });
+    await apps.pass(5_000);
+    gate.open();
+    await turns(10);
+    expect(await jobsOf(one).runs('Imports.load')).toMatchObject([
+      { outcome: 'failed', error: 'anna cancelled this run of Imports.load.' },
+    ]);
+  });
+
   it('leaves the next one of the same job alone', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
