@@ -48,7 +48,8 @@ export class History {
   /** A proof comes before the grant that it belongs to. */
   private readonly early = new Map<string, Proof[]>();
   private readonly calling = new Map<string, string>();
-  private readonly dead = new Set<string>();
+  /** When each was killed. */
+  private readonly dead = new Map<string, number>();
 
   constructor(
     /** Lines of other runs, that arrive late, are not ours. */
@@ -83,7 +84,7 @@ export class History {
   }
 
   died(actor: string, atMs: number): void {
-    this.dead.add(actor);
+    if (!this.dead.has(actor)) this.dead.set(actor, atMs);
     for (const holding of this.holdings.values())
       if (holding.actor === actor && !holding.released) holding.diedMs ??= atMs;
     for (const [id, caller] of this.calling) if (caller === actor) this.calling.delete(id);
@@ -99,6 +100,8 @@ export class History {
     const fence = line.fence === undefined ? undefined : BigInt(line.fence);
     const name = `${line.key}#${fence}`;
     const holding: Holding = { ...line, actor, fence, proofs: this.early.get(name) ?? [], checks: [] };
+    const diedMs = this.dead.get(actor);
+    if (diedMs !== undefined) holding.diedMs = diedMs;
     this.early.delete(name);
     this.holdings.set(line.id, holding);
     this.byFence.set(name, holding);
