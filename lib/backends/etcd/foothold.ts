@@ -9,7 +9,7 @@ import type { StakeHost } from './stake-host.js';
 /**
  * The entry of one claim: how it is made and removed, also when answers are lost.
  *
- * Names are used again, and a request may arrive late. So an entry is removed by its creation revision, or else its name is
+ * Names are used again, and a request may arrive late. So an entry is removed by one of its revisions, or else its name is
  * never given to anybody again.
  */
 export class Foothold {
