@@ -42,7 +42,7 @@ describe.each([
     [`takes none beside the ${lockCallsWithout} of its lock where it is off`, false, [lockCallsWithout, 0]],
   ])('%s', async (_what, records, expected) => {
     apps.records = records;
-    const { replica, run } = await jobWith(guard as () => MethodDecorator);
+    const { replica, run } = await jobWith(guard);
     const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
     expect(await run()).toBe('ran');
     await turns(10);
@@ -50,7 +50,7 @@ describe.each([
   });
 
   it('has the run wait for the first of them alone', async () => {
-    const { run } = await jobWith(guard as () => MethodDecorator);
+    const { run } = await jobWith(guard);
     const gate = new Gate();
     const { exchange } = MemoryJournal.prototype;
     let calls = 0;
