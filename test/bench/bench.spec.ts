@@ -122,7 +122,7 @@ test('every contestant has figures in every kind of discipline, or a reason, and
     ['etcd-herd', onEtcd],
     ...['push', 'work', 'wake-up'].map((name) => [`queue-${name}`, ['interlock', 'BullMQ']]),
     ['queue-backlog', ['interlock']],
-    ['signal', ['interlock']],
+    ['signal', ['interlock', 'Pub/Sub']],
   ]);
   for (const section of sections) {
     const { name, figures, remarks, table, title } = section;
@@ -160,7 +160,7 @@ test('every contestant has figures in every kind of discipline, or a reason, and
   expect(figure('zookeeper-herd', 'interlock', 'watch events')).toBe(1);
   expect(figure('zookeeper-herd', 'interlock, recipe: simple', 'watch events')).toBeGreaterThan(1);
   for (const name of renewals) expect(figure(name, 'interlock', 'lost')).toBe(0);
-}, 900_000);
+}, 1_200_000);
 
 test('one can choose, sees it as a table, and nothing is written', async () => {
   const output = await bench('--quick', '--only', 'sequential,interlock,bare');
