@@ -10,6 +10,7 @@ import { AS_MYSQL } from '../support/mysql-by-url.js';
 import { Pgbouncer } from '../support/pgbouncer.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { MysqlLine, PostgresLine } from '../support/sql-line.js';
+import { until } from '../support/until.js';
 import { nth, Wire, type LineKind } from '../support/wire.js';
 
 // what goes wrong here goes wrong on purpose
@@ -19,12 +20,32 @@ interface Database {
   readonly name: string;
   readonly line: LineKind;
   readonly start: () => Promise<PostgresServer | MariadbServer>;
+  /** Makes each such change of that table take half a second. */
+  readonly slowDown: (change: string, table: string) => string;
+  readonly sleepers: string;
   readonly backend: (url: string, options?: { name?: string; create?: boolean }) => LockBackend;
 }
 
 const DATABASES: readonly Database[] = [
-  { name: 'PostgreSQL', line: PostgresLine, start: () => PostgresServer.start(), backend: postgres },
-  { name: 'MariaDB', line: MysqlLine, start: () => MariadbServer.start(...AS_MYSQL), backend: mysql },
+  {
+    name: 'PostgreSQL',
+    line: PostgresLine,
+    start: () => PostgresServer.start(),
+    backend: postgres,
+    slowDown: (change, table) => `
+      CREATE FUNCTION ${table}_slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.5); RETURN NULL; END';
+      CREATE TRIGGER slow AFTER ${change} ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_slow()`,
+    sleepers: "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
+  },
+  {
+    name: 'MariaDB',
+    line: MysqlLine,
+    start: () => MariadbServer.start(...AS_MYSQL),
+    backend: mysql,
+    slowDown: (change, table) =>
+      `CREATE TRIGGER ${table}_slow AFTER ${change} ON ${table} FOR EACH ROW SET @slept = SLEEP(0.5)`,
+    sleepers: "SELECT id FROM information_schema.processlist WHERE info LIKE 'SET @slept%'",
+  },
 ];
 
 const closers: (() => Promise<unknown>)[] = [];
@@ -50,7 +71,7 @@ async function settled(...services: readonly SignalService[]): Promise<void> {
   for (const signals of services) await signals.tryWait('nothing', { timeout: 0 });
 }
 
-describe.each(DATABASES)('signals on $name', ({ line, start, backend }) => {
+describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, sleepers }) => {
   let server: PostgresServer | MariadbServer;
   let prefix: string;
   beforeAll(async () => {
@@ -143,6 +164,24 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend }) => {
     expect((await waiting).data).toBe('after');
     clearInterval(repeat);
     expect((await one!.signals.wait('done')).data).toBe(7);
+  });
+
+  it.each([
+    ['its letter is being written', 'INSERT', 'mail', ['send', 'leave']],
+    ['a letter is written before it has left', 'DELETE', 'ear', ['leave', 'send']],
+  ] as const)('leave no rows of one who leaves while %s', async (_, change, table, [first, second]) => {
+    const name = `slow_${table}`;
+    const listener = await replica(backend(server.url, { name }), name);
+    const sender = await replica(backend(server.url, { name }), name);
+    const waiting = failure(listener.wait('x', { timeout: '1m' }));
+    await settled(listener);
+    await server.query(slowDown(change, `${name}_signal_${table}_v1`));
+    const steps = { send: () => sender.broadcast('x'), leave: () => listener.stop() };
+    const slow = steps[first]();
+    await until(async () => (await server.query(sleepers)).length > 0, 'the middle of the statement');
+    await Promise.all([slow, steps[second](), waiting]);
+    for (const part of ['ear', 'wait', 'mail'])
+      expect(await server.query(`SELECT * FROM ${name}_signal_${part}_v1`)).toEqual([]);
   });
 
   it('leave no rows of a process that was killed, nor of what was remembered, for long', async () => {

@@ -57,7 +57,7 @@ export class Mailroom {
     await this.ask(what, (at) => `INSERT ${into} ${write(at)}${unless}`);
   }
 
-  /** Everything of these ears, in one step. */
+  /** Everything of these ears. A sender who writes to one of them holds its row, so that is waited for. */
   async forget(what: string, ears: readonly string[]): Promise<void> {
     const { tables } = this;
     await this.ask(what, (at) =>
@@ -69,6 +69,9 @@ export class Mailroom {
         : `DELETE ears, waits, mail FROM ${tables.ears} AS ears LEFT JOIN ${tables.waits} AS waits ON waits.ear = ears.ear
             LEFT JOIN ${tables.mail} AS mail ON mail.box = ears.ear WHERE ears.ear IN ${listOf(ears, at)}`,
     );
+    // a statement of PostgreSQL does not see what was written while it waited
+    if (this.isPostgres)
+      await this.ask(what, (at) => `DELETE FROM ${tables.mail} WHERE box IN ${listOf(ears, at)}`);
   }
 
   /** Notes that a step was made. */

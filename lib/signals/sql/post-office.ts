@@ -94,8 +94,11 @@ export class PostOffice {
     const { tables, now } = room;
     const untaken = (at: At): string =>
       isForOne ? `SELECT ${at(takings.box)}, ${at(id)}, '', ${now}, ${now} + ${TAKEN_MS} UNION ALL ` : '';
+    // nobody would clear away a letter to an ear that is just leaving; MySQL holds the rows by itself
+    const held = room.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
     const putting = (at: At): string => `${tables.mail} (box, id, content, sent, expires) ${untaken(at)}
-      SELECT ear, ${at(id)}, ${at(content)}, ${now}, ${now} + ${LETTER_MS} FROM ${tables.ears} WHERE ear IN ${listOf(ears, at)}`;
+      SELECT ear, ${at(id)}, ${at(content)}, ${now}, ${now} + ${LETTER_MS}
+      FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(ears, at)}${held}) AS staying`;
     const what = 'send a signal';
     if (!room.isPostgres) return room.add(what, putting);
     const message = content.length > LONGEST_MESSAGE ? '' : content;
