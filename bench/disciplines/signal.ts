@@ -16,6 +16,7 @@ const WARM_UP_TIMES = 2_000;
 
 const BARE = 'Pub/Sub';
 const EACH = 'p50 of each waiter';
+const CALL = 'p50 of the call';
 
 export const signal: Discipline = {
   name: 'signal',
@@ -26,6 +27,7 @@ export const signal: Discipline = {
     quantileColumn('min', 0, 2),
     quantileColumn('max', 1, 2),
     alsoColumn(EACH, 2),
+    alsoColumn(CALL, 2),
     timesColumn(BARE),
   ],
   bars: [
@@ -48,19 +50,22 @@ function entryOf(contestant: Signaller): Entry {
       const [sender, ...listeners] = rig.crowd(interlock, 1 + PROCESSES);
       if (!sender) throw new Error('There is no process to send signals.');
       const waiters = rig.size(WAITERS) / listeners.length;
+      const callsMs: number[] = [];
       const once = async (afterMs: number): Promise<number[]> => {
         const terms = { contestant, name: rig.freshKey() };
         await Promise.all(listeners.map((listener) => listener.ask('listen', { ...terms, waiters })));
-        const sentAtMs = await sender.ask('broadcast', { ...terms, afterMs });
+        const { calledAtMs, callMs } = await sender.ask('broadcast', { ...terms, afterMs });
+        if (afterMs > 0) callsMs.push(callMs);
         const heardAtMs = await Promise.all(listeners.map((listener) => listener.ask('heard', {})));
-        return heardAtMs.flat().map((atMs) => atMs - sentAtMs);
+        return heardAtMs.flat().map((atMs) => atMs - calledAtMs);
       };
       if (!warm.has(sender) && !rig.quick) for (let time = 0; time < WARM_UP_TIMES; time++) await once(0);
       warm.add(sender);
       const tookMs: number[][] = [];
       for (let time = 0; time < rig.size(TIMES); time++) tookMs.push(await once(PAUSE_MS));
       const values = tookMs.map((all) => Math.max(...all));
-      return { values, calls: 0, acquisitions: 0, also: { [EACH]: median(tookMs.flat()) } };
+      const also = { [EACH]: median(tookMs.flat()), [CALL]: median(callsMs) };
+      return { values, calls: 0, acquisitions: 0, also };
     },
   };
 }

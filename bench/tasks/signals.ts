@@ -32,12 +32,15 @@ export function heard(_terms: object): Promise<number[]> {
   return waits;
 }
 
-/** Sends it so long from now; when that was called, on the monotonic clock. */
-export async function broadcast(terms: SignalTerms & { readonly afterMs: number }): Promise<number> {
+/** Sends it so long from now; when that was called, on the monotonic clock, and how long the call took. */
+export async function broadcast(
+  terms: SignalTerms & { readonly afterMs: number },
+): Promise<{ readonly calledAtMs: number; readonly callMs: number }> {
   const signals = signalsOf(terms.contestant);
   if (terms.afterMs > 0) await sleep(terms.afterMs);
   const calledAtMs = monotonicMs();
   await signals.broadcast(terms.name, { paid: true });
+  const callMs = monotonicMs() - calledAtMs;
   if (terms.afterMs > 0) await sleep(AFTERWARDS_MS);
-  return calledAtMs;
+  return { calledAtMs, callMs };
 }

@@ -80,10 +80,13 @@ export class Crowd {
    */
   pass(letter: Letter, most = Infinity): number {
     let reached = 0;
-    for (const one of patternsOf(letter.name).flatMap((pattern) => this.of(pattern))) {
-      if (reached >= most) break;
-      if (one.hear(letter)) reached++;
+    // as they are now: whoever is told something may leave, or come back
+    const groups: Waiting[][] = [];
+    for (const pattern of patternsOf(letter.name)) {
+      const group = this.groups.get(pattern);
+      if (group) groups.push([...group]);
     }
+    for (const group of groups) for (const one of group) if (reached < most && one.hear(letter)) reached++;
     return reached;
   }
 }

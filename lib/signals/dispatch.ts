@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { onceAborted } from '../core/abort.js';
 import { pause } from '../core/bounded.js';
 import { Pace } from '../core/waiting/pace.js';
 import type { Clock, Timer } from '../seam/clock.js';
@@ -28,11 +27,9 @@ export interface Outgoing {
 class Tally {
   readonly answers = new Map<string, number>();
   private awaited: readonly string[] | undefined;
+  private done: (() => void) | undefined;
 
-  constructor(
-    private readonly isForOne: boolean,
-    private readonly done: () => void,
-  ) {}
+  constructor(private readonly isForOne: boolean) {}
 
   hear({ listener, reached }: Answer): void {
     this.answers.set(listener, reached);
@@ -40,8 +37,9 @@ class Tally {
   }
 
   /** Answers may come before it is known whose are awaited. */
-  expect(listeners: readonly string[]): void {
+  expect(listeners: readonly string[], done: () => void): void {
     this.awaited = listeners;
+    this.done = done;
     this.look();
   }
 
@@ -59,7 +57,7 @@ class Tally {
   private look(): void {
     const isComplete = this.awaited?.every((listener) => this.answers.has(listener));
     const isTaken = this.isForOne && this.awaited && (this.reached > 0 || this.cameBack);
-    if (isComplete || isTaken) this.done();
+    if (isComplete || isTaken) this.done?.();
   }
 }
 
@@ -116,9 +114,7 @@ export class Dispatch {
 
   private async send(id: string, { name, data, rememberMs }: Outgoing, isForOne: boolean): Promise<Tally> {
     const { clock } = this;
-    const end = new AbortController();
-    const finish = (): void => end.abort();
-    const tally = new Tally(isForOne, finish);
+    const tally = new Tally(isForOne);
     let timer: Timer | undefined;
     this.tallies.set(id, tally);
     let repeats = 0;
@@ -132,14 +128,12 @@ export class Dispatch {
         const letter = letterText({ id, repeats: repeats++, isForOne, sender: server.address, name, data });
         return server.post({ id, names: patternsOf(name), letter, isForOne, rememberMs, patienceMs });
       });
-      // however long that took, those who hear it have their time
-      timer = clock.setTimer(finish, patienceMs);
-      tally.expect(awaited);
-      if (!isTold) await this.collect(end.signal);
-      else if (!end.signal.aborted)
-        await new Promise<void>((resolve) => {
-          onceAborted(end.signal, resolve);
-        });
+      const answered = new Promise<void>((resolve) => {
+        // however long that took, those who hear it have their time
+        timer = clock.setTimer(resolve, patienceMs);
+        tally.expect(awaited, resolve);
+      });
+      await (isTold ? answered : this.collect(answered));
       return tally;
     } finally {
       timer?.clear();
@@ -148,7 +142,10 @@ export class Dispatch {
   }
 
   /** Asks for answers, until there are enough. */
-  private async collect(end: AbortSignal): Promise<void> {
+  private async collect(enough: Promise<void>): Promise<void> {
+    const ending = new AbortController();
+    const end = ending.signal;
+    void enough.then(() => ending.abort());
     for (let pauseMs = FIRST_PAUSE_MS; !end.aborted; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
       await pause(this.clock, pauseMs, end);
       if (end.aborted) return;

@@ -21,7 +21,7 @@ export interface Letter {
 
 /** No part of it has a line break of its own. */
 export function letterText({ id, repeats, isForOne, sender, name, data }: Letter): string {
-  return [id, repeats, isForOne ? 'one' : 'all', sender.channel, sender.mark, name, data].join('\n');
+  return `${id}\n${repeats}\n${isForOne ? 'one' : 'all'}\n${sender.channel}\n${sender.mark}\n${name}\n${data}`;
 }
 
 /** @returns undefined for what is none: anybody may have sent it */

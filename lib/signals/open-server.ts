@@ -25,7 +25,7 @@ export async function openServer(
     case 'memory':
       return new MemorySignals(link, prefix, mail);
     case 'redis':
-      return new RedisSignals(link, prefix, mail);
+      return new RedisSignals(link, prefix, clock, mail);
     case 'postgres':
     case 'mysql':
       return SqlSignals.open(link, prefix, clock, mail);

@@ -45,10 +45,16 @@ function faultOf(value: unknown, isNeeded: boolean): string | undefined {
 
 /** Of objects whose content is not in their properties, or is written in a way that nobody reads back. */
 function kindOf(given: unknown): string | undefined {
+  // nearly all are, and each of the questions below is a call into the engine
+  if (typeof given !== 'object' || given === null || isPlain(given)) return undefined;
   if (types.isDate(given)) return Number.isNaN(given.getTime()) ? 'an invalid Date' : undefined;
   if (types.isNativeError(given) && !('toJSON' in given)) return 'an Error';
   const isOpaque = OPAQUE.some((is) => is(given)) || ArrayBuffer.isView(given);
-  return isOpaque ? `a ${(given as object).constructor.name}` : undefined;
+  return isOpaque ? `a ${given.constructor.name}` : undefined;
+}
+
+function isPlain(given: object): boolean {
+  return Array.isArray(given) || Object.getPrototypeOf(given) === Object.prototype;
 }
 
 const OPAQUE = [

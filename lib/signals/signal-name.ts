@@ -6,11 +6,15 @@ const MOST_PARTS = 8;
 /** They would not look different to a person, or not arrive as they were sent. */
 const UNUSUAL = /[\p{Cc}\p{Cs}]/u;
 
+/** Nothing can be wrong with these, so they need not be taken apart. */
+const USUAL = new RegExp(`^[\\w:-]+(?:\\.[\\w:-]+){0,${MOST_PARTS - 1}}$`);
+
 /** What stands for a part in the name of `@OnSignal`, and has a name itself. */
 export const PLACE = /^<([\p{ID_Start}$_][\p{ID_Continue}$-]*)>$/u;
 
 /** The name of a signal that is sent: parts between dots, as in `order.12`. */
 export function checkName(name: unknown): string {
+  if (isUsual(name)) return name;
   const parts = partsOf(name);
   if (!parts.includes('*')) return parts.join('.');
   throw new LockKeyError(
@@ -21,6 +25,7 @@ export function checkName(name: unknown): string {
 
 /** What somebody waits for: a name, or a pattern in which `*` stands for any one part. */
 export function checkPattern(pattern: unknown): string {
+  if (isUsual(pattern)) return pattern;
   const parts = partsOf(pattern);
   const place = parts.find((part) => PLACE.test(part));
   if (place === undefined) return parts.join('.');
@@ -56,6 +61,10 @@ export function matches(pattern: string, name: string): boolean {
 export function valuesIn(pattern: string, name: string): readonly string[] {
   const parts = name.split('.');
   return pattern.split('.').flatMap((part, index) => (part === '*' ? (parts[index] ?? []) : []));
+}
+
+function isUsual(name: unknown): name is string {
+  return typeof name === 'string' && name.length <= LONGEST && USUAL.test(name);
 }
 
 function partsOf(name: unknown): readonly string[] {
