@@ -1,4 +1,5 @@
 import { queueContestants } from '../contestants/queues.js';
+import type { Replica } from '../replica.js';
 import { quantile, ratio } from '../stats.js';
 import type { RushTerms } from '../tasks/queues.js';
 import { alsoColumn, alsoOf, quantileColumn, timesColumn, valuesOf } from './columns.js';
@@ -16,6 +17,11 @@ const PAUSE_MS = 10;
 const PAUSES_MS = 50;
 const TIMES = 25;
 const WARM_UP = 1_000;
+/** Until the engine has compiled the way of a message to one who waits, which no rush takes. */
+const WARM_UP_TIMES = 2_000;
+const WARM_UP_PAUSE_MS = 1;
+
+const warm = new WeakSet<Replica>();
 
 const pushing = rushOf('pushOften', {
   name: 'queue-push',
@@ -59,14 +65,19 @@ const wakeUp: Discipline = {
     await pusher.ask('pushOften', before);
     await worker.ask('workOff', { ...before, queue: rig.freshKey() });
     await worker.ask('attend', terms);
-    const values: number[] = [];
-    for (let time = 0; time < rig.size(TIMES); time++) {
+    const once = async (afterMs: number): Promise<number> => {
       const [calledAtMs, begunAtMs] = await Promise.all([
-        pusher.ask('pushLater', { ...terms, afterMs: PAUSE_MS + Math.random() * PAUSES_MS }),
+        pusher.ask('pushLater', { ...terms, afterMs }),
         worker.ask('nextBegun', terms),
       ]);
-      values.push(begunAtMs - calledAtMs);
-    }
+      return begunAtMs - calledAtMs;
+    };
+    if (!warm.has(worker) && !rig.quick)
+      for (let time = 0; time < WARM_UP_TIMES; time++) await once(WARM_UP_PAUSE_MS);
+    warm.add(worker);
+    const values: number[] = [];
+    for (let time = 0; time < rig.size(TIMES); time++)
+      values.push(await once(PAUSE_MS + Math.random() * PAUSES_MS));
     await worker.ask('leave', terms);
     return { values, calls: 0, acquisitions: 0 };
   }),

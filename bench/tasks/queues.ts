@@ -117,6 +117,6 @@ export async function pushLater({
   await sleep(afterMs);
   const calledAtMs = monotonicMs();
   await instance.push(queue, DATA);
-  await sleep(AFTERWARDS_MS);
+  if (afterMs > AFTERWARDS_MS) await sleep(AFTERWARDS_MS);
   return calledAtMs;
 }

@@ -54,8 +54,9 @@ export class MessageKeeper {
 
   hold(queue: string, { delivery, sentAtMs }: Handed, visibilityMs: number, renews: boolean): MessageHold {
     const { id, fence } = delivery;
-    const claim = { key: queue, owner: id, mode: 'exclusive', take: 1, of: 1, queue: false } as const;
-    const grant = { claim: { ...claim, ttlMs: visibilityMs }, fence: BigInt(fence), sentAtMs };
+    const ttlMs = visibilityMs;
+    const claim = { key: queue, owner: id, mode: 'exclusive', take: 1, of: 1, queue: false, ttlMs } as const;
+    const grant = { claim, fence: BigInt(fence), sentAtMs };
     const hold = new MessageHold(queue, grant, renews, 0, this.office.clock, undefined);
     this.keeper.add(hold);
     return hold;
