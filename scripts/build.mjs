@@ -106,11 +106,25 @@ function withoutSpaces(code) {
   return shorter;
 }
 
+/**
+ * An `import` of one of Node's own modules reads all of its exports, and so loads what is meant to come on demand: Web Crypto,
+ * streams for the web, the root certificates. That was a sixth of the time that an entry point takes.
+ *
+ * @param {string} code without spaces
+ */
+function withBuiltinsAsTheyAre(code) {
+  return code.replace(
+    /^import\{([^}]*)\}from("node:[^"]+");$/gm,
+    (_, /** @type {string} */ names, /** @type {string} */ id) =>
+      `const{${names.replaceAll(' as ', ':')}}=process.getBuiltinModule(${id});`,
+  );
+}
+
 async function tighten() {
   const files = await readdir(join(root, 'dist'), { recursive: true });
   for (const file of files.filter((name) => /\.c?js$/.test(name))) {
     const path = join(root, 'dist', file);
-    await writeFile(path, withoutSpaces(await readFile(path, 'utf8')));
+    await writeFile(path, withBuiltinsAsTheyAre(withoutSpaces(await readFile(path, 'utf8'))));
   }
 }
 
