@@ -431,78 +431,123 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       });
     }
 
-    if (options.hands) {
-      const WAITS = { take: 1, waits: true, byHand: true };
-      const handedTo = async ({ handed }: Peer): Promise<Delivery> => {
-        await until(() => handed.length > 0, 'a message was handed over');
-        return handed[0]!;
-      };
+    // the push of somebody whom the server knows goes a shorter way
+    for (const isKnown of options.hands ? [false, true] : [])
+      describe(isKnown ? 'after other pushes' : 'at the first push', () => {
+        beforeEach(async () => {
+          if (!isKnown) return;
+          await a.push('0');
+          await a.end(await a.take());
+        });
 
-      it('hands a message to who waits, as if he had taken it', async () => {
-        await b.serve(WAITS);
-        const id = await a.push('1');
-        const delivery = await handedTo(b);
-        expect(delivery).toMatchObject({ id, data: '1', deliveries: 1, key: '' });
-        expect(b.woken).toEqual([]);
-        expect(await a.take()).toBeUndefined();
-        expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 1 });
-        expect(await b.serve({ take: 1, seen: delivery.fence })).toMatchObject({ taken: [] });
-        expect(await b.end(delivery)).toBe(true);
-        expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0 });
-      });
+        const WAITS = { take: 1, waits: true, byHand: true };
+        const handedTo = async ({ handed }: Peer): Promise<Delivery> => {
+          await until(() => handed.length > 0, 'a message was handed over');
+          return handed[0]!;
+        };
 
-      it('brings what was handed over and has not arrived with the next answer, for its whole time', async () => {
-        const { last } = await b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS });
-        await a.push('1');
-        const lost = await handedTo(b);
-        await options.wait(SHORT_MS);
-        const step = b.mark();
-        const serve = () => b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS, seen: last! }, {}, step);
-        for (let time = 0; time < 2; time++) expect((await serve()).taken).toEqual([lost]);
-        await options.wait(SHORT_MS + 50);
-        expect(await a.take()).toBeUndefined();
-        await options.wait(SHORT_MS);
-        expect(await a.take()).toMatchObject({ data: '1', deliveries: 2 });
-        expect((await b.serve({ take: 1, seen: last! })).taken).toEqual([]);
-      });
+        it('hands a message to who waits, as if he had taken it', async () => {
+          await b.serve(WAITS);
+          const id = await a.push('1');
+          const delivery = await handedTo(b);
+          expect(delivery).toMatchObject({ id, data: '1', deliveries: 1, key: '' });
+          expect(b.woken).toEqual([]);
+          expect(await a.take()).toBeUndefined();
+          expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 1 });
+          expect(await b.serve({ take: 1, seen: delivery.fence })).toMatchObject({ taken: [] });
+          expect(await b.end(delivery)).toBe(true);
+          expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0 });
+        });
 
-      it('brings what was handed over behind an answer that was lost with that answer', async () => {
-        const step = b.mark();
-        await b.serve(WAITS, {}, step);
-        await a.push('1');
-        const lost = await handedTo(b);
-        expect((await b.serve(WAITS, {}, step)).taken).toEqual([lost]);
-      });
+        it('brings what was handed over and has not arrived with the next answer, for its whole time', async () => {
+          const { last } = await b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS });
+          await a.push('1');
+          const lost = await handedTo(b);
+          await options.wait(SHORT_MS);
+          const step = b.mark();
+          const serve = () => b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS, seen: last! }, {}, step);
+          for (let time = 0; time < 2; time++) expect((await serve()).taken).toEqual([lost]);
+          await options.wait(SHORT_MS + 50);
+          expect(await a.take()).toBeUndefined();
+          await options.wait(SHORT_MS);
+          expect(await a.take()).toMatchObject({ data: '1', deliveries: 2 });
+          expect((await b.serve({ take: 1, seen: last! })).taken).toEqual([]);
+        });
 
-      it('hands nothing over that something else stands before, and tells who waits to ask', async () => {
-        await b.serve(WAITS);
-        await a.store.push(a.mark(), a.rules(), [['1', '2'].map((data) => a.arrival(data))]);
-        await until(() => b.woken.length === 1, 'they were told');
-        expect(await b.data()).toBe('12');
-        await a.push('3', { delayMs: SHORT_MS });
-        await b.serve({ ...WAITS, lookMs: 2 * SHORT_MS });
-        await options.wait(SHORT_MS + 20);
-        await a.push('4');
-        await until(() => b.woken.length === 2, 'they were told again');
-        expect(await b.data()).toBe('34');
-        await b.serve(WAITS);
-        await a.store.pause(queue, true);
-        await a.push('5');
-        await until(() => b.woken.length === 3, 'they were told of a paused queue');
-        expect(b.handed).toEqual([]);
-      });
+        it('brings what was handed over behind an answer that was lost with that answer', async () => {
+          const step = b.mark();
+          await b.serve(WAITS, {}, step);
+          await a.push('1');
+          const lost = await handedTo(b);
+          expect((await b.serve(WAITS, {}, step)).taken).toEqual([lost]);
+        });
 
-      it('passes over who has gone', async () => {
-        const c = await peer();
-        await b.serve(WAITS);
-        await options.wait(20);
-        await c.serve(WAITS);
-        await b.serve({ byHand: true, leaves: true });
-        await a.push('1');
-        expect(await handedTo(c)).toMatchObject({ data: '1' });
-        expect([...b.handed, ...b.woken]).toEqual([]);
+        it('hands nothing over that something else stands before, and tells who waits to ask', async () => {
+          await b.serve(WAITS);
+          await a.store.push(a.mark(), a.rules(), [['1', '2'].map((data) => a.arrival(data))]);
+          await until(() => b.woken.length === 1, 'they were told');
+          expect(await b.data()).toBe('12');
+          await a.push('3', { delayMs: SHORT_MS });
+          await b.serve({ ...WAITS, lookMs: 2 * SHORT_MS });
+          await options.wait(SHORT_MS + 20);
+          await a.push('4');
+          await until(() => b.woken.length === 2, 'they were told again');
+          expect(await b.data()).toBe('34');
+          await b.serve(WAITS);
+          await a.store.pause(queue, true);
+          await a.push('5');
+          await until(() => b.woken.length === 3, 'they were told of a paused queue');
+          expect(b.handed).toEqual([]);
+        });
+
+        it('hands a message over once, however often its push is sent, and has it back after a nack', async () => {
+          const [step, arrival, c] = [a.mark(), a.arrival('1'), await peer()];
+          await b.serve(WAITS);
+          await options.wait(20);
+          await c.serve(WAITS);
+          for (let time = 0; time < 2; time++) await a.store.push(step, a.rules(), [[arrival]]);
+          const first = await handedTo(b);
+          await a.push('2');
+          const second = await handedTo(c);
+          expect([b.handed.length, first.data, second.data]).toEqual([1, '1', '2']);
+          expect(BigInt(second.fence)).toBeGreaterThan(BigInt(first.fence));
+          await a.push('3');
+          expect(await a.end(first, 'nack')).toBe(true);
+          expect(await a.take()).toMatchObject({ data: '1', deliveries: 2 });
+        });
+
+        it('lets no message overtake those for which somebody has been woken', async () => {
+          const c = await peer();
+          await b.serve(WAITS);
+          await options.wait(20);
+          await c.serve(WAITS);
+          await a.store.push(a.mark(), a.rules(), [['1', '2'].map((data) => a.arrival(data))]);
+          await a.push('3');
+          await until(() => c.woken.length === 1, 'the second one was told');
+          expect(await c.data()).toBe('123');
+        });
+
+        it('tells others who wait of a message that may come back before they look', async () => {
+          const c = await peer();
+          await b.serve({ ...WAITS, visibilityMs: SHORT_MS });
+          await options.wait(20);
+          await c.serve(WAITS);
+          await a.push('1');
+          expect(await handedTo(b)).toMatchObject({ data: '1' });
+          await until(() => c.woken.length === 1, 'the other one was told');
+        });
+
+        it('passes over who has gone', async () => {
+          const c = await peer();
+          await b.serve(WAITS);
+          await options.wait(20);
+          await c.serve(WAITS);
+          await b.serve({ byHand: true, leaves: true });
+          await a.push('1');
+          expect(await handedTo(c)).toMatchObject({ data: '1' });
+          expect([...b.handed, ...b.woken]).toEqual([]);
+        });
       });
-    }
 
     it('names the queues that there are, and none of dead letters', async () => {
       await a.push('1');
