@@ -109,6 +109,19 @@ describe('the keys on a Redis server', () => {
       expect(await looksAtTheClock()).toBe(2);
     });
 
+    it('[47] are on the server what their holders are told, digit for digit', async () => {
+      const inAnHour = BigInt(Date.now() + 3_600_000) * 1_000n;
+      const beforeZeros = (inAnHour / 10n ** 8n + 1n) * 10n ** 8n - 3n;
+      await trial.admin.set('{trial}:fence', String(beforeZeros), 'PX', 60_000);
+      for (const step of [1n, 2n, 3n, 4n]) {
+        await using lease = await locks.acquire('key');
+        const held = await locks.inspect('key');
+        expect([lease.fence, held?.holders[0]?.fence]).toEqual([beforeZeros + step, beforeZeros + step]);
+      }
+      // the first fence and each inspection: the others were counted
+      expect(await looksAtTheClock()).toBe(1 + 4);
+    });
+
     it('[47] look at the clock by themselves when there is none to count from', async () => {
       const before = await fences(3);
       await trial.admin.flushall();

@@ -6,8 +6,8 @@
 local told, fence = not time and call('INCRBY', KEYS[2], '1'), nil
 -- less than that was counted from nothing: the last one is forgotten
 if told and told > 1e15 then
-  -- in two whole numbers, which is a third of what '%.0f' costs
-  fence = string.format('%d%08d', told / 1e8, told % 1e8)
+  -- to write the number out here costs a server that has just been woken more than a command does (ADR 15)
+  fence = call('GET', KEYS[2])
 else
   time = time or call('TIME')
   fence = time[1] .. string.sub('00000' .. time[2], -6)

@@ -222,7 +222,7 @@ wake()
 return found`,
   fence: `local told, fence = not time and call('INCRBY', KEYS[2], '1'), nil
 if told and told > 1e15 then
-fence = string.format('%d%08d', told / 1e8, told % 1e8)
+fence = call('GET', KEYS[2])
 else
 time = time or call('TIME')
 fence = time[1] .. string.sub('00000' .. time[2], -6)
