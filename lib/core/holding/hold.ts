@@ -54,7 +54,7 @@ export class Hold implements Link<Hold> {
    * and would set the server's lease to its ttl whenever it arrives: no longer one is to be relied on.
    */
   stragglerTtlMs = Infinity;
-  private wantedEveryMs = Infinity;
+  private wantedEveryMs: number | undefined;
   /** The renewal in flight; it never rejects. */
   renewal: Promise<unknown> | undefined;
   /** The server is being asked whether it is still ours, and for nothing more. */
@@ -136,7 +136,7 @@ export class Hold implements Link<Hold> {
   }
 
   get renewEveryMs(): number {
-    return Math.min(this.reliableTtlMs / 3, this.wantedEveryMs);
+    return Math.min(this.reliableTtlMs / 3, this.wantedEveryMs ?? Infinity);
   }
 
   /** To be called before anybody looks after it. */

@@ -3,6 +3,9 @@ import { LockError, LockUnavailableError, type LockLostError, quote } from '../.
 import type { Duration } from '../../seam/duration.js';
 import type { Hold } from './hold.js';
 
+/** One list for all leases that end with no other. */
+const NO_LEASES: readonly HeldLease[] = [];
+
 /**
  * One or several locks that were acquired together. It ends by `release()`, at the end of the `using` or
  * `@Locked` that made it, or by a loss.
@@ -118,7 +121,7 @@ export class HeldLease implements Lease {
   private joined: JoinedSignal | undefined;
   private limit: AbortSignal | undefined;
   /** Those around it whose end is that of this work as well. */
-  private around: readonly HeldLease[] = [];
+  private around = NO_LEASES;
   /** @internal Whether some of its work did not begin, because the application is closing. */
   leftWorkOut = false;
 

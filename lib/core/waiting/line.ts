@@ -1,6 +1,7 @@
 import type { Busy, Claim, LockMode } from '../../seam/lock-backend.js';
 import type { Legacy } from '../holding/turns.js';
 import type { Failure } from '../outcome.js';
+import { Followers } from './followers.js';
 
 /**
  * While this process holds the key itself, the next of its callers waits so long before it takes a place in
@@ -8,8 +9,6 @@ import type { Failure } from '../outcome.js';
  * granted at once: one round trip for the whole hand-off, and no busy answer in between.
  */
 const FOLLOW_UP_MS = 1;
-/** So many callers of one process behind each other may be more than ever get their turn. */
-const FIRST_CROWD = 1_000;
 
 /** One who stands in a line, as the line sees it. */
 export interface LineMember {
@@ -72,16 +71,13 @@ export class Lines {
  */
 export class Line {
   private head: LineMember | undefined;
-  /** Those behind the head, in order of arrival. Most lines never have any. */
-  private followers: Set<LineMember> | undefined;
-  /** Goes on where it was: a new one would walk over the holes that all before it have left. */
-  private next: SetIterator<LineMember> | undefined;
+  /** Most lines never have any. */
+  private followers: Followers<LineMember> | undefined;
   /** Everybody who wants this key, those beside the line too. */
   private present = 0;
   private held = 0;
   /** Whoever of this process has it alone. */
   private holder: string | undefined;
-  private crowd = FIRST_CROWD;
   private lastNews = NO_NEWS;
 
   constructor(
@@ -130,8 +126,7 @@ export class Line {
   /** True when it is the head, and may talk to the server; else its turn comes by `takeTurn`. */
   join(member: LineMember): boolean {
     if (this.head) {
-      (this.followers ??= new Set()).add(member);
-      if (this.followers.size >= this.crowd) this.tellOfCrowd();
+      if ((this.followers ??= new Followers()).add(member)) this.lines.onCrowd(this.key, this.size);
       return false;
     }
     this.head = member;
@@ -167,15 +162,10 @@ export class Line {
     return true;
   }
 
-  private tellOfCrowd(): void {
-    this.crowd *= 2;
-    this.lines.onCrowd(this.key, this.size);
-  }
-
   private moveUp(news: News): void {
     this.lastNews = this.held > 0 ? NO_NEWS : news;
     this.head = undefined;
-    for (let next = this.nextInLine(); next; next = this.nextInLine()) {
+    for (let next = this.followers?.next(); next; next = this.followers?.next()) {
       // else each of many who came together would ask once more, one after another, when their time is over
       if (next.giveUpIfOver()) continue;
       this.followers?.delete(next);
@@ -185,19 +175,10 @@ export class Line {
     }
   }
 
-  private nextInLine(): LineMember | undefined {
-    while (this.followers?.size) {
-      const found = (this.next ??= this.followers.values()).next();
-      if (!found.done) return found.value;
-      this.next = undefined;
-    }
-    return undefined;
-  }
-
   private restIfIdle(): void {
     if (!this.isIdle) return;
     this.lastNews = NO_NEWS;
-    this.crowd = FIRST_CROWD;
+    this.followers = undefined;
     this.lines.fellIdle(this);
   }
 }
