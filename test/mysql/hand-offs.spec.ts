@@ -63,9 +63,23 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
     return { line, gone, call: call.split('(')[1], sets: sets.filter((set) => Array.isArray(set)) };
   }
 
+  it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
+    'leave_v5 opens a key that is %s only for its holder, and leaves the line as it is',
+    async (lock) => {
+      const line = ['A', 'z'];
+      const [, [row] = [], places] = (await outcomeOf(`leave_v5(@key, 'nobody')`, lock, line, '')).sets;
+      const [, lease_until, closed_until] = LOCKS[lock];
+      expect(row).toMatchObject({ lease_until, closed_until });
+      const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
+      expect((await outcomeOf(`leave_v5(@key, 'holder')`, lock, line, '')).sets).toEqual(
+        lock === 'held' ? [[{ reply: '1' }], [opened], places] : [[{ reply: '' }], [row], places],
+      );
+    },
+  );
+
   describe.each([
-    ['enter_v4(', 'claim_v4('],
-    ["rejoin_v4('holder', ", "pass_v4('holder', "],
+    ['enter_v5(', 'claim_v5('],
+    ["rejoin_v5('holder', ", "pass_v5('holder', "],
   ])('%s…) does what %s…) does', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
       'to a key that is %s, whoever waits or gave up',

@@ -78,6 +78,49 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     }
   });
 
+  it('are woken by the call that gives it back, for as long as each release finds somebody waiting', async () => {
+    const [holder, waiter] = [await quiet(), await quiet()];
+    const count = async (name: string): Promise<number> => {
+      const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE '${name}'`);
+      return Number(row?.['Value']);
+    };
+    const plainUpdates: number[] = [];
+    try {
+      for (const [nth, isWaitedFor] of [true, true, true, false, false, true, true].entries()) {
+        const key = `trial:${nth}`;
+        const held = await granted(holder, claim('holder', { key }));
+        const waiting = claim('waiter', { key });
+        const place = isWaitedFor ? await busy(waiter, waiting) : undefined;
+        const ear = place && listenTo(place);
+        if (place) await asleep(1, [waiter, waiting]);
+        const before = await count('Com_stmt_execute');
+        expect(await holder.release(held)).toBe('released');
+        plainUpdates.push((await count('Com_stmt_execute')) - before);
+        if (ear) await until(() => ear.hints === 1, 'the hint');
+        if (place) expect(isGrant(await place.retry())).toBe(true);
+      }
+      expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
+    } finally {
+      await Promise.all([holder.stop(), waiter.stop()]);
+    }
+  });
+
+  it('sleep again by themselves when the one who was woken does not ask', async () => {
+    const [holder, waiter] = [await quiet(), await quiet()];
+    try {
+      const held = await granted(holder, claim('holder'));
+      const waiting = claim('waiter');
+      const ear = listenTo(await busy(waiter, waiting));
+      await asleep(1, [waiter, waiting]);
+      await holder.release(held);
+      await until(() => ear.hints === 1, 'the hint');
+      await asleep(1, [waiter, waiting]);
+      expect(ear.hints).toBe(1);
+    } finally {
+      await Promise.all([holder.stop(), waiter.stop()]);
+    }
+  });
+
   it('are woken when it is given back in one step with the next claim of its holder', async () => {
     const [holder, waiter] = [await quiet(), await quiet()];
     try {

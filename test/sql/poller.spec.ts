@@ -15,6 +15,8 @@ describe('the questions of those whom nobody tells of their turn', () => {
   /** What the server says of an owner, if not that it is the first. */
   let digits: Map<string, string>;
   let hinted: string[];
+  /** The sleep was ended, and has not gone on. */
+  let isUp: boolean;
   /** No answer comes before this. */
   let onTheWay: Promise<void>;
 
@@ -34,7 +36,13 @@ describe('the questions of those whom nobody tells of their turn', () => {
       await onTheWay;
       return [answer];
     };
-    sleep = { dreamer: undefined, isAsleep: true, coverFor: () => undefined };
+    isUp = false;
+    const resume = (): boolean => {
+      const wasUp = isUp;
+      isUp = false;
+      return wasUp;
+    };
+    sleep = { dreamer: undefined, isAsleep: true, coverFor: () => undefined, resume };
     poller = new Poller({ clock, step, sleep } as unknown as SqlSession);
   });
 
@@ -55,6 +63,10 @@ describe('the questions of those whom nobody tells of their turn', () => {
   const wait = (owner: string, ahead = 0, key?: string): void => {
     if (ahead > 0) digits.set(owner, String(Math.min(9, ahead + 1)));
     poller.listen(claim(owner, key), { busy: { ahead }, hint: () => void hinted.push(owner) });
+  };
+  const endSleep = (): void => {
+    isUp = true;
+    sleep.dreamer?.wake();
   };
   /** How many statements there are in so long. */
   const countFor = async (ms: number): Promise<number> => {
@@ -142,17 +154,44 @@ describe('the questions of those whom nobody tells of their turn', () => {
 
   it('[15] are not needed for one alone who is woken: it asks by itself', async () => {
     wait('a', 1);
-    sleep.dreamer?.wake();
+    endSleep();
     expect(hinted).toEqual(['a']);
     expect(asked).toEqual([]);
     await clock.advance(0);
   });
 
+  it('[15] leave the sleep alone until the one who was woken has gone on with his key', async () => {
+    wait('a');
+    endSleep();
+    await clock.advance(0);
+    poller.forget(claim('a'));
+    expect(isUp).toBe(true);
+    await new Promise(setImmediate);
+    expect(isUp).toBe(false);
+  });
+
+  it.each([
+    ['was woken in vain', 'a', () => poller.asked(claim('a'))],
+    ['began to wait meanwhile', 'b', () => wait('b', 8, 'another')],
+  ])(
+    '[15] come at once for one who %s, whom nobody could wake since his answer',
+    async (_, owner, answer) => {
+      wait('a', 8);
+      await countFor(5_000);
+      endSleep();
+      answer();
+      expect(isUp).toBe(false);
+      await countFor(1);
+      expect(asked).toEqual([[owner]]);
+    },
+  );
+
   it('[15] come at once when several are woken, of whom any may be next', async () => {
     wait('a', 0, 'one');
     wait('b', 0, 'another');
     digits.set('b', '1');
-    sleep.dreamer?.wake();
+    endSleep();
+    expect(isUp).toBe(false);
     await clock.advance(0);
     expect(asked).toEqual([['a', 'b']]);
     expect(hinted).toEqual(['b']);

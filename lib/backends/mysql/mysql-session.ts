@@ -45,7 +45,7 @@ interface Change {
   readonly insertId: number | string;
 }
 
-type Routine = SqlRoutine | 'enter' | 'rejoin';
+type Routine = SqlRoutine | 'enter' | 'leave' | 'rejoin';
 
 /** For one step; whoever runs into another transaction has done nothing. */
 const TRIES = 4;
@@ -70,6 +70,8 @@ export class MysqlSession implements SqlSession {
   private readonly desk: MysqlDesk;
   private names: MysqlNames;
   private prepares = true;
+  /** Somebody waited for the key that was given back last, and so somebody probably does for the next one. */
+  private expectsWaiters = false;
 
   private constructor(
     private readonly pool: MysqlPool,
@@ -196,9 +198,15 @@ export class MysqlSession implements SqlSession {
     return verb === 'claim' && this.quick?.isInLine(given) ? 'enter' : verb;
   }
 
-  /** Whoever is the first to wait for a key that was given back; should that fail, he asks. */
-  private wakeNext(key: string): void {
-    this.ask({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
+  /** And wakes whoever is the first to wait for it; should that fail, he asks. */
+  private async giveBack(sql: string, { key, values }: QuickStep): Promise<string | undefined> {
+    const inOneCall = this.expectsWaiters;
+    const crowded = inOneCall ? (await this.call('leave', [...values]))[0] : await this.tryQuick(sql, values);
+    this.expectsWaiters = crowded === '1';
+    if (crowded !== '1') return crowded || undefined;
+    this.quick?.sawOthers(key);
+    if (!inOneCall) this.ask({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
+    return crowded;
   }
 
   private quickSteps(): QuickSteps {
@@ -206,17 +214,12 @@ export class MysqlSession implements SqlSession {
     return new QuickSteps(this.clock, {
       // who would not wait has to look first, as the procedure does: an UPDATE locks the row before it looks
       tries: false,
-      // waiting is polling here, so a second statement is not what a hand-off takes long by
       longestHoldMs: Infinity,
       freesCrowded: true,
-      send: async ({ verb, key, values }) => {
-        const made = await this.tryQuick(texts[verb], values);
-        if (verb === 'release' && made === '1') {
-          this.quick?.sawOthers(key);
-          this.wakeNext(key);
-        }
-        return made;
-      },
+      send: (step) =>
+        step.verb === 'release'
+          ? this.giveBack(texts.release, step)
+          : this.tryQuick(texts[step.verb], step.values),
     });
   }
 

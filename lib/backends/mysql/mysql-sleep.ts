@@ -9,6 +9,8 @@ import { CLUSTERED, NAMED, nightOf, NO_LIMIT, SLEEP, SLEEP_MS, sleepNameOf } fro
 const SILENCE_MS = SLEEP_MS + 5_000;
 /** After a session that could not be had, was cut, or does not do as it should. */
 const REST_MS = 30_000;
+/** Whoever was woken has so long to ask before the sleep goes on, which would take this process and the server from him. */
+const UP_MS = 5;
 
 /**
  * One session that does nothing but sleep, again and again, for as long as somebody waits. It is beside the pool that steps
@@ -24,6 +26,7 @@ export class MysqlSleep implements Sleep {
   private timer: Timer | undefined;
   private night = '';
   private isOpen = false;
+  private isUp = false;
   private isClosed = false;
   private restUntilMs = -Infinity;
 
@@ -46,6 +49,12 @@ export class MysqlSleep implements Sleep {
     if (name === undefined || this.isClosed || this.clock.now() < this.restUntilMs) return;
     if (!this.names.has(name)) this.newNames.add(name);
     if (!this.isOpen) void this.open(nightOf(name));
+  }
+
+  resume(): boolean {
+    if (!this.isUp || !this.connection) return false;
+    this.sleep(this.connection);
+    return true;
   }
 
   /**
@@ -95,6 +104,7 @@ export class MysqlSleep implements Sleep {
 
   private sleep(connection: CoreConnection): void {
     const { clock, newNames } = this;
+    this.isUp = false;
     this.listenForSilence();
     for (const name of newNames) {
       this.names.add(name);
@@ -114,11 +124,16 @@ export class MysqlSleep implements Sleep {
       const isOver = !error && !isWoken && clock.now() - sinceMs >= SLEEP_MS / 2;
       const isSleepless = !isWoken && !isOver;
       if (isSleepless) return this.rest();
-      if (!isWoken && !this.dreamer?.size) return this.end();
-      // first, because whoever gives a key back now may be too late for what we are going to ask
-      this.sleep(connection);
-      if (isWoken) this.dreamer?.wake();
+      if (isWoken) this.getUp();
+      else if (this.dreamer?.size) this.sleep(connection);
+      else this.end();
     });
+  }
+
+  private getUp(): void {
+    this.isUp = true;
+    this.timer = this.clock.setTimer(() => this.resume(), UP_MS);
+    this.dreamer?.wake();
   }
 
   private listenForSilence(): void {
@@ -153,6 +168,7 @@ export class MysqlSleep implements Sleep {
     this.pool = undefined;
     this.connection = undefined;
     this.isOpen = false;
+    this.isUp = false;
     this.names.clear();
     this.newNames.clear();
   }

@@ -1,5 +1,6 @@
 import type { Timer } from '../../seam/clock.js';
 import type { Claim } from '../../seam/lock-backend.js';
+import { nextTick } from '../turns.js';
 import { PolledLine, type Crowd, type Waiter, type Waiting } from './polled-line.js';
 import type { Dreamer } from './sleep.js';
 import type { SqlSession } from './sql-session.js';
@@ -36,7 +37,7 @@ export class Poller implements Crowd, Dreamer {
     return this.wasWoken && this.session.sleep?.isAsleep === true;
   }
 
-  /** Who is alone asks at once by itself: one way to the server less. */
+  /** Who is alone asks at once by itself, which is one way to the server less; the sleep goes on when he has his answer. */
   wake(): void {
     if (this.closed) return;
     this.wasWoken = true;
@@ -45,6 +46,8 @@ export class Poller implements Crowd, Dreamer {
     const [line, another] = this.lines.values();
     const [one, second] = line?.foremost() ?? [];
     if (line && one && !another && !second) return tell(one, line, 1, nowMs);
+    // first, because whoever gives a key back now may be too late for what we are going to ask
+    this.resume();
     for (const each of this.lines.values()) each.dueAtMs = nowMs;
     if (this.asking) return;
     this.timer?.clear();
@@ -58,6 +61,7 @@ export class Poller implements Crowd, Dreamer {
     if (!line) this.lines.set(claim.key, (line = new PolledLine(nowMs, this)));
     line.enter(claim, waiter, nowMs);
     this.session.sleep?.coverFor(claim.owner);
+    this.resumeFor(line);
     this.arm(line.dueAtMs);
   }
 
@@ -66,6 +70,7 @@ export class Poller implements Crowd, Dreamer {
     const line = this.lines.get(key);
     if (!line) return;
     line.asked(owner, this.session.clock.now());
+    this.resumeFor(line);
     this.arm(line.dueAtMs);
   }
 
@@ -73,6 +78,8 @@ export class Poller implements Crowd, Dreamer {
     const line = this.lines.get(key);
     line?.leave(owner);
     if (line?.isEmpty) this.lines.delete(key);
+    // whoever has the key now goes on first
+    if (line) nextTick(this.resume);
   }
 
   /** This process gave the key back, or a place in its line: whoever of its own is next need not wait to be asked for. */
@@ -88,6 +95,13 @@ export class Poller implements Crowd, Dreamer {
     this.closed = true;
     this.lines.clear();
     this.timer?.clear();
+  }
+
+  private readonly resume = (): boolean => this.session.sleep?.resume() === true;
+
+  /** That line was answered while nobody could wake this process: its key may have come free since. */
+  private resumeFor(line: PolledLine): void {
+    if (this.resume()) line.dueAtMs = this.session.clock.now();
   }
 
   private arm(dueAtMs: number): void {

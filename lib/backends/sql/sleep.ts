@@ -2,7 +2,7 @@
 export interface Dreamer {
   /** How many keys are waited for. */
   readonly size: number;
-  /** Somebody ended the sleep, because one of these may be next. */
+  /** Somebody ended the sleep, because one of these may be next. It goes on by {@link Sleep.resume}, or soon by itself. */
   wake(): void;
 }
 
@@ -13,4 +13,6 @@ export interface Sleep {
   readonly isAsleep: boolean;
   /** From now on, or soon, or never, this owner is woken as well, for as long as anybody waits. */
   coverFor(owner: string): void;
+  /** Goes on now, if it was ended and has not yet; says whether. Nobody could wake it in between. */
+  resume(): boolean;
 }

@@ -1,8 +1,9 @@
 import type { MysqlNames } from '../mysql-names.js';
+import { givingBack } from '../quick-texts.js';
 import { sleepNameIn, wakeText } from '../sleep-texts.js';
 import { TEXT } from '../tables.js';
 import { CLAIM, CLAIM_VALUES, FROM } from './claiming.js';
-import { BEGIN, COMMIT, KEY, NOW, procedure, ROLLBACK, SILENCE_US } from './procedure.js';
+import { BEGIN, COMMIT, KEY, NOW, OWNER, procedure, ROLLBACK, SILENCE_US } from './procedure.js';
 
 /** No such connection, and no such query. */
 const NOBODY_THERE = '1094, 1957';
@@ -22,6 +23,7 @@ const FIRST_OWNER = `SUBSTRING(MIN(CONCAT(LPAD(ticket, 20, _ascii'0'), owner)), 
 export function handingOff(names: MysqlNames): readonly string[] {
   return [
     procedure(names.wake, [KEY], wakeFirst(names)),
+    procedure(names.leave, [KEY, OWNER], leave(names)),
     procedure(names.rejoin, [FROM, ...CLAIM], rejoin(names)),
     procedure(names.enter, CLAIM, enter(names)),
   ];
@@ -44,6 +46,23 @@ function wakeFirst({ name, waiter }: MysqlNames): string {
   IF v_first IS NOT NULL THEN
   ${waking(name)}
   END IF;`;
+}
+
+/** The quick statement of a release and `wake`, in one call. Answers whether somebody may wait, or '' when nothing was changed. */
+function leave(names: MysqlNames): string {
+  return `
+  DECLARE v_reply VARCHAR(1) CHARACTER SET ascii DEFAULT '';
+  UPDATE ${names.lock} SET ${givingBack('p_key', 'p_owner')};
+  IF ROW_COUNT() = 1 THEN
+    SET v_reply = IF(LAST_INSERT_ID(), '1', '0');
+  END IF;
+  IF v_reply = '1' THEN BEGIN
+    -- the step is done, and must not look like one that failed
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
+    BEGIN ${wakeFirst(names)}
+    END;
+  END; END IF;
+  SELECT v_reply AS reply;`;
 }
 
 /** The holder leaves while others wait, and the next caller of its process goes to the end of the line. */

@@ -44,9 +44,11 @@ function renewStep({ lock, holder }: MysqlNames): string {
     END LOOP;
     CLOSE ${cursor};`;
   const alive = (table: string): string => `${table}.lingers = 0 AND ${table}.lease_until > v_now`;
-  // MySQL refuses to lock what JSON_TABLE makes, though not when it is a table of its own
+  // MySQL refuses to lock what JSON_TABLE makes, though not when it is a table of its own. A small table would be read
+  // whole without the index, and the rows of all other keys locked on the way
   const mine = (table: string): string => `
-      SELECT a.nth, a.ttl, t.\`key\`, t.owner FROM (SELECT nth, k, o, ttl FROM ${asked('j')}) AS a STRAIGHT_JOIN ${table} AS t ON ${same('t', 'a')}
+      SELECT a.nth, a.ttl, t.\`key\`, t.owner FROM (SELECT nth, k, o, ttl FROM ${asked('j')}) AS a
+        STRAIGHT_JOIN ${table} AS t FORCE INDEX (PRIMARY) ON ${same('t', 'a')}
        WHERE ${alive('t')} ORDER BY t.\`key\` FOR UPDATE SKIP LOCKED`;
   const there = (table: string): string => `
     SELECT COALESCE(GROUP_CONCAT(a.nth), '') INTO v_locked FROM ${asked('a')} STRAIGHT_JOIN ${table} AS t ON ${same('t', 'a')}
