@@ -77,9 +77,11 @@ function judgeLoss(stage: Stage, holding: Holding): void {
       stage.blame('I3', `${holding.key}: ${actor} was told that it holds, ${ms(atMs - endMs)} after its end`);
   const stopsMs = Math.min(releasingMs, diedMs);
   if (endMs > stopsMs) return;
-  const toldMs = lost?.atMs ?? Infinity;
   // who cannot run cannot be told; then the first look at the clock has to tell
   const runsMs = runsAgainMs(history, actor, endMs);
+  // that look may be the release, when he was frozen just before it
+  const isToldByRelease = runsMs > endMs && holding.released?.answer === false;
+  const toldMs = lost?.atMs ?? (isToldByRelease ? releasingMs : Infinity);
   const lateMs = toldMs - runsMs;
   const stolenMs = stage.stolenMs([actor], endMs, Math.min(toldMs, endMs + 60_000));
   stage.note('told late', lateMs);
