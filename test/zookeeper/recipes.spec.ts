@@ -1,6 +1,14 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { create, remove, setData, ANYBODY } from '../../lib/backends/zookeeper/client/requests.js';
+import {
+  create,
+  getChildren,
+  getData,
+  remove,
+  setData,
+  ANYBODY,
+} from '../../lib/backends/zookeeper/client/requests.js';
+import { Session } from '../../lib/backends/zookeeper/client/session.js';
 import { Locks } from '../../lib/core/locks.js';
 import {
   isGrant,
@@ -405,7 +413,61 @@ describe('whoever waits', () => {
   });
 });
 
+/**
+ * The requests of a claim leave together, but the servers may do those of others in between. Here that happens at each
+ * request that is named, which waits for it, with all that its session sends behind it.
+ */
+function interleave(...steps: [type: number, between: () => Promise<unknown>][]): Disposable {
+  const { call } = Session.prototype;
+  let before: Promise<unknown> = Promise.resolve();
+  const spy: jest.SpiedFunction<Session['call']> = jest
+    .spyOn(Session.prototype, 'call')
+    .mockImplementation(function (this: Session, request) {
+      if (this !== spy.mock.contexts[0]) return call.call(this, request);
+      const between = steps[0]?.[0] === request.type ? steps.shift()?.[1] : undefined;
+      const answer = before.then(between).then(() => call.call(this, request));
+      before = answer.catch(() => undefined);
+      return answer;
+    });
+  return { [Symbol.dispose]: () => spy.mockRestore() };
+}
+
 describe('the simple recipe', () => {
+  const [READS_NODE, READS_LINE] = [getData('/').type, getChildren('/').type];
+
+  it('leaves the next holder his `lock` when a claim finds the key taken, and its line empty a moment later', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [late, other] = [
+      await trial.client({ recipe: 'simple' }),
+      await trial.client({ recipe: 'simple' }),
+    ];
+    const first = granted(await other.backend.claim(trial.claim()));
+    using _ = interleave(
+      [READS_LINE, () => other.backend.release(first)],
+      [READS_NODE, () => other.backend.claim(trial.claim())],
+    );
+    waiting(await late.backend.claim(trial.claim({ queue: true })));
+    expect((await trial.nodes()).sort()).toEqual([
+      `/interlock/${trial.key}/lock`,
+      expect.stringContaining('/x-'),
+    ]);
+  });
+
+  it('grants a claim whose `lock` is removed right after its making, with the fence of its own node', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    const { backend } = await trial.client({ recipe: 'simple' });
+    const gate = `/interlock/${trial.key}/lock`;
+    const replaceGate = async (): Promise<void> => {
+      await visitor.call(remove(gate));
+      await visitor.call(create(gate, 'ephemeral', ANYBODY));
+    };
+    using _ = interleave([READS_NODE, replaceGate]);
+    const { fence } = granted(await backend.claim(trial.claim()));
+    const own = (await trial.nodes()).find((path) => path !== gate)!;
+    expect(fence).toBe((await visitor.call(getData(own))).stat.czxid);
+  });
+
   it('excludes the usual one, which can take a lock away from it', async () => {
     await using trial = new ZookeeperTrial(server);
     const usual = await trial.client();

@@ -1,7 +1,7 @@
 import { create, getChildren, getData, multi, remove, type Created } from './client/requests.js';
 import { Code, isRefusal, ZookeeperSilence } from './client/zookeeper-failure.js';
 import { LockTree, textOf, type Joined, type LockData } from './lock-tree.js';
-import { lineOf, type LockNode } from './node-name.js';
+import { lineOf } from './node-name.js';
 
 /** There can be one of that name. */
 const GATE = 'lock';
@@ -17,9 +17,10 @@ export class SimpleTree extends LockTree {
       return await super.join(key, stem, data);
     } catch (error) {
       if (!(error instanceof Taken)) throw error;
-      // its owner was evicted by somebody who knows of the line alone
-      if (error.line.length === 0) await this.openGate(key);
-      return { created: undefined, line: error.line };
+      const line = lineOf(error.names);
+      // its owner was evicted by somebody who knows of the line alone; one that came after this look has an owner
+      if (line.length === 0 && error.names.includes(GATE)) await this.openGate(key);
+      return { created: undefined, line };
     }
   }
 
@@ -41,12 +42,14 @@ export class SimpleTree extends LockTree {
       session.call(getChildren(this.pathOf(key))),
       session.call(getData(gate)).catch(() => undefined),
     ]);
-    if (refused?.refusal.code === Code.nodeExists) throw new Taken(lineOf(names));
+    if (refused?.refusal.code === Code.nodeExists) throw new Taken(names);
     if (refused) throw refused.refusal;
     const name = names.find((one) => one.startsWith(stem));
-    // both came with one transaction, and have its number
-    if (name !== undefined && made?.stat.ephemeralOwner === session.id)
-      return { path: this.pathOf(key, name), stat: made.stat };
+    if (name !== undefined) {
+      // both came with one transaction, and have its number; but anybody who leaves removes the gate that he finds
+      const own = made?.stat.ephemeralOwner === session.id ? made : (await this.read(key, name))?.node;
+      if (own) return { path: this.pathOf(key, name), stat: own.stat };
+    }
     throw new ZookeeperSilence('its node was removed meanwhile', true);
   }
 
@@ -59,7 +62,8 @@ export class SimpleTree extends LockTree {
 
 /** Somebody else has the key. */
 class Taken extends Error {
-  constructor(readonly line: LockNode[]) {
+  /** @param names the children of the key, a moment later */
+  constructor(readonly names: readonly string[]) {
     super('the key is taken');
   }
 }
