@@ -31,6 +31,8 @@ export class TrackedBackend implements LockBackend {
   readonly traits: BackendTraits;
   readonly stay?: (claims: readonly Claim[]) => Promise<readonly boolean[]>;
   readonly reserve?: (grant: Grant, count: number) => Promise<bigint | undefined>;
+  /** How many claims wait for their answer. */
+  asking = 0;
   private clock: Clock | undefined;
   /** Those who are to show life next, and what they will be answered. */
   private present: Claim[] = [];
@@ -53,9 +55,8 @@ export class TrackedBackend implements LockBackend {
     return this.inner.start(context);
   }
 
-  async claim(claim: Claim): Promise<Grant | Place> {
-    this.open.set(nameOf(claim), claim);
-    return this.track(claim, await this.strain.timed(this.inner.claim(claim)));
+  claim(claim: Claim): Promise<Grant | Place> {
+    return this.ask(claim, () => this.inner.claim(claim));
   }
 
   async abandon(claim: Claim): Promise<void> {
@@ -100,16 +101,23 @@ export class TrackedBackend implements LockBackend {
     return this.inner.stop();
   }
 
+  private async ask(claim: Claim, send: () => Promise<Grant | Place>): Promise<Grant | Place> {
+    this.open.set(nameOf(claim), claim);
+    this.asking++;
+    try {
+      return this.track(claim, await this.strain.timed(send()));
+    } finally {
+      this.asking--;
+    }
+  }
+
   private track(claim: Claim, answer: Grant | Place): Grant | TrackedPlace {
     if (isGrant(answer)) return answer;
     return {
       busy: answer.busy,
       onHint: (wake) => answer.onHint(wake),
       ...(this.stay && { stay: () => this.showLife(claim) }),
-      retry: async () => {
-        this.open.set(nameOf(claim), claim);
-        return this.track(claim, await this.strain.timed(answer.retry()));
-      },
+      retry: () => this.ask(claim, () => answer.retry()),
     };
   }
 

@@ -103,6 +103,9 @@ export class Trial {
       await this.stop();
     } finally {
       this.waiter.stop();
+      // what a failed trial has under way must not be granted behind the tidying: later tests would find it
+      const isAnswered = (): boolean => this.clients.every(({ backend }) => backend.asking === 0);
+      await this.until(isAnswered, 'the last answer').catch(() => undefined);
       await this.tidy().catch(() => undefined);
       await this.stop().catch(() => undefined);
       await this.options.cleanup?.();
