@@ -10,6 +10,7 @@ import {
   type LockService,
 } from '../../../lib/index.js';
 import type { LockBackend } from '../../../lib/seam/lock-backend.js';
+import { Departures } from '../../support/departures.js';
 import { Ledger, type Proof } from '../../support/ledger.js';
 import {
   CALL_TIMEOUT_MS,
@@ -46,10 +47,11 @@ export class Interlock implements Contestant {
     told: (proof: Proof) => void,
   ): Promise<Interlock> {
     const ledgers: Ledger[] = [];
+    const departures = new Departures({ now: nowMs });
     const backendOf = async ({ kind, target }: ActorPlan['backend']): Promise<LockBackend> => {
       const make = BACKENDS[kind];
       if (!make) throw new Error(`There is no backend ${kind}.`);
-      const ledger = new Ledger({ now: nowMs }, told);
+      const ledger = new Ledger({ now: nowMs }, told, departures);
       ledgers.push(ledger);
       return ledger.over(await make(target as never));
     };
