@@ -47,6 +47,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'a claim that counts from its answer',
+    cells: ['27R'],
+    patches: [
+      {
+        file: 'backends/redis/steps/claim-steps.ts',
+        find: 'return { claim, fence, sentAtMs };',
+        replace: 'return { claim, fence, sentAtMs: connection.clock.now() };',
+      },
+    ],
+  },
+  {
     name: 'no clean-up after a time-out',
     cells: ['6R'],
     patches: [

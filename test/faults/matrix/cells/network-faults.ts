@@ -17,6 +17,8 @@ const POLLED_CALLS = 4;
 const RECONNECT_MS = 1_000;
 /** So long after a sign of life a place is certainly alive still, and two signs later it is not. */
 const ALIVE_MS = 600;
+/** By then a claim has left, and its call has not timed out. */
+const SENT_MS = 100;
 
 export const holderCutOff: Play = {
   actors: 2,
@@ -168,24 +170,35 @@ export const slowBytes: Play = {
 
 export const grantLate: Play = {
   actors: 2,
-  variants: 2,
+  variants: 3,
   async act(stage) {
-    if (stage.run % 2 === 0 && stage.isOurs && stage.world.servers.messagesApart) await messageLate(stage);
-    else await replyLate(stage);
+    const variant = stage.isOurs ? stage.run % 3 : 1;
+    if (variant === 0 && stage.world.servers.messagesApart) await messageLate(stage);
+    else await replyLate(stage, variant === 2);
     stage.healed();
     await stage.recover(stage.ttlMs + 1_000);
   },
 };
 
-/** The answer to a claim comes when another one has the key. */
-async function replyLate(stage: Stage): Promise<void> {
+/**
+ * The answer to a claim comes when another one has the key.
+ *
+ * @param isFrozen it has been there all the time, unread: no time-out of the call comes before it
+ */
+async function replyLate(stage: Stage, isFrozen: boolean): Promise<void> {
   const [late, next] = stage.actors as [Actor, Actor];
   late.road.holdReplies();
   const attempt = late.acquire(stage.key(), { ttlMs: stage.ttlMs, waitMs: 0 });
+  if (isFrozen) {
+    await sleep(SENT_MS);
+    late.freeze();
+    late.road.mend();
+  }
   await sleep(stage.ttlMs * (1 + stage.roll() / 2));
   const lock = await stage.hold(next);
   await next.with('read', lock);
   late.road.mend();
+  late.thaw();
   const isGranted = await within(5_000, attempt.granted);
   if (isGranted === undefined) stage.blame('I8', `${attempt.id} was not answered`);
   if (isGranted && (await late.with('write', attempt)))
