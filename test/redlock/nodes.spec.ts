@@ -120,7 +120,11 @@ describe('of nodes that keep their writes on disk', () => {
     await Promise.all([quorum.server(3).restart(), quorum.server(4).restart()]);
     await until(async () => (await locks.health({ maxAge: 0 })).status === 'up', 'all nodes');
     // the holder gets the votes that he lacks by his renewals
-    await until(async () => (await quorum.names(4)).includes('{app:seat}:vote'), 'the vote of the last node');
+    for (const nth of [3, 4])
+      await until(
+        async () => (await quorum.names(nth)).includes('{app:seat}:vote'),
+        `the vote of node ${nth}`,
+      );
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
     await sleep(1_500);
     lease.assertHeld();
