@@ -5,7 +5,7 @@ import { ManualClock } from '../manual-clock.js';
 import { Trial } from './trial.js';
 
 describe('a trial that fails', () => {
-  it('leaves nothing of a claim that was still on its way', async () => {
+  it('abandons a claim that was still on its way when it has arrived, and not before', async () => {
     const clock = new ManualClock();
     const server = new MemoryServer({ clock });
     const steps: string[] = [];

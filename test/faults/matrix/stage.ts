@@ -93,10 +93,7 @@ export class Stage {
     for (const actor of this.actors) this.listenTo(actor);
   }
 
-  /**
-   * A lease is judged from the call that asked for it. Where that call has to begin a session first, the lease rightly begins
-   * later, by a time that cannot be seen from outside: so the session is there before.
-   */
+  /** So that the beginning of a session is no part of the claims that are judged. */
   async beginSessions(actors: readonly Actor[] = this.actors, ttlMs = this.ttlMs): Promise<void> {
     if (this.world.letter !== 'Z') return;
     for (const actor of actors)

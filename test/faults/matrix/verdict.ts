@@ -79,8 +79,8 @@ function judgeLoss(stage: Stage, holding: Holding): void {
   if (endMs > stopsMs) return;
   // who cannot run cannot be told; then the first look at the clock has to tell
   const runsMs = runsAgainMs(history, actor, endMs);
-  // that look may be the release, when he was frozen just before it
-  const isToldByRelease = runsMs > endMs && holding.released?.answer === false;
+  // that look may be the release, when he was held up just before it
+  const isToldByRelease = holding.released?.answer === false;
   const toldMs = lost?.atMs ?? (isToldByRelease ? releasingMs : Infinity);
   const lateMs = toldMs - runsMs;
   const stolenMs = stage.stolenMs([actor], endMs, Math.min(toldMs, endMs + 60_000));
