@@ -15,8 +15,11 @@ export interface SignOfLife {
 /** A lock that came with a hint. */
 export interface HandedOver {
   readonly fence: bigint;
-  /** The end of its first lease, and of the place before it: that of the {@link SignOfLife} which was the last one then. */
-  readonly aliveUntil: number;
+  /**
+   * The end of its first lease, and of the place before it: that of the {@link SignOfLife} which was the last one then.
+   * Absent when nobody has told of the lock, and it was read where it is kept.
+   */
+  readonly aliveUntil?: number;
 }
 
 /** Who waits for hints. */

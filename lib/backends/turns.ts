@@ -3,4 +3,4 @@
  * and an answer of a real server would never arrive.
  */
 export const { nextTick } = process;
-export const { queueMicrotask } = globalThis;
+export const { queueMicrotask, setImmediate } = globalThis;

@@ -20,6 +20,7 @@ export interface Asking {
 export class WaitingPlace implements Place, HintListener {
   private wake: (() => void) | undefined;
   private handedOver: HandedOver | undefined;
+  private hasAskedAgain = false;
 
   /** @param stood the request that the server answered with this place, where it may hand a lock over */
   constructor(
@@ -56,17 +57,22 @@ export class WaitingPlace implements Place, HintListener {
 
   retry(): Promise<Grant | Place> {
     const grant = this.takeOver();
-    return grant ? Promise.resolve(grant) : this.backend.ask(this.claim, this);
+    if (grant) return Promise.resolve(grant);
+    this.hasAskedAgain = true;
+    return this.backend.ask(this.claim, this);
   }
 
   /**
    * What came with the last hint. A message may be late: it counts only by a sign of life of which we know when it was
-   * sent. A later one may be that of another place, taken after the lease of this message was over.
+   * sent. A later one may be that of another place, taken after the lease of this message was over. What was read names none,
+   * and counts only while there was no second request: it may be older than that, or its work, which is not durable yet.
    */
   takeOver(): Grant | undefined {
     const { claim, handedOver, stood } = this;
     this.handedOver = undefined;
-    if (!handedOver || handedOver.aliveUntil !== stood?.aliveUntil) return undefined;
-    return this.backend.takeOver?.(claim, handedOver.fence, stood.sentAtMs);
+    if (!handedOver || !stood) return undefined;
+    const { fence, aliveUntil } = handedOver;
+    const counts = aliveUntil === undefined ? !this.hasAskedAgain : aliveUntil === stood.aliveUntil;
+    return counts ? this.backend.takeOver?.(claim, fence, stood.sentAtMs) : undefined;
   }
 }

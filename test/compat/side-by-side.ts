@@ -33,6 +33,22 @@ export function describeSideBySide(name: string, { kind, handOffMs, start }: Sha
   });
   afterAll(() => server.stop());
 
+  it(`on ${name}, a key goes round between two of today's and the released one, with nobody inside together`, async () => {
+    const ring: Replica[] = [];
+    try {
+      for (const release of ['today', 'released', 'today'] as const)
+        ring.push(await Replica.start(release, kind, server.url, 'ring'));
+      const beliefs = (
+        await Promise.all(ring.map((each, nth) => each.do('compete', 'room', `${nth}`, 4, 15)))
+      ).flat();
+      expect(beliefs).toHaveLength(180);
+      expect(overlapsOf(beliefs)).toEqual([]);
+      expect(fallenFences(beliefs)).toEqual([]);
+    } finally {
+      await Promise.all(ring.map((replica) => replica.kill()));
+    }
+  });
+
   describe.each(orders)(`on ${name}, where %s was first and %s joins,`, (first, second) => {
     const group = `${first}_first`;
     let one: Replica;

@@ -14,6 +14,9 @@ const LOCKS = {
   'given back, with a fence ahead of the clock': ['holder', 0, 0, 0, SOON],
   held: ['holder', SOON, SOON, 0, 1],
   'held by somebody else': ['other', SOON, SOON, 0, 1],
+  'handed to him': ['me', SOON, SOON, 0, 1],
+  'lingering for him': ['me', SOON, SOON, 1, 1],
+  'handed to him, and run out': ['me', PAST, PAST, 0, 1],
   lingering: ['holder', SOON, SOON, 1, 1],
   'in its delay': ['holder', PAST, SOON, 0, 1],
   'run out': ['holder', PAST, PAST, 0, 1],
@@ -64,29 +67,29 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
   }
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'leave_v5 opens a key that is %s only for its holder, and leaves the line as it is',
+    'leave_v6 opens a key that is %s only for its holder, and leaves the line as it is',
     async (lock) => {
       const line = ['A', 'z'];
-      const [, [row] = [], places] = (await outcomeOf(`leave_v5(@key, 'nobody')`, lock, line, '')).sets;
+      const [, [row] = [], places] = (await outcomeOf(`leave_v6(@key, 'nobody')`, lock, line, '')).sets;
       const [, lease_until, closed_until] = LOCKS[lock];
       expect(row).toMatchObject({ lease_until, closed_until });
       const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
-      expect((await outcomeOf(`leave_v5(@key, 'holder')`, lock, line, '')).sets).toEqual(
+      expect((await outcomeOf(`leave_v6(@key, 'holder')`, lock, line, '')).sets).toEqual(
         lock === 'held' ? [[{ reply: '1' }], [opened], places] : [[{ reply: '' }], [row], places],
       );
     },
   );
 
   describe.each([
-    ['enter_v5(', 'claim_v5('],
-    ["rejoin_v5('holder', ", "pass_v5('holder', "],
+    ['enter_v6(', 'claim_v6('],
+    ["rejoin_v6('holder', ", "pass_v6('holder', "],
   ])('%s…) does what %s…) does', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
       'to a key that is %s, whoever waits or gave up',
       async (lock) => {
         for (const line of LINES) {
-          // who gives up loses his place
-          const marks = /me/i.test(line.join()) ? ['', 'late'] : ['', 'me'];
+          // who gives up loses his place, and what he was handed
+          const marks = /me/i.test(line.join()) || lock === 'handed to him' ? ['', 'late'] : ['', 'me'];
           const cases = [
             ...marks.map((gone) => [gone, 'e', 1] as const),
             ['', 's', 1] as const,

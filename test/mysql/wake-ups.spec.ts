@@ -3,24 +3,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { isGrant, type Claim, type LockBackend } from '../../lib/seam/lock-backend.js';
-import { SystemClock, type Timer } from '../../lib/seam/clock.js';
 import { MARIADB, MYSQL_WORLDS } from '../support/mysql-by-url.js';
+import { SleepersTrial, WithoutQuestions } from '../support/mysql-sleepers.js';
 import { MysqlTrial } from '../support/mysql-trial.js';
 import { busy, granted, listenTo, until, waitFor } from '../support/redis-trial.js';
 
-/** Nobody asks by himself here: that is what timers in the background are for. */
-class WithoutQuestions extends SystemClock {
-  override setTimer(callback: () => void, delayMs: number, background = false): Timer {
-    return background ? { clear: () => undefined } : super.setTimer(callback, delayMs);
-  }
-}
-
 describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) => {
-  let trial: MysqlTrial;
+  let trial: SleepersTrial;
   const others: Connection[] = [];
-  let owners = 0;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new SleepersTrial(await start());
   });
   afterEach(async () => {
     await trial.stopAll();
@@ -29,133 +21,87 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
   });
   afterAll(() => trial.close());
 
-  /** Of a lock service of its own. */
-  const claim = (service: string, given: Partial<Claim> = {}): Claim =>
-    trial.claim({ owner: `trial~${service}-${++owners}`, queue: true, ...given });
-
-  /** A process that does not ask for its turn. */
-  const quiet = async (backend: LockBackend = mysql(trial.server.url)): Promise<LockBackend> => {
-    await backend.start({
-      clock: new WithoutQuestions(),
-      identity: 'trial',
-      doubt: () => undefined,
-      report: () => undefined,
-    });
-    return backend;
-  };
-
-  const sleepers = async (): Promise<number[]> => {
-    const rows = await trial.server.query(
-      `SELECT id AS id FROM information_schema.processlist WHERE info LIKE '%WHERE GET_LOCK(%until a lock comes free%' AND id <> CONNECTION_ID()`,
-    );
-    return rows.map(({ id }) => Number(id));
-  };
-  /** Until so many sleep; those who wait show life meanwhile, as the core would. */
-  const asleep = (many: number, ...waiting: readonly [LockBackend, Claim][]): Promise<void> =>
-    until(async () => {
-      for (const [backend, one] of waiting) await backend.stay?.([one]);
-      return (await sleepers()).length === many;
-    }, `${many} who sleep`);
-
   it('are woken when it is given back, and need not ask before', async () => {
     const { backend: holder } = await trial.connect();
-    const waiter = await quiet();
-    try {
-      for (let time = 0; time < 3; time++) {
-        const held = await granted(holder, claim('holder'));
-        const waiting = claim('waiter');
-        const place = await busy(waiter, waiting);
-        const ear = listenTo(place);
-        await asleep(1, [waiter, waiting]);
-        expect(await holder.release(held)).toBe('released');
-        await until(() => ear.hints === 1, 'the hint');
-        const next = await place.retry();
-        if (!isGrant(next)) throw new Error('it is not free');
-        await waiter.release(next);
-      }
-    } finally {
-      await waiter.stop();
+    const waiter = await trial.quiet();
+    for (let time = 0; time < 3; time++) {
+      const held = await granted(holder, trial.claimOf('holder'));
+      const waiting = trial.claimOf('waiter');
+      const place = await busy(waiter, waiting);
+      const ear = listenTo(place);
+      await trial.asleep(1, [waiter, waiting]);
+      expect(await holder.release(held)).toBe('released');
+      await until(() => ear.hints === 1, 'the hint');
+      const next = await place.retry();
+      if (!isGrant(next)) throw new Error('it is not free');
+      await waiter.release(next);
     }
   });
 
   it('are woken by the call that gives it back, for as long as each release finds somebody waiting', async () => {
-    const [holder, waiter] = [await quiet(), await quiet()];
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
     const count = async (name: string): Promise<number> => {
       const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE '${name}'`);
       return Number(row?.['Value']);
     };
     const plainUpdates: number[] = [];
-    try {
-      for (const [nth, isWaitedFor] of [true, true, true, false, false, true, true].entries()) {
-        const key = `trial:${nth}`;
-        const held = await granted(holder, claim('holder', { key }));
-        const waiting = claim('waiter', { key });
-        const place = isWaitedFor ? await busy(waiter, waiting) : undefined;
-        const ear = place && listenTo(place);
-        if (place) await asleep(1, [waiter, waiting]);
-        const before = await count('Com_stmt_execute');
-        expect(await holder.release(held)).toBe('released');
-        plainUpdates.push((await count('Com_stmt_execute')) - before);
-        if (ear) await until(() => ear.hints === 1, 'the hint');
-        if (place) expect(isGrant(await place.retry())).toBe(true);
-      }
-      expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
-    } finally {
-      await Promise.all([holder.stop(), waiter.stop()]);
+    for (const [nth, isWaitedFor] of [true, true, true, false, false, true, true].entries()) {
+      const key = `trial:${nth}`;
+      const held = await granted(holder, trial.claimOf('holder', { key }));
+      const waiting = trial.claimOf('waiter', { key });
+      const place = isWaitedFor ? await busy(waiter, waiting) : undefined;
+      const ear = place && listenTo(place);
+      if (place) await trial.asleep(1, [waiter, waiting]);
+      const before = await count('Com_stmt_execute');
+      expect(await holder.release(held)).toBe('released');
+      plainUpdates.push((await count('Com_stmt_execute')) - before);
+      if (ear) await until(() => ear.hints === 1, 'the hint');
+      if (place) expect(isGrant(await place.retry())).toBe(true);
     }
+    expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
   });
 
-  it('sleep again by themselves when the one who was woken does not ask', async () => {
-    const [holder, waiter] = [await quiet(), await quiet()];
-    try {
-      const held = await granted(holder, claim('holder'));
-      const waiting = claim('waiter');
-      const ear = listenTo(await busy(waiter, waiting));
-      await asleep(1, [waiter, waiting]);
-      await holder.release(held);
-      await until(() => ear.hints === 1, 'the hint');
-      await asleep(1, [waiter, waiting]);
-      expect(ear.hints).toBe(1);
-    } finally {
-      await Promise.all([holder.stop(), waiter.stop()]);
-    }
+  it('sleep again when the one who was woken has to wait on', async () => {
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
+    const place = await busy(waiter, waiting);
+    const ear = listenTo(place);
+    await trial.asleep(1, [waiter, waiting]);
+    for (const id of await trial.sleepers()) await trial.server.query(`KILL QUERY ${id}`);
+    await until(() => ear.hints === 1, 'the hint');
+    expect(await trial.sleepers()).toEqual([]);
+    expect(await place.retry()).toBe(place);
+    await trial.asleep(1, [waiter, waiting]);
   });
 
   it('are woken when it is given back in one step with the next claim of its holder', async () => {
-    const [holder, waiter] = [await quiet(), await quiet()];
-    try {
-      const held = await granted(holder, claim('holder'));
-      const waiting = claim('waiter');
-      const place = await busy(waiter, waiting);
-      const ear = listenTo(place);
-      await asleep(1, [waiter, waiting]);
-      await Promise.all([holder.release(held, 0, true), busy(holder, claim('holder'))]);
-      await until(() => ear.hints > 0, 'the hint');
-      expect(isGrant(await place.retry())).toBe(true);
-    } finally {
-      await Promise.all([holder.stop(), waiter.stop()]);
-    }
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const held = await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
+    const place = await busy(waiter, waiting);
+    const ear = listenTo(place);
+    await trial.asleep(1, [waiter, waiting]);
+    await Promise.all([holder.release(held, 0, true), busy(holder, trial.claimOf('holder'))]);
+    await until(() => ear.hints > 0, 'the hint');
+    expect(isGrant(await place.retry())).toBe(true);
   });
 
   it('are woken one at a time, in their order', async () => {
     const { backend: holder } = await trial.connect();
-    const waiters = await Promise.all([quiet(), quiet()]);
-    try {
-      const held = await granted(holder, claim('holder'));
-      const ears: { readonly hints: number }[] = [];
-      const waiting: [LockBackend, Claim][] = [];
-      for (const [nth, waiter] of waiters.entries()) {
-        const one = claim(`waiter${nth}`);
-        ears.push(listenTo(await busy(waiter, one)));
-        waiting.push([waiter, one]);
-      }
-      await asleep(2, ...waiting);
-      await holder.release(held);
-      await until(() => ears[0]?.hints === 1, 'the first');
-      expect(ears[1]?.hints).toBe(0);
-    } finally {
-      await Promise.all(waiters.map((waiter) => waiter.stop()));
+    const waiters = await Promise.all([trial.quiet(), trial.quiet()]);
+    const held = await granted(holder, trial.claimOf('holder'));
+    const ears: { readonly hints: number }[] = [];
+    const waiting: [LockBackend, Claim][] = [];
+    for (const [nth, waiter] of waiters.entries()) {
+      const one = trial.claimOf(`waiter${nth}`);
+      ears.push(listenTo(await busy(waiter, one)));
+      waiting.push([waiter, one]);
     }
+    await trial.asleep(2, ...waiting);
+    await holder.release(held);
+    await until(() => ears[0]?.hints === 1, 'the first');
+    expect(ears[1]?.hints).toBe(0);
   });
 
   it('never have a query of somebody else ended', async () => {
@@ -173,8 +119,8 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     let handOffs = 0;
     const endMs = performance.now() + 1_000;
     while (performance.now() < endMs) {
-      const held = await granted(holder, claim('holder'));
-      const next = waitFor(waiter, claim('waiter'));
+      const held = await granted(holder, trial.claimOf('holder'));
+      const next = waitFor(waiter, trial.claimOf('waiter'));
       await sleep(5);
       await holder.release(held);
       await waiter.release(await next);
@@ -184,34 +130,59 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     for (const rows of await Promise.all(theirs)) expect(rows).toEqual([{ ended: 0 }]);
   });
 
-  it('keep a connection more only for as long as somebody waits', async () => {
-    const { backend: holder } = await trial.connect();
-    const { backend: waiter } = await trial.connect();
-    const held = await granted(holder, claim('holder'));
-    expect(await sleepers()).toEqual([]);
-    const waiting = claim('waiter');
-    const place = await busy(waiter, waiting);
-    listenTo(place);
-    await asleep(1, [waiter, waiting]);
-    const [session] = await sleepers();
-    place.leave?.();
-    await holder.release(held);
-    await until(
-      async () =>
-        (await trial.server.query(`SELECT 1 FROM information_schema.processlist WHERE id = ${session}`))
-          .length === 0,
-      'its end',
-    );
-    await waiter.stop();
+  describe('when nobody waits any more,', () => {
+    let clock: WithoutQuestions;
+    let waiter: LockBackend;
+    let session: number | undefined;
+    const isThere = async (): Promise<boolean> =>
+      (await trial.server.query(`SELECT 1 FROM information_schema.processlist WHERE id = ${session}`))
+        .length > 0;
+    /** For a moment; in which session it slept. */
+    const wait = async (): Promise<number | undefined> => {
+      const waiting = trial.claimOf('waiter');
+      const place = await busy(waiter, waiting);
+      listenTo(place);
+      await trial.asleep(1, [waiter, waiting]);
+      place.leave?.();
+      return (await trial.sleepers())[0];
+    };
+    beforeEach(async () => {
+      clock = new WithoutQuestions();
+      waiter = await trial.quiet(clock);
+      await granted((await trial.connect()).backend, trial.claimOf('holder'));
+      expect(await trial.sleepers()).toEqual([]);
+      session = await wait();
+      await trial.asleep(0);
+    });
+
+    it('keep their session for the next one who does', async () => {
+      expect(await wait()).toBe(session);
+    });
+
+    it('close their session after a minute', async () => {
+      expect(await isThere()).toBe(true);
+      await until(async () => {
+        clock.run(60_000);
+        return !(await isThere());
+      }, 'its end');
+    });
+
+    it('make another session without a rest, when the server has closed the idle one', async () => {
+      await trial.server.query(`KILL ${session}`);
+      await until(async () => {
+        listenTo(await busy(waiter, trial.claimOf('waiter')));
+        return (await trial.sleepers()).length === 1;
+      }, 'the next sleep');
+    });
   });
 
   it('leave no session behind when they stop', async () => {
     const { backend: holder } = await trial.connect();
-    const waiter = await quiet();
-    await granted(holder, claim('holder'));
-    listenTo(await busy(waiter, claim('waiter')));
-    await asleep(1);
-    const [session] = await sleepers();
+    const waiter = await trial.quiet();
+    await granted(holder, trial.claimOf('holder'));
+    listenTo(await busy(waiter, trial.claimOf('waiter')));
+    await trial.asleep(1);
+    const [session] = await trial.sleepers();
     await waiter.stop();
     expect(
       await trial.server.query(
@@ -223,13 +194,13 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
   it('have their turn all the same when the session is cut in which they sleep', async () => {
     const { backend: holder } = await trial.connect();
     const { backend: waiter, reports } = await trial.connect();
-    const held = await granted(holder, claim('holder'));
-    const waiting = claim('waiter');
+    const held = await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
     const ear = listenTo(place);
-    await asleep(1, [waiter, waiting]);
-    for (const id of await sleepers()) await trial.server.query(`KILL ${id}`);
-    await asleep(0, [waiter, waiting]);
+    await trial.asleep(1, [waiter, waiting]);
+    for (const id of await trial.sleepers()) await trial.server.query(`KILL ${id}`);
+    await trial.asleep(0, [waiter, waiting]);
     await holder.release(held);
     await until(() => ear.hints > 0, 'the hint');
     expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
@@ -250,11 +221,11 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     };
     const before = await kills();
     for (let time = 0; time < 3; time++) {
-      const held = await granted(holder, claim('holder'));
-      const waiting = claim('waiter');
+      const held = await granted(holder, trial.claimOf('holder'));
+      const waiting = trial.claimOf('waiter');
       const place = await busy(waiter, waiting);
       const ear = listenTo(place);
-      await asleep(1, [waiter, waiting]);
+      await trial.asleep(1, [waiter, waiting]);
       await holder.release(held);
       await until(() => ear.hints > 0, 'the hint');
       const next = await place.retry();
@@ -272,8 +243,8 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     const one = (): LockBackend => mysql(trial.server.urlOf('eve'), { connectionLimit: 1 });
     const { backend: holder } = await trial.connect(one());
     const { backend: waiter, reports } = await trial.connect(one());
-    const held = await granted(holder, claim('holder'));
-    const place = await busy(waiter, claim('waiter'));
+    const held = await granted(holder, trial.claimOf('holder'));
+    const place = await busy(waiter, trial.claimOf('waiter'));
     const ear = listenTo(place);
     await holder.release(held);
     await until(() => ear.hints > 0, 'the hint');

@@ -9,7 +9,7 @@ const fingerprintOf = (text: string): string => createHash('sha256').update(text
 describe('the tables and routines of a database', () => {
   it.each([
     ['PostgreSQL', postgres, 'v5', '9f7a724f364d697e'],
-    ['MySQL and MariaDB', mysql, 'v5', '0c257282db3017d5'],
+    ['MySQL and MariaDB', mysql, 'v6', '95185722ee1f837c'],
   ])(
     'of %s keep their text for as long as they keep their number, because what is there is left alone',
     (_, migration, number, fingerprint) => {

@@ -162,6 +162,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
 
   it('[15] leave the sleep alone until the one who was woken has gone on with his key', async () => {
     wait('a');
+    wait('far behind', 9);
     endSleep();
     await clock.advance(0);
     poller.forget(claim('a'));

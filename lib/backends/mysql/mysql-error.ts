@@ -36,7 +36,7 @@ const ENDS: ReadonlySet<number> = new Set([1053, 1077, 1079, 1080, 1152, 1180, 1
 const CANNOT_PREPARE: ReadonlySet<number> = new Set([1243, 1295, 1461, 1615]);
 
 const TRANSACTION_OPEN = 1568;
-const ENDED = 1317;
+export const ENDED = 1317;
 const DUPLICATE_COLUMN = 1060;
 
 interface MysqlFailure {

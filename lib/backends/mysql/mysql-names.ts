@@ -1,7 +1,7 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../sql/sql-names.js';
 
 /** A change of the procedures gets a number of its own, so that two releases of the package can share one database. */
-const VERSION = 'v5';
+const VERSION = 'v6';
 
 export const TABLES = ['lock', 'holder', 'waiter', 'gone', 'floor'] as const;
 export const PROCEDURES = [
@@ -22,6 +22,7 @@ export const PROCEDURES = [
   'renew',
   'renew_step',
   'settle',
+  'sleep',
   'stay',
   'stay_step',
   'sweep',

@@ -58,7 +58,8 @@ const SET_UP =
 /** The connections to one database. */
 export class MysqlSession implements SqlSession {
   readonly channel = '';
-  readonly handOverChannel = '';
+  /** Any name: it only tells the procedures that a key may be handed to that claim. */
+  readonly handOverChannel = 'heir';
   readonly hints: Hints;
   private readonly server: string;
   readonly address: string;
@@ -84,17 +85,19 @@ export class MysqlSession implements SqlSession {
     this.names = settings.names;
     const options = optionsOf(this.core);
     const { host = 'localhost', port = 3306, socketPath, resetOnRelease = false } = options;
+    const reading = readingOf(options);
     const isLasting = connect !== undefined && !resetOnRelease;
     if (isLasting) {
       this.quick = this.quickSteps();
       this.sleep = new MysqlSleep(
         context.clock,
+        { sql: `CALL ${settings.names.sleep}(?, ?)`, rowsAsArray: true, ...reading },
         () => connect(1),
         (name) => this.ask({ sql: NAMED, values: [name] }),
       );
     }
     const setUp = isLasting ? { sql: SET_UP, done: new WeakSet() } : undefined;
-    this.desk = { pool: this.core, clock: context.clock, reading: readingOf(options), setUp };
+    this.desk = { pool: this.core, clock: context.clock, reading, setUp };
     this.address = socketPath || `${host}:${port}`;
     this.server = `MySQL at ${this.address}`;
     this.hints = new Hints(context);
@@ -144,7 +147,10 @@ export class MysqlSession implements SqlSession {
       if (verb === 'list' || verb === 'look') return this.list(verb, given);
       if (verb === 'keys') return this.keys(given);
       if (verb === 'reserve') return this.reserve(given as readonly (string | number)[]);
-      const call = (): Promise<readonly string[]> => this.call(this.routineOf(verb, given), values);
+      const call = (): Promise<readonly string[]> => {
+        if (verb === 'pass') this.sleep?.expect(String(given[1]));
+        return this.call(this.routineOf(verb, given), values);
+      };
       return this.quick?.take(verb, given, call) ?? call();
     });
   }

@@ -1,16 +1,26 @@
 import type { Clock, Timer } from '../../seam/clock.js';
-import type { Dreamer, Sleep } from '../sql/sleep.js';
+import type { Claim } from '../../seam/lock-backend.js';
+import type { Dreamer, Holding, Sleep } from '../sql/sleep.js';
+import { setImmediate } from '../turns.js';
 import { within } from '../time-limit.js';
-import { coreOf, hangUp, streamsOf, type CoreConnection, type MysqlPool } from './mysql-client.js';
+import {
+  coreOf,
+  hangUp,
+  streamsOf,
+  type CoreConnection,
+  type MysqlPool,
+  type MysqlQuery,
+  type MysqlReading,
+} from './mysql-client.js';
 import { isEnded } from './mysql-error.js';
-import { CLUSTERED, NAMED, nightOf, NO_LIMIT, SLEEP, SLEEP_MS, sleepNameOf } from './sleep-texts.js';
+import { CLUSTERED, NAMED, nightOf, READS_COMMITTED, SET_UP, SLEEP_MS, sleepNameOf } from './sleep-texts.js';
 
 /** What is later than that never comes. */
 const SILENCE_MS = SLEEP_MS + 5_000;
 /** After a session that could not be had, was cut, or does not do as it should. */
 const REST_MS = 30_000;
-/** Whoever was woken has so long to ask before the sleep goes on, which would take this process and the server from him. */
-const UP_MS = 5;
+/** Where somebody waited, somebody soon does again, and a new session takes as long as ten hand-offs. */
+const IDLE_MS = 60_000;
 
 /**
  * One session that does nothing but sleep, again and again, for as long as somebody waits. It is beside the pool that steps
@@ -25,17 +35,21 @@ export class MysqlSleep implements Sleep {
   private connection: CoreConnection | undefined;
   private timer: Timer | undefined;
   private night = '';
+  /** The key that was last waited for. */
+  private watched = '';
   private isOpen = false;
   private isUp = false;
   private isClosed = false;
   private restUntilMs = -Infinity;
 
   /**
+   * @param call of the procedure that sleeps
    * @param connect makes a pool for one connection
    * @param take a lock by name, for a connection that lasts; another one may have it already
    */
   constructor(
     private readonly clock: Clock,
+    private readonly call: MysqlQuery & MysqlReading,
     private readonly connect: () => Promise<MysqlPool>,
     private readonly take: (name: string) => Promise<unknown>,
   ) {}
@@ -44,15 +58,26 @@ export class MysqlSleep implements Sleep {
     return this.connection !== undefined;
   }
 
-  coverFor(owner: string): void {
+  coverFor({ key, owner }: Claim): void {
+    this.watched = key;
     const name = sleepNameOf(owner);
     if (name === undefined || this.isClosed || this.clock.now() < this.restUntilMs) return;
     if (!this.names.has(name)) this.newNames.add(name);
     if (!this.isOpen) void this.open(nightOf(name));
   }
 
+  /** A claim for that key is being sent that will probably have to wait: the sleep goes on behind it, not behind its answer. */
+  expect(key: string): void {
+    if (!this.isUp) return;
+    this.watched = key;
+    setImmediate(() => {
+      if (this.isUp && this.connection) this.sleep(this.connection);
+    });
+  }
+
   resume(): boolean {
-    if (!this.isUp || !this.connection) return false;
+    // a sleep for nobody would look at the wrong key for the next one
+    if (!this.isUp || !this.connection || !this.dreamer?.size) return false;
     this.sleep(this.connection);
     return true;
   }
@@ -93,7 +118,10 @@ export class MysqlSleep implements Sleep {
   private begin(connection: CoreConnection): void {
     this.connection = connection;
     this.listenForSilence();
-    connection.query({ sql: NO_LIMIT }, () => undefined);
+    for (const sql of [SET_UP, READS_COMMITTED])
+      connection.query({ sql }, (error) => {
+        if (error && this.connection === connection) this.rest();
+      });
     connection.query({ sql: CLUSTERED }, (error, rows) => {
       if (this.connection !== connection) return;
       if (error) this.rest();
@@ -103,7 +131,7 @@ export class MysqlSleep implements Sleep {
   }
 
   private sleep(connection: CoreConnection): void {
-    const { clock, newNames } = this;
+    const { clock, newNames, night, watched, isUp: wasUp } = this;
     this.isUp = false;
     this.listenForSilence();
     for (const name of newNames) {
@@ -115,25 +143,20 @@ export class MysqlSleep implements Sleep {
     }
     newNames.clear();
     const sinceMs = clock.now();
-    connection.query({ sql: SLEEP, values: [this.night] }, (error, found) => {
+    connection.query({ ...this.call, values: [night, watched] }, (error, found) => {
       if (this.connection !== connection) return;
       this.timer?.clear();
-      const isWoken =
-        isEnded(error) || (!error && (found as { readonly affectedRows?: number }).affectedRows === 1);
+      if (isEnded(error) || Array.isArray(found)) {
+        this.getUp();
+        return this.dreamer?.wake(holdingIn(found, watched));
+      }
       // the other connection is gone, there is a limit for statements, or something in between has kept an answer
-      const isOver = !error && !isWoken && clock.now() - sinceMs >= SLEEP_MS / 2;
-      const isSleepless = !isWoken && !isOver;
-      if (isSleepless) return this.rest();
-      if (isWoken) this.getUp();
-      else if (this.dreamer?.size) this.sleep(connection);
-      else this.end();
+      const isSleepless = Boolean(error) || clock.now() - sinceMs < SLEEP_MS / 2;
+      // servers close what is idle, and that says nothing of the next session
+      if (isSleepless) return this.rest(wasUp ? 0 : REST_MS);
+      if (this.dreamer?.size) this.sleep(connection);
+      else this.getUp();
     });
-  }
-
-  private getUp(): void {
-    this.isUp = true;
-    this.timer = this.clock.setTimer(() => this.resume(), UP_MS);
-    this.dreamer?.wake();
   }
 
   private listenForSilence(): void {
@@ -141,7 +164,12 @@ export class MysqlSleep implements Sleep {
     this.timer = this.clock.setTimer(() => this.rest(), SILENCE_MS, true);
   }
 
-  /** Nobody waits. */
+  /** Until somebody has a reason for the next sleep. */
+  private getUp(): void {
+    this.isUp = true;
+    this.timer = this.clock.setTimer(() => this.end(), IDLE_MS, true);
+  }
+
   private end(): void {
     const { pool } = this;
     this.forget();
@@ -172,4 +200,10 @@ export class MysqlSleep implements Sleep {
     this.names.clear();
     this.newNames.clear();
   }
+}
+
+/** By what an ended sleep has answered. */
+function holdingIn(sets: unknown, key: string): Holding | undefined {
+  const [fence, owner] = (sets as string[][][] | undefined)?.[0]?.[0]?.[0]?.split(' ') ?? [];
+  return fence && owner ? { key, owner, fence: BigInt(fence) } : undefined;
 }

@@ -1,14 +1,10 @@
 /** Short, because a session may outlive its process for so long. MySQL takes whole seconds. */
 export const SLEEP_MS = 900;
-/**
- * To sleep is to wait for a lock by name that a connection of the same process has. It is not `SLEEP()`: on MariaDB all who
- * do that share one mutex, and a `KILL` that finds it taken may hold the whole server up for two seconds. Ended by somebody
- * it fails on MySQL, and finds a row on MariaDB; when the time is over it finds none.
- */
-export const SLEEP = `SELECT 1 INTO @interlock_sleeps FROM DUAL WHERE GET_LOCK(?, ${SLEEP_MS / 1_000}) IS NULL /* interlock: until a lock comes free */`;
 
 /** On MariaDB a limit for statements looks as if somebody had ended it. MySQL takes that for a comment. */
-export const NO_LIMIT = 'SET @interlock_sleeps = 1 /*M! , max_statement_time = 0 */';
+export const SET_UP = 'SET autocommit = 1 /*M! , max_statement_time = 0 */';
+/** Whatever the server's default is: a lock that is read may be taken for granted. */
+export const READS_COMMITTED = 'SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED';
 /** Finds a row in a Galera cluster: its nodes do not know each other's locks by name, and some take `KILL` for a change. */
 export const CLUSTERED = `SHOW SESSION VARIABLES WHERE Variable_name = 'wsrep_on' AND Value = 'ON'`;
 

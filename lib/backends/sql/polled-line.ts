@@ -1,3 +1,4 @@
+import type { HandedOver } from '../hints.js';
 import type { Busy, Claim } from '../../seam/lock-backend.js';
 
 /** How often the first of a line asks: at first, and after a while. */
@@ -20,7 +21,7 @@ const FAR = 8;
 /** Who waits; `busy` is what its last claim was answered. */
 export interface Waiter {
   readonly busy: Busy;
-  hint(): void;
+  hint(handedOver?: HandedOver): void;
 }
 
 export interface Waiting {
@@ -77,6 +78,10 @@ export class PolledLine {
 
   has(one: Waiting): boolean {
     return this.waiting.get(one.claim.owner) === one;
+  }
+
+  find(owner: string): Waiting | undefined {
+    return this.waiting.get(owner);
   }
 
   /** Those whose turn may be next, and those who may come in beside others. */

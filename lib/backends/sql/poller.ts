@@ -1,8 +1,9 @@
 import type { Timer } from '../../seam/clock.js';
 import type { Claim } from '../../seam/lock-backend.js';
-import { nextTick } from '../turns.js';
+import type { HandedOver } from '../hints.js';
+import { setImmediate } from '../turns.js';
 import { PolledLine, type Crowd, type Waiter, type Waiting } from './polled-line.js';
-import type { Dreamer } from './sleep.js';
+import type { Dreamer, Holding } from './sleep.js';
 import type { SqlSession } from './sql-session.js';
 
 /** The others come next; the answer has to fit into what the database puts together (4,096 digits). */
@@ -38,14 +39,16 @@ export class Poller implements Crowd, Dreamer {
   }
 
   /** Who is alone asks at once by itself, which is one way to the server less; the sleep goes on when he has his answer. */
-  wake(): void {
+  wake(holding?: Holding): void {
     if (this.closed) return;
     this.wasWoken = true;
     this.isTold = true;
     const nowMs = this.session.clock.now();
     const [line, another] = this.lines.values();
     const [one, second] = line?.foremost() ?? [];
-    if (line && one && !another && !second) return tell(one, line, 1, nowMs);
+    const isAlone = line && one && !another && !second;
+    const heir = holding && this.handOver(holding, nowMs);
+    if (isAlone) return heir === one ? undefined : tell(one, line, 1, nowMs);
     // first, because whoever gives a key back now may be too late for what we are going to ask
     this.resume();
     for (const each of this.lines.values()) each.dueAtMs = nowMs;
@@ -60,7 +63,7 @@ export class Poller implements Crowd, Dreamer {
     let line = this.lines.get(claim.key);
     if (!line) this.lines.set(claim.key, (line = new PolledLine(nowMs, this)));
     line.enter(claim, waiter, nowMs);
-    this.session.sleep?.coverFor(claim.owner);
+    this.session.sleep?.coverFor(claim);
     this.resumeFor(line);
     this.arm(line.dueAtMs);
   }
@@ -79,7 +82,7 @@ export class Poller implements Crowd, Dreamer {
     line?.leave(owner);
     if (line?.isEmpty) this.lines.delete(key);
     // whoever has the key now goes on first
-    if (line) nextTick(this.resume);
+    if (line && this.lines.size > 0) setImmediate(this.resume);
   }
 
   /** This process gave the key back, or a place in its line: whoever of its own is next need not wait to be asked for. */
@@ -95,6 +98,14 @@ export class Poller implements Crowd, Dreamer {
     this.closed = true;
     this.lines.clear();
     this.timer?.clear();
+  }
+
+  /** To whom, if it is somebody here. */
+  private handOver({ key, owner, fence }: Holding, nowMs: number): Waiting | undefined {
+    const line = this.lines.get(key);
+    const heir = line?.find(owner);
+    if (line && heir) tell(heir, line, 1, nowMs, { fence });
+    return heir;
   }
 
   private readonly resume = (): boolean => this.session.sleep?.resume() === true;
@@ -162,11 +173,11 @@ export class Poller implements Crowd, Dreamer {
 }
 
 /** @param digit as the server answers: 1 for its turn, 0 for the first of the line, else one more than there are ahead */
-function tell(one: Waiting, line: PolledLine, digit: number, nowMs: number): void {
+function tell(one: Waiting, line: PolledLine, digit: number, nowMs: number, handedOver?: HandedOver): void {
   const ahead = Math.max(0, digit - 1);
   // 9 is that or more
   line.stands(one, digit === 9 ? Math.max(ahead, one.ahead) : ahead, nowMs);
   if (digit !== 1) return;
   one.hinted = true;
-  one.waiter.hint();
+  one.waiter.hint(handedOver);
 }

@@ -44,7 +44,7 @@ interface KnownKey {
   takenAtMs: number;
   /** Whether whoever had it last here had it for himself. */
   isExclusive: boolean;
-  /** The owner who was last told to wait for it. */
+  /** The owner who was last given a place to have it for himself. He may get it without a step of his own. */
   waiter: SqlValue | undefined;
 }
 
@@ -88,8 +88,8 @@ export class QuickSteps {
   }
 
   /** Whether that claim is of somebody who waits to have the key for himself, and asks again. */
-  isInLine([key, owner, mode, , , , , queue]: readonly SqlValue[]): boolean {
-    return mode === 'e' && Boolean(queue) && this.keys.get(String(key))?.waiter === owner;
+  isInLine([key, owner]: readonly SqlValue[]): boolean {
+    return this.keys.get(String(key))?.waiter === owner;
   }
 
   sawOthers(key: string): void {
@@ -101,7 +101,8 @@ export class QuickSteps {
     const step = this.stepOf(verb, given as readonly (string | number)[]);
     const known = step && this.keys.get(step.key);
     if (!known) return undefined;
-    if (verb === 'release' && this.settings.freesCrowded) return known.isExclusive ? step : undefined;
+    if (verb === 'release' && this.settings.freesCrowded)
+      return known.isExclusive || known.waiter === given[1] ? step : undefined;
     const nowMs = this.clock.now();
     const isShort = verb === 'claim' || nowMs - known.takenAtMs <= this.settings.longestHoldMs;
     return isShort && nowMs >= known.worthAtMs ? step : undefined;
@@ -123,12 +124,12 @@ export class QuickSteps {
   }
 
   /** What the routine said of a request: whoever was granted a key for himself has seen nobody else there. */
-  private learn([key, owner, mode]: readonly SqlValue[], answer = ''): void {
+  private learn([key, owner, mode, , , , , queue]: readonly SqlValue[], answer = ''): void {
     const known = this.know(String(key));
     const nowMs = this.clock.now();
     known.takenAtMs = nowMs;
     if (answer.startsWith('g')) known.isExclusive = mode === 'e';
-    else known.waiter = owner;
+    else if (mode === 'e' && queue) known.waiter = owner;
     if (mode !== 'e' || !answer.startsWith('g')) known.worthAtMs = Infinity;
     else if (known.worthAtMs === Infinity) known.worthAtMs = nowMs + CROWDED_MS;
   }

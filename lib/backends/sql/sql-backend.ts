@@ -229,7 +229,7 @@ export class SqlBackend implements LockBackend {
     const { session } = this;
     const grant = session && takenOver(claim, fence, stoodAtMs, session.clock.now());
     if (!grant) return undefined;
-    session.hints.forget(claim.owner);
+    this.forget(claim);
     this.sweeper?.granted(claim.key);
     return grant;
   }

@@ -1,6 +1,7 @@
 import { FEW, keptWithMe } from '../../sql/counted-holders.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
+import { TAKE } from './heirs.js';
 import {
   besides,
   KEY,
@@ -153,7 +154,7 @@ function claimStep(names: MysqlNames): string {
       UPDATE ${waiter} SET seen_at = v_now WHERE \`key\` = p_key AND owner = p_owner;
     ELSEIF p_queue THEN
       INSERT INTO ${waiter} (\`key\`, owner, mode, take, permits, seen_at)
-      VALUES (p_key, p_owner, p_mode, p_take, p_permits, v_now);
+      VALUES (p_key, p_owner, p_mode, ${TAKE}, p_permits, v_now);
       IF NOT l_crowded THEN
         UPDATE ${lock} SET crowded = 1 WHERE \`key\` = p_key;
       END IF;

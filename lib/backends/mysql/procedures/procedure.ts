@@ -10,10 +10,13 @@ const END = 'AND NO CHAIN NO RELEASE';
 export const BEGIN = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED;\n  START TRANSACTION';
 export const ROLLBACK = `ROLLBACK ${END}`;
 export const COMMIT = `COMMIT ${END}`;
+export const UNDO_ON_ERROR = `DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ${ROLLBACK}; RESIGNAL; END;`;
 /** Answers of a procedure, in a parameter of it. */
 export const REPLY = 'OUT p_reply MEDIUMTEXT CHARACTER SET ascii';
 /** A place that was silent for that long is dropped from the line. */
 export const SILENCE_US = 1_000_000;
+/** Of a place. */
+export const IS_ALIVE = `seen_at BETWEEN v_now - ${SILENCE_US} AND v_now + ${SILENCE_US}`;
 /** A row of a lock that nobody has. */
 export const FREE = 'owner = NULL, lease_until = 0, closed_until = 0';
 
@@ -34,7 +37,7 @@ export function readFloor(floor: string, variable: string): string {
 
 /** Forgets the places of a key that fell silent. */
 export function purge({ waiter }: MysqlNames): string {
-  return `DELETE FROM ${waiter} WHERE \`key\` = p_key AND seen_at NOT BETWEEN v_now - ${SILENCE_US} AND v_now + ${SILENCE_US};`;
+  return `DELETE FROM ${waiter} WHERE \`key\` = p_key AND NOT (${IS_ALIVE});`;
 }
 
 export function procedure(name: string, parameters: readonly string[], body: string): string {

@@ -82,7 +82,7 @@ export class QuorumPlace implements Place {
     this.hinted.forEach((given, nth) => {
       const refused = this.refusedBy.get(nth);
       // a message may be late, and the vote lost again by then
-      const counts = refused && given?.fence === fence && given.aliveUntil > refused.atUs;
+      const counts = refused && given?.fence === fence && (given.aliveUntil ?? 0) > refused.atUs;
       if (!counts) return;
       count++;
       sinceMs = Math.min(sinceMs, refused.sentAtMs);
