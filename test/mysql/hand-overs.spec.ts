@@ -139,6 +139,17 @@ describe.each(MYSQL_WORLDS)('a key that is handed to the next process on $name',
     await until(() => ears[1]?.hints === 1, 'the next hint');
   });
 
+  it('is slept for again before the step is answered in which its holder takes the next place', async () => {
+    const { ann, place, passOn, woken } = await round();
+    await passOn();
+    await woken();
+    const held = await grantOf(place);
+    await trial.asleep(0);
+    await pass(ann, held, trial.claimOf('ann'));
+    // nobody listens for that place
+    await trial.asleep(1);
+  });
+
   it('is not taken for his own by somebody who is woken while another one has it', async () => {
     const { place, wake } = await round();
     await wake();
