@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../lib/backends/mysql/index.js';
@@ -168,6 +168,8 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     });
 
     it('make another session without a rest, when the server has closed the idle one', async () => {
+      // so that a rest would never be over
+      jest.spyOn(clock, 'now').mockReturnValue(clock.now());
       await trial.server.query(`KILL ${session}`);
       await until(async () => {
         listenTo(await busy(waiter, trial.claimOf('waiter')));
