@@ -94,8 +94,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'backends/waiting-place.ts',
-        find: 'if (!handedOver || handedOver.aliveUntil !== stood?.aliveUntil) return undefined;',
-        replace: 'if (!handedOver || !stood) return undefined;',
+        find: 'aliveUntil === stood.aliveUntil',
+        replace: 'true',
       },
     ],
   },
