@@ -160,6 +160,14 @@ describe('the questions of those whom nobody tells of their turn', () => {
     await clock.advance(0);
   });
 
+  it('[15] tell nobody a second time, when his lock comes with the end of the sleep after they found his turn', async () => {
+    wait('a');
+    digits.set('a', '1');
+    await countFor(100);
+    sleep.dreamer?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
+    expect(hinted).toEqual(['a']);
+  });
+
   it('[15] leave the sleep alone until the one who was woken has gone on with his key', async () => {
     wait('a');
     wait('far behind', 9);

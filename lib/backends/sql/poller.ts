@@ -104,7 +104,7 @@ export class Poller implements Crowd, Dreamer {
   private handOver({ key, owner, fence }: Holding, nowMs: number): Waiting | undefined {
     const line = this.lines.get(key);
     const heir = line?.find(owner);
-    if (line && heir) tell(heir, line, 1, nowMs, { fence });
+    if (line && heir && !heir.hinted) tell(heir, line, 1, nowMs, { fence });
     return heir;
   }
 
