@@ -168,6 +168,16 @@ describe('the questions of those whom nobody tells of their turn', () => {
     expect(hinted).toEqual(['a']);
   });
 
+  it('[15] tell nobody a second time, when his lock came while they were under way', async () => {
+    wait('a');
+    wait('b', 1);
+    digits.set('a', '1');
+    endSleep();
+    sleep.dreamer?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
+    await clock.advance(0);
+    expect(hinted).toEqual(['a']);
+  });
+
   it('[15] leave the sleep alone until the one who was woken has gone on with his key', async () => {
     wait('a');
     wait('far behind', 9);

@@ -104,7 +104,7 @@ export class Poller implements Crowd, Dreamer {
   private handOver({ key, owner, fence }: Holding, nowMs: number): Waiting | undefined {
     const line = this.lines.get(key);
     const heir = line?.find(owner);
-    if (line && heir && !heir.hinted) tell(heir, line, 1, nowMs, { fence });
+    if (line && heir) tell(heir, line, 1, nowMs, { fence });
     return heir;
   }
 
@@ -177,7 +177,7 @@ function tell(one: Waiting, line: PolledLine, digit: number, nowMs: number, hand
   const ahead = Math.max(0, digit - 1);
   // 9 is that or more
   line.stands(one, digit === 9 ? Math.max(ahead, one.ahead) : ahead, nowMs);
-  if (digit !== 1) return;
+  if (digit !== 1 || one.hinted) return;
   one.hinted = true;
   one.waiter.hint(handedOver);
 }
