@@ -38,7 +38,7 @@ export class Poller implements Crowd, Dreamer {
     return this.wasWoken && this.session.sleep?.isAsleep === true;
   }
 
-  /** Who is alone asks at once by itself, which is one way to the server less; the sleep goes on when he has his answer. */
+  /** Who is alone is told at once, which is one way to the server less; the sleep goes on when somebody has to wait. */
   wake(holding?: Holding): void {
     if (this.closed) return;
     this.wasWoken = true;
@@ -47,8 +47,8 @@ export class Poller implements Crowd, Dreamer {
     const [line, another] = this.lines.values();
     const [one, second] = line?.foremost() ?? [];
     const isAlone = line && one && !another && !second;
-    const heir = holding && this.handOver(holding, nowMs);
-    if (isAlone) return heir === one ? undefined : tell(one, line, 1, nowMs);
+    if (holding) this.handOver(holding, nowMs);
+    if (isAlone) return tell(one, line, 1, nowMs);
     // first, because whoever gives a key back now may be too late for what we are going to ask
     this.resume();
     for (const each of this.lines.values()) each.dueAtMs = nowMs;
@@ -100,12 +100,11 @@ export class Poller implements Crowd, Dreamer {
     this.timer?.clear();
   }
 
-  /** To whom, if it is somebody here. */
-  private handOver({ key, owner, fence }: Holding, nowMs: number): Waiting | undefined {
+  /** If it is somebody's here. */
+  private handOver({ key, owner, fence }: Holding, nowMs: number): void {
     const line = this.lines.get(key);
     const heir = line?.find(owner);
     if (line && heir) tell(heir, line, 1, nowMs, { fence });
-    return heir;
   }
 
   private readonly resume = (): boolean => this.session.sleep?.resume() === true;

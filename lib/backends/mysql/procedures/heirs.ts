@@ -6,7 +6,7 @@ import { COMMIT, IS_ALIVE, KEY, NOW, procedure } from './procedure.js';
 
 /**
  * What the place of a claim has in `take`. One with a channel is an heir, to whom the key may be handed: his place has his
- * ttl there, negative. No release reads that column of an exclusive place.
+ * ttl there, negative. No version of the package reads that column of an exclusive place.
  */
 export const TAKE = `IF(p_channel <> '', -p_ttl, p_take)`;
 
