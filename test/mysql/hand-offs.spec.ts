@@ -67,22 +67,22 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
   }
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'leave_v6 opens a key that is %s only for its holder, and leaves the line as it is',
+    'leave_v7 opens a key that is %s only for its holder, and leaves the line as it is',
     async (lock) => {
       const line = ['A', 'z'];
-      const [, [row] = [], places] = (await outcomeOf(`leave_v6(@key, 'nobody')`, lock, line, '')).sets;
+      const [, [row] = [], places] = (await outcomeOf(`leave_v7(@key, 'nobody')`, lock, line, '')).sets;
       const [, lease_until, closed_until] = LOCKS[lock];
       expect(row).toMatchObject({ lease_until, closed_until });
       const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
-      expect((await outcomeOf(`leave_v6(@key, 'holder')`, lock, line, '')).sets).toEqual(
+      expect((await outcomeOf(`leave_v7(@key, 'holder')`, lock, line, '')).sets).toEqual(
         lock === 'held' ? [[{ reply: '1' }], [opened], places] : [[{ reply: '' }], [row], places],
       );
     },
   );
 
   describe.each([
-    ['enter_v6(', 'claim_v6('],
-    ["rejoin_v6('holder', ", "pass_v6('holder', "],
+    ['enter_v7(', 'claim_v7('],
+    ["rejoin_v7('holder', ", "pass_v7('holder', "],
   ])('%s…) does what %s…) does', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
       'to a key that is %s, whoever waits or gave up',

@@ -75,7 +75,12 @@ describe.each(MYSQL_WORLDS)('a key that is handed to the next process on $name',
       return (await trial.server.query(found)).length > 0;
     }, 'that it is held up');
 
-  it.each<MysqlOptions>([{}, { typeCast: false, nestTables: true }])(
+  it.each<MysqlOptions>([
+    {},
+    { rowsAsArray: true },
+    { typeCast: false, nestTables: true },
+    { nestTables: '_' },
+  ])(
     'comes with the end of the sleep, and counts from the request that took the place (%j)',
     async (options) => {
       const { bob, heir, place, held, beforeMs, afterMs, passOn, woken } = await round({}, options);
@@ -217,7 +222,7 @@ describe.each(MYSQL_WORLDS)('a key that is handed to the next process on $name',
 
   it("takes nobody for an heir whose session makes NULL of '' (EMPTY_STRING_IS_NULL)", async () => {
     await round();
-    await byHand.query(`CALL interlock_claim_v6(?, 'eve', 'p', 2, 5, 2000, 0, 1, NULL)`, [KEY]);
+    await byHand.query(`CALL interlock_claim_v7(?, 'eve', 'p', 2, 5, 2000, 0, 1, NULL)`, [KEY]);
     expect(await trial.server.query(`SELECT take FROM interlock_waiter WHERE owner = 'eve'`)).toEqual([
       { take: 2 },
     ]);

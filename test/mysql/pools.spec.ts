@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createPool as createCallbackPool, createPoolCluster } from 'mysql2';
 import { createConnection, createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { coreOf, type CoreConnection } from '../../lib/backends/mysql/mysql-client.js';
+import { coreOf, type CoreConnection, type MysqlQuery } from '../../lib/backends/mysql/mysql-client.js';
 import { MysqlRequest } from '../../lib/backends/mysql/mysql-request.js';
 import { systemClock } from '../../lib/seam/clock.js';
 import { Locks } from '../../lib/core/locks.js';
@@ -21,7 +21,10 @@ function reworded(pool: Pool, said: string, instead: string): Pool {
       if (connection && !changed.has(connection)) {
         changed.add(connection);
         const query = connection.query.bind(connection);
-        connection.query = (asked, then) => query({ ...asked, sql: asked.sql.replace(said, instead) }, then);
+        const reword = (asked: string | MysqlQuery): unknown =>
+          typeof asked === 'string' ? asked.replace(said, instead) : { ...asked, sql: reword(asked.sql) };
+        connection.query = (asked: string | MysqlQuery, ...rest: unknown[]) =>
+          Reflect.apply(query, undefined, [reword(asked), ...rest]);
       }
       callback(error, connection);
     });
@@ -317,7 +320,7 @@ describe('the pools that locks in MariaDB work with', () => {
 
   it('[49] get their connection back, and the caller an answer, when mysql2 refuses to send a statement', async () => {
     const mine = pool(1);
-    const desk = { pool: coreOf(mine), clock: systemClock, reading: {}, setUp: undefined };
+    const desk = { pool: coreOf(mine), clock: systemClock, reading: undefined, setUp: undefined };
     const { answer } = new MysqlRequest(desk, { sql: 'SELECT ?', values: [undefined], prepared: true });
     await expect(answer).rejects.toThrow('Bind parameters must not contain undefined');
     await mine.query('SELECT 1');

@@ -156,15 +156,23 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     });
 
     it('keep their session for the next one who does', async () => {
+      clock.skip(50_000);
       expect(await wait()).toBe(session);
     });
 
     it('close their session after a minute', async () => {
       expect(await isThere()).toBe(true);
       await until(async () => {
-        clock.run(60_000);
+        clock.skip(60_000);
         return !(await isThere());
       }, 'its end');
+    });
+
+    it('give their session up when the next sleep in it is not answered in time', async () => {
+      clock.skip(10_000);
+      listenTo(await busy(waiter, trial.claimOf('waiter')));
+      clock.skip(6_000);
+      await until(async () => !(await isThere()), 'its end', 5_000);
     });
 
     it('make another session without a rest, when the server has closed the idle one', async () => {

@@ -180,7 +180,7 @@ describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database
     };
     const length = await count();
     const before = await passed();
-    await trial.server.query(`CALL interlock_sweep_v6('${keyOf(300_000)}', 200)`);
+    await trial.server.query(`CALL interlock_sweep_v7('${keyOf(300_000)}', 200)`);
     expect((await passed()) - before).toBeLessThan(HISTORY / 10);
     expect(await count()).toBe(length - 200);
   });

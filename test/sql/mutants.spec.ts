@@ -198,7 +198,7 @@ const POSTGRES = {
 const MARIADB = {
   open: () => MysqlTrial.open(),
   statements: (name: string) => migrationStatements({ name }),
-  sweep: (name: string) => `CALL ${name}_sweep_v6('', 100)`,
+  sweep: (name: string) => `CALL ${name}_sweep_v7('', 100)`,
 };
 
 const DATABASES: readonly Database[] = [

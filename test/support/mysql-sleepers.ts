@@ -6,18 +6,25 @@ import { until } from './until.js';
 
 /** Nobody asks by himself here: that is what timers in the background are for. They run when a test says so. */
 export class WithoutQuestions extends SystemClock {
-  private readonly held = new Map<Timer, { readonly callback: () => void; readonly delayMs: number }>();
+  private readonly held = new Map<Timer, { readonly callback: () => void; readonly atMs: number }>();
+  private skippedMs = 0;
+
+  override now(): number {
+    return super.now() + this.skippedMs;
+  }
 
   override setTimer(callback: () => void, delayMs: number, background = false): Timer {
     if (!background) return super.setTimer(callback, delayMs);
     const timer: Timer = { clear: () => void this.held.delete(timer) };
-    this.held.set(timer, { callback, delayMs });
+    this.held.set(timer, { callback, atMs: this.now() + delayMs });
     return timer;
   }
 
-  /** Those that were set for just so long. */
-  run(forMs: number): void {
-    for (const { callback, delayMs } of this.held.values()) if (delayMs === forMs) callback();
+  /** So much time is over at once, and those run that are due. */
+  skip(ms: number): void {
+    this.skippedMs += ms;
+    for (const [timer, { callback, atMs }] of new Map(this.held))
+      if (atMs <= this.now() && this.held.delete(timer)) callback();
   }
 }
 

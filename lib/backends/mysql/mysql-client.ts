@@ -24,11 +24,16 @@ export interface MysqlReading {
 
 type Callback = (error: unknown, rows: unknown) => void;
 
+interface Send {
+  (query: MysqlQuery & MysqlReading, callback: Callback): unknown;
+  (sql: string, values: unknown[], callback: Callback): unknown;
+}
+
 /** A connection below its promises: the same object whoever has it on loan. */
 export interface CoreConnection {
   readonly stream?: Stream;
-  query(query: MysqlQuery & MysqlReading, callback: Callback): unknown;
-  execute(sql: string, values: unknown[], callback: Callback): unknown;
+  query: Send;
+  execute: Send;
   release(): void;
   destroy(): void;
 }
@@ -116,13 +121,32 @@ export function optionsOf({ config }: CorePool): KnownMysqlOptions {
 }
 
 /** As they are, where a pool was told to make other values of some, or other rows. */
-export function readingOf({ typeCast, nestTables }: KnownMysqlOptions): MysqlReading {
+export function readingOf({ typeCast, nestTables }: KnownMysqlOptions): MysqlReading | undefined {
+  if (typeof typeCast !== 'function' && typeCast !== false && !nestTables) return undefined;
   return {
     // a function gives way to another one alone
     ...(typeof typeCast === 'function' && { typeCast: (_, asUsual) => asUsual() }),
     ...(typeCast === false && { typeCast: true }),
     ...(nestTables !== undefined && { nestTables: false }),
   };
+}
+
+/** By arguments where that will do: mysql2 is slow to read them out of an object. Rows are then lists or not, as the pool says. */
+export function send(
+  connection: CoreConnection,
+  how: 'query' | 'execute',
+  { sql, values = [], rowsAsArray = false }: MysqlQuery,
+  reading: MysqlReading | undefined,
+  callback: Callback,
+): void {
+  if (reading || rowsAsArray) connection[how]({ sql, values, rowsAsArray, ...reading }, callback);
+  else connection[how](sql, values, callback);
+}
+
+/** The one value that a procedure has answered, if any, whatever form its row has. */
+export function replyIn(sets: unknown): string | undefined {
+  const row = (sets as Record<string, string>[][] | undefined)?.[0]?.[0];
+  return row && Object.values(row)[0];
 }
 
 /** MariaDB 12 has words for what was 0 and 1, and more than two of them. */

@@ -1,7 +1,7 @@
 import { checkName, checkSchema, DEFAULT_NAME } from '../sql/sql-names.js';
 
 /** A change of the procedures gets a number of its own, so that two releases of the package can share one database. */
-const VERSION = 'v6';
+const VERSION = 'v7';
 
 export const TABLES = ['lock', 'holder', 'waiter', 'gone', 'floor'] as const;
 export const PROCEDURES = [

@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../../seam/clock.js';
 import { NotSent } from '../sql/sql-error.js';
 import {
   hangUp,
+  send,
   type CoreConnection,
   type CorePool,
   type MysqlQuery,
@@ -28,7 +29,7 @@ export interface MysqlAsk extends MysqlQuery {
 export interface MysqlDesk {
   readonly pool: CorePool;
   readonly clock: Clock;
-  readonly reading: MysqlReading;
+  readonly reading: MysqlReading | undefined;
   /** Undefined for connections that somebody else has, which stay as they are. */
   readonly setUp: { readonly sql: string; readonly done: WeakSet<CoreConnection> } | undefined;
 }
@@ -75,13 +76,11 @@ export class MysqlRequest {
   };
 
   private send(connection: CoreConnection): void {
-    const { sql, values = [], rowsAsArray = false, prepared = false, fresh = false } = this.ask;
+    const { ask } = this;
     this.isSent = true;
     try {
-      if (fresh) this.sendAlone(connection);
-      // by arguments, because mysql2 takes 5 µs to read them out of an object like ours
-      else if (prepared) connection.execute(sql, values, this.onAnswer);
-      else connection.query({ sql, values, rowsAsArray, ...this.desk.reading }, this.onAnswer);
+      if (ask.fresh) this.sendAlone(connection);
+      else send(connection, ask.prepared ? 'execute' : 'query', ask, this.desk.reading, this.onAnswer);
     } catch (error) {
       // what mysql2 will not send it throws, and here nobody else would catch it
       this.fail(new NotSent(error));

@@ -17,6 +17,7 @@ import {
   loadMysql2,
   optionsOf,
   readingOf,
+  replyIn,
   streamsOf,
   type CorePool,
   type MysqlConnection,
@@ -70,6 +71,7 @@ export class MysqlSession implements SqlSession {
   private readonly core: CorePool;
   private readonly desk: MysqlDesk;
   private names: MysqlNames;
+  private readonly calls: Partial<Record<Routine, string>> = {};
   private prepares = true;
   /** Somebody waited for the key that was given back last, and so somebody probably does for the next one. */
   private expectsWaiters = false;
@@ -91,7 +93,8 @@ export class MysqlSession implements SqlSession {
       this.quick = this.quickSteps();
       this.sleep = new MysqlSleep(
         context.clock,
-        { sql: `CALL ${settings.names.sleep}(?, ?)`, rowsAsArray: true, ...reading },
+        `CALL ${settings.names.sleep}(?, ?)`,
+        reading,
         () => connect(1),
         (name) => this.ask({ sql: NAMED, values: [name] }),
       );
@@ -191,11 +194,10 @@ export class MysqlSession implements SqlSession {
     await poolEnd(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
   }
 
+  /** Never prepared: ProxySQL does not pass on what a prepared call answers. */
   private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
-    const places = values.map((value) => (value instanceof Buffer ? DOCUMENT : '?'));
-    const sql = `CALL ${this.names[verb]}(${places.join(', ')})`;
-    const sets = await this.ask({ sql, values, rowsAsArray: true });
-    return firstColumn(sets, true);
+    const sql = (this.calls[verb] ??= `CALL ${this.names[verb]}(${values.map(placeOf).join(', ')})`);
+    return [replyIn(await this.ask({ sql, values })) ?? ''];
   }
 
   /** The procedure that is probably the quickest for that step. */
@@ -325,8 +327,10 @@ function firstColumn(answer: unknown, isCall: boolean): readonly string[] {
     : [String((rows as Change).affectedRows)];
 }
 
-/** In the place of one: as digits, because mysql2 would write `\"`, which means another thing under NO_BACKSLASH_ESCAPES. */
-const DOCUMENT = 'CONVERT(? USING utf8mb4)';
+/** A document goes as digits, because mysql2 would write `\"`, which means another thing under NO_BACKSLASH_ESCAPES. */
+function placeOf(value: unknown): string {
+  return value instanceof Buffer ? 'CONVERT(? USING utf8mb4)' : '?';
+}
 
 /** Lists side by side, which come first, become one document of rows; anything else stays as it is. */
 function inOneDocument(given: readonly SqlValue[]): unknown[] {

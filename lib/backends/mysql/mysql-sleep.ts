@@ -6,10 +6,11 @@ import { within } from '../time-limit.js';
 import {
   coreOf,
   hangUp,
+  replyIn,
+  send,
   streamsOf,
   type CoreConnection,
   type MysqlPool,
-  type MysqlQuery,
   type MysqlReading,
 } from './mysql-client.js';
 import { isEnded } from './mysql-error.js';
@@ -34,6 +35,8 @@ export class MysqlSleep implements Sleep {
   private pool: MysqlPool | undefined;
   private connection: CoreConnection | undefined;
   private timer: Timer | undefined;
+  /** When it last began to sleep, or got up. */
+  private sinceMs = 0;
   private night = '';
   /** The key that was last waited for. */
   private watched = '';
@@ -49,7 +52,8 @@ export class MysqlSleep implements Sleep {
    */
   constructor(
     private readonly clock: Clock,
-    private readonly call: MysqlQuery & MysqlReading,
+    private readonly call: string,
+    private readonly reading: MysqlReading | undefined,
     private readonly connect: () => Promise<MysqlPool>,
     private readonly take: (name: string) => Promise<unknown>,
   ) {}
@@ -117,7 +121,8 @@ export class MysqlSleep implements Sleep {
 
   private begin(connection: CoreConnection): void {
     this.connection = connection;
-    this.listenForSilence();
+    this.sinceMs = this.clock.now();
+    this.watch();
     for (const sql of [SET_UP, READS_COMMITTED])
       connection.query({ sql }, (error) => {
         if (error && this.connection === connection) this.rest();
@@ -133,7 +138,7 @@ export class MysqlSleep implements Sleep {
   private sleep(connection: CoreConnection): void {
     const { clock, newNames, night, watched, isUp: wasUp } = this;
     this.isUp = false;
-    this.listenForSilence();
+    this.sinceMs = clock.now();
     for (const name of newNames) {
       this.names.add(name);
       connection.query({ sql: NAMED, values: [name] }, (error, rows) => {
@@ -142,16 +147,14 @@ export class MysqlSleep implements Sleep {
       });
     }
     newNames.clear();
-    const sinceMs = clock.now();
-    connection.query({ ...this.call, values: [night, watched] }, (error, found) => {
+    send(connection, 'query', { sql: this.call, values: [night, watched] }, this.reading, (error, found) => {
       if (this.connection !== connection) return;
-      this.timer?.clear();
       if (isEnded(error) || Array.isArray(found)) {
         this.getUp();
         return this.dreamer?.wake(holdingIn(found, watched));
       }
       // the other connection is gone, there is a limit for statements, or something in between has kept an answer
-      const isSleepless = Boolean(error) || clock.now() - sinceMs < SLEEP_MS / 2;
+      const isSleepless = Boolean(error) || clock.now() - this.sinceMs < SLEEP_MS / 2;
       // servers close what is idle, and that says nothing of the next session
       if (isSleepless) return this.rest(wasUp ? 0 : REST_MS);
       if (this.dreamer?.size) this.sleep(connection);
@@ -159,15 +162,18 @@ export class MysqlSleep implements Sleep {
     });
   }
 
-  private listenForSilence(): void {
-    this.timer?.clear();
-    this.timer = this.clock.setTimer(() => this.rest(), SILENCE_MS, true);
+  /** For a sleep that is not answered, and for a session that nobody needs. One timer: a crowd ends a sleep at each turn. */
+  private watch(): void {
+    const leftMs = this.sinceMs + (this.isUp ? IDLE_MS : SILENCE_MS) - this.clock.now();
+    if (leftMs > 0) this.timer = this.clock.setTimer(() => this.watch(), Math.min(leftMs, SILENCE_MS), true);
+    else if (this.isUp) this.end();
+    else this.rest();
   }
 
   /** Until somebody has a reason for the next sleep. */
   private getUp(): void {
     this.isUp = true;
-    this.timer = this.clock.setTimer(() => this.end(), IDLE_MS, true);
+    this.sinceMs = this.clock.now();
   }
 
   private end(): void {
@@ -204,6 +210,6 @@ export class MysqlSleep implements Sleep {
 
 /** By what an ended sleep has answered. */
 function holdingIn(sets: unknown, key: string): Holding | undefined {
-  const [fence, owner] = (sets as string[][][] | undefined)?.[0]?.[0]?.[0]?.split(' ') ?? [];
+  const [fence, owner] = replyIn(sets)?.split(' ') ?? [];
   return fence && owner ? { key, owner, fence: BigInt(fence) } : undefined;
 }

@@ -29,7 +29,7 @@ export const NAMED = 'SELECT 1 FROM DUAL WHERE GET_LOCK(?, 0)';
 
 /** The same as {@link sleepNameOf}, worked out by the server. */
 export function sleepNameIn(owner: string): string {
-  return `CONCAT('${NAME}', LEFT(SUBSTRING_INDEX(SUBSTRING_INDEX(${owner}, '~', -1), '-', 1), 40))`;
+  return `CONCAT(_ascii'${NAME}', LEFT(SUBSTRING_INDEX(SUBSTRING_INDEX(${owner}, _ascii'~', -1), _ascii'-', 1), 40))`;
 }
 
 /**

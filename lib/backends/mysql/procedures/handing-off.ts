@@ -78,7 +78,7 @@ function rejoin(names: MysqlNames): string {
   ${OF_THE_LINE}
   ${UNDO_ON_ERROR}
   ${BEGIN};
-  IF p_mode = 'e' AND p_queue THEN
+  IF p_mode = _ascii'e' AND p_queue THEN
   ${readLine(names)}
   END IF;
   IF v_heir IS NOT NULL THEN
@@ -87,18 +87,20 @@ function rejoin(names: MysqlNames): string {
     UPDATE ${lock} SET released = owner, lease_until = 0, closed_until = 0 WHERE ${heldBy('p_from')};
     SET v_usual = ROW_COUNT() = 1;
   END IF;
-  SELECT 0 INTO v_usual FROM ${gone} WHERE \`key\` = p_key AND owner = p_owner;
-  IF v_usual THEN
+  -- only to look, in a fraction of the time of a SELECT: what it finds is rolled back
+  DELETE FROM ${gone} WHERE \`key\` = p_key AND owner = p_owner;
+  IF v_usual AND ROW_COUNT() = 0 THEN
     INSERT INTO ${waiter} (\`key\`, owner, mode, take, permits, seen_at)
     VALUES (p_key, p_owner, p_mode, ${TAKE}, p_permits, ${NOW});
     IF v_heir IS NULL THEN
       ${COMMIT};
+      ${waking(name)}
+      SELECT CONCAT('1 b ', (v_seen + ${SILENCE_US} - v_now) / 1000, ' ', v_ahead, ' ') AS reply;
     ELSE
-    ${COMMIT_HAND_OVER}
+      ${COMMIT_HAND_OVER}
+      ${waking(name)}
+      SELECT CONCAT_WS(_ascii' ', _ascii'1 b', v_ttl, v_ahead - 1, v_heir) AS reply;
     END IF;
-    ${waking(name)}
-    SELECT IF(v_heir IS NULL, CONCAT('1 b ', (v_seen + ${SILENCE_US} - v_now) / 1000, ' ', v_ahead, ' '),
-      CONCAT('1 b ', v_ttl, ' ', v_ahead - 1, ' ', v_heir)) AS reply;
   ELSE
     ${ROLLBACK};
     CALL ${pass}(p_from, ${CLAIM_VALUES});

@@ -8,27 +8,27 @@ import { COMMIT, IS_ALIVE, KEY, NOW, procedure } from './procedure.js';
  * What the place of a claim has in `take`. One with a channel is an heir, to whom the key may be handed: his place has his
  * ttl there, negative. No version of the package reads that column of an exclusive place.
  */
-export const TAKE = `IF(p_channel <> '', -p_ttl, p_take)`;
+export const TAKE = `IF(p_channel <> _ascii'', -p_ttl, p_take)`;
 
 /** The variables of the statements below. */
 export const OF_THE_LINE = `DECLARE v_now BIGINT DEFAULT ${NOW};
   DECLARE v_ahead, v_seen, v_usual, v_ttl, v_end, v_named BIGINT;
-  DECLARE v_first, v_heir ${TEXT(160)};`;
+  DECLARE v_first, v_heir, v_sleep ${TEXT(160)};`;
 
 /** Ticket, `take` and owner of the first of the places that are selected, without sorting them. */
 const FIRST = `MIN(CONCAT(LPAD(ticket, 20, _ascii'0'), RPAD(take, 12, _ascii' '), owner))`;
 
 /**
- * `v_usual` when somebody waits, all of them are alive, and `p_owner` is none of them. Then `v_first` is the next one, and
- * `v_heir` as well if he is one and his process has its session to sleep in. The row of the lock is not locked yet: others
- * may come behind, and he may leave.
+ * `v_usual` when somebody waits, all of them are alive, and `p_owner` is none of them. Then `v_sleep` is the name by which the
+ * next one is woken, and `v_heir` is he, if he is one and his process has its session to sleep in. The row of the lock is not
+ * locked yet: others may come behind, and he may leave.
  */
 export function readLine({ waiter }: MysqlNames): string {
   return `SELECT COUNT(*), MIN(seen_at), ${FIRST}, MIN(${IS_ALIVE} AND owner <> p_owner)
     INTO v_ahead, v_seen, v_first, v_usual FROM ${waiter} WHERE \`key\` = p_key;
-  SET v_ttl = -CAST(RTRIM(SUBSTRING(v_first, 21, 12)) AS SIGNED), v_first = SUBSTRING(v_first, 33);
+  SET v_ttl = -CAST(RTRIM(SUBSTRING(v_first, 21, 12)) AS SIGNED), v_sleep = ${sleepNameIn('SUBSTRING(v_first, 33)')};
   IF v_usual AND v_ttl > 0 THEN
-    SET v_heir = IF(IS_USED_LOCK(${sleepNameIn('v_first')}), v_first, NULL);
+    SET v_heir = IF(IS_USED_LOCK(v_sleep), SUBSTRING(v_first, 33), NULL);
   END IF;`;
 }
 
@@ -56,7 +56,7 @@ export function handOver({ lock, waiter }: MysqlNames, from: string): string {
  * a crash would take back what they have read.
  */
 function committing(owner: string): string {
-  return `CONCAT('interlock-commit:', RIGHT(${owner}, 40))`;
+  return `CONCAT(_ascii'interlock-commit:', RIGHT(${owner}, 40))`;
 }
 
 export const COMMIT_HAND_OVER = `SET v_named = GET_LOCK(${committing('v_heir')}, 0);
@@ -82,7 +82,7 @@ export function sleeping({ sleep, lock }: MysqlNames): string {
     SELECT 1 INTO v_woken FROM DUAL WHERE /* interlock: until a lock comes free */ GET_LOCK(p_night, ${SLEEP_MS / 1_000}) IS NULL;
   END;
   IF v_woken THEN
-    SELECT IF(IS_FREE_LOCK(${committing('owner')}), CONCAT(fence, ' ', owner), '') AS reply
+    SELECT IF(IS_FREE_LOCK(${committing('owner')}), CONCAT(fence, _ascii' ', owner), _ascii'') AS reply
       FROM ${lock} WHERE \`key\` = p_key AND NOT lingers AND lease_until > ${NOW};
   END IF;`,
   );
