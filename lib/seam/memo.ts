@@ -3,9 +3,9 @@ const MOST = 256;
 /** What is longer is not kept: callers may use whole documents as keys. */
 const LONGEST = 500;
 
-/** What was worked out for texts that come again and again. */
+/** What was worked out for texts that come again and again. Of one that came once only that is noted: most keys never do again. */
 export class Memo<T> {
-  private readonly known = new Map<string, T>();
+  private readonly known = new Map<string, T | undefined>();
 
   constructor(private readonly make: (text: string) => T) {}
 
@@ -14,8 +14,9 @@ export class Memo<T> {
     if (known !== undefined) return known;
     const value = this.make(text);
     if (text.length > LONGEST) return value;
-    if (this.known.size === MOST) this.known.clear();
-    this.known.set(text, value);
+    const cameBefore = this.known.has(text);
+    if (!cameBefore && this.known.size === MOST) this.known.clear();
+    this.known.set(text, cameBefore ? value : undefined);
     return value;
   }
 }

@@ -34,6 +34,23 @@ describe('turns', () => {
     expect(count(rig.backend, 'release')).toBe(count(rig.backend, 'claim'));
   });
 
+  it.each([
+    ['its grant', 20],
+    ['its last renewal', 70],
+  ])('pass a lease on with the time that is left of it since %s', async (_, workMs) => {
+    const rig = setUp();
+    const terms = { ...TURNS, turns: '100ms', ttl: '150ms' } as const;
+    await rig.clock.advance(500);
+    const first = await rig.locks.acquire('k', terms);
+    const next = rig.locks.acquire('k', terms);
+    await rig.clock.advance(workMs);
+    const leftMs = first.expiresInMs;
+    await first.release();
+    expect((await next).expiresInMs).toBe(leftMs);
+    expect(count(rig.backend, 'claim')).toBe(1);
+    await (await next).release();
+  });
+
   it('are off by default: the server is asked for each lock', async () => {
     const rig = setUp();
     const work = async (): Promise<void> => {

@@ -75,7 +75,8 @@ export class HeldLocks implements LeaseHost {
     hold.isKnownToLast = terms.lasting === true;
     hold.wasPassedOn = legacy !== undefined;
     const turnsMs = turnsOf(terms);
-    if (turnsMs > 0) hold.turns = legacy?.turns ?? new Turns(this.settings.clock.now() + turnsMs, turnsMs);
+    if (turnsMs > 0)
+      hold.turns = legacy?.turns ?? new Turns(grant.sentAtMs, this.settings.clock.now() + turnsMs, turnsMs);
     if (terms.renewEveryMs !== undefined) hold.renewAtLeastEvery(terms.renewEveryMs);
     this.keeper.add(hold);
     // now, because whoever hears of it may shut down what there is

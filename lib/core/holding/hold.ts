@@ -38,22 +38,18 @@ export class Hold implements Link<Hold> {
   loss: LockLostError | undefined;
   /** It turned out at its release that the server did not know it as ours any more. */
   lateLoss: LockLostError | undefined;
-  /** From when on it counts as held, by the local clock. */
-  readonly sinceMs: number;
   /** Leases that share this hold by re-entry. */
   shares = 1;
   /** By the local clock; from before the send of the last request that was confirmed. */
   deadlineMs = 0;
   renewAtMs = 0;
-  /** By the local clock: before the send of the last request that was confirmed. */
-  confirmedAtMs = 0;
   /** The longest ttl that was ever asked for, heard or not: so long the server may keep what we leave behind. */
   longestTtlMs: number;
   /**
    * The shortest ttl of those claims and renewals that were not answered in time. One of them may still be on its way,
    * and would set the server's lease to its ttl whenever it arrives: no longer one is to be relied on.
    */
-  stragglerTtlMs = Infinity;
+  stragglerTtlMs: number | undefined;
   private wantedEveryMs: number | undefined;
   /** The renewal in flight; it never rejects. */
   renewal: Promise<unknown> | undefined;
@@ -94,8 +90,12 @@ export class Hold implements Link<Hold> {
     private line: Company | undefined,
   ) {
     this.longestTtlMs = grant.claim.ttlMs;
-    this.sinceMs = grant.cameAtMs ?? grant.sentAtMs;
     this.confirm(grant.sentAtMs);
+  }
+
+  /** From when on it counts as held, by the local clock. */
+  get sinceMs(): number {
+    return this.grant.cameAtMs ?? this.grant.sentAtMs;
   }
 
   get mode(): LockMode {
@@ -116,7 +116,7 @@ export class Hold implements Link<Hold> {
 
   /** Whether the server and this process agree on it, and nothing is on its way that would change that. */
   get isWhole(): boolean {
-    const isQuiet = !this.renewal && !this.looking && !this.doubted && this.stragglerTtlMs === Infinity;
+    const isQuiet = !this.renewal && !this.looking && !this.doubted && this.stragglerTtlMs === undefined;
     const isPlain = !this.uncertain && !this.handedOver && !this.isShown && this.minHoldMs === 0;
     return isQuiet && isPlain && this.longestTtlMs === this.grant.claim.ttlMs;
   }
@@ -130,7 +130,7 @@ export class Hold implements Link<Hold> {
 
   /** The server confirmed the lease by the answer to a request that was sent at `sentAtMs`. */
   confirm(sentAtMs: number): void {
-    this.confirmedAtMs = sentAtMs;
+    if (this.turns) this.turns.confirmedAtMs = sentAtMs;
     this.deadlineMs = deadlineOf(sentAtMs, this.reliableTtlMs);
     this.renewAtMs = this.renews ? sentAtMs + this.renewEveryMs : Infinity;
   }
@@ -147,7 +147,7 @@ export class Hold implements Link<Hold> {
 
   /** How long a lease that the server confirms now lasts at least. */
   get reliableTtlMs(): number {
-    return Math.min(this.grant.claim.ttlMs, this.stragglerTtlMs);
+    return Math.min(this.grant.claim.ttlMs, this.stragglerTtlMs ?? Infinity);
   }
 
   /** When the keeper has to look at it next. */

@@ -224,7 +224,7 @@ export class Keeper {
       hold.grant = grant;
       hold.confirm(sentAtMs);
     } else {
-      hold.stragglerTtlMs = Math.min(hold.stragglerTtlMs, grant.claim.ttlMs);
+      hold.stragglerTtlMs = Math.min(hold.stragglerTtlMs ?? Infinity, grant.claim.ttlMs);
       hold.renewAtMs = hold.renews ? this.clock.now() + pauseMs(hold) : Infinity;
     }
     this.wakeBy(hold.dueAtMs);

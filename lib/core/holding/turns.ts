@@ -1,13 +1,6 @@
 import type { Grant } from '../../seam/lock-backend.js';
 import type { Terms } from '../options.js';
 
-/** What is passed on of a lock. */
-interface Held {
-  readonly grant: Grant;
-  /** When the request was sent by which the server confirmed it last. */
-  readonly confirmedAtMs: number;
-}
-
 /** No more turns than that fit into a millisecond. */
 const FENCES_A_MS = 200;
 /** So many fences are asked for at first, and then so many times what was asked for before. */
@@ -30,8 +23,12 @@ export class Turns {
   private end = 0n;
   private asked = 0;
 
-  /** @param endsAtMs when the key has to go back to the server, so that others get their turn */
+  /**
+   * @param confirmedAtMs when the request was sent by which the server last confirmed the lease that they all have
+   * @param endsAtMs when the key has to go back to the server, so that others get their turn
+   */
   constructor(
+    public confirmedAtMs: number,
     readonly endsAtMs: number,
     private readonly lengthMs: number,
   ) {}
@@ -65,7 +62,7 @@ export class Turns {
 export class Legacy {
   /** @param taken to be called when the next holder is certain, before anybody is told of him */
   constructor(
-    private readonly before: Held,
+    private readonly before: { readonly grant: Grant },
     readonly turns: Turns,
     readonly taken: () => void,
   ) {}
@@ -77,7 +74,7 @@ export class Legacy {
 
   /** The same lease, under a fence of its own. */
   take(nowMs: number): Grant {
-    const { grant, confirmedAtMs } = this.before;
-    return { ...grant, fence: this.turns.takeFence(), sentAtMs: confirmedAtMs, cameAtMs: nowMs };
+    const { before, turns } = this;
+    return { ...before.grant, fence: turns.takeFence(), sentAtMs: turns.confirmedAtMs, cameAtMs: nowMs };
   }
 }
