@@ -20,7 +20,7 @@ describe('a memo', () => {
   });
 
   it('knows 256 texts, and forgets them for one more', () => {
-    expect(remembers(['a', ...others(255), 'a', 'a']).at(-1)).toBe(true);
+    expect(remembers(['a', 'a', ...others(255), 'other:0', 'a']).at(-1)).toBe(true);
     expect(remembers(['a', 'a', ...others(256), 'a']).at(-1)).toBe(false);
   });
 
