@@ -152,7 +152,9 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
       await granted((await trial.connect()).backend, trial.claimOf('holder'));
       expect(await trial.sleepers()).toEqual([]);
       session = await wait();
-      await trial.asleep(0);
+      // not only until the wait is over: time that is skipped before its answer would count as silence
+      const idle = `SELECT 1 FROM information_schema.processlist WHERE id = ${session} AND command = 'Sleep'`;
+      await until(async () => (await trial.server.query(idle)).length > 0, 'its answer');
     });
 
     it('keep their session for the next one who does', async () => {
