@@ -1,6 +1,7 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Sweeper } from '../../lib/backends/sql/sweeper.js';
 import type { SqlSession } from '../../lib/backends/sql/sql-session.js';
+import { Random } from '../faults/simulator/random.js';
 
 const LIVES = 6_000;
 
@@ -33,7 +34,11 @@ describe('the sweep of keys that nobody uses any more', () => {
     used = new Set();
     idle = new Set();
     sweeps = 0;
+    const random = new Random(1);
+    jest.spyOn(Math, 'random').mockImplementation(() => random.next());
   });
+
+  afterEach(() => void jest.restoreAllMocks());
 
   it('[48] comes as often for many short lives as for a long one', async () => {
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${n}`]);
