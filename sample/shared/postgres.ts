@@ -1,6 +1,6 @@
 import { Client } from 'pg';
 import { POSTGRES_ADVICE, scratchPostgres } from '../../scripts/servers.mjs';
-import { freePort } from '../../test/support/guarded-process.js';
+import { freePort } from '../../test/support/ports.js';
 import { FlagError, messageOf, type Cleanup } from './perform.js';
 import { startServer, withoutPassword } from './server.js';
 

@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import { findRedisServer, REDIS_ADVICE } from '../../scripts/servers.mjs';
-import { freePort } from '../../test/support/guarded-process.js';
+import { freePort } from '../../test/support/ports.js';
 import type { Cleanup } from './perform.js';
 import { startServer } from './server.js';
 

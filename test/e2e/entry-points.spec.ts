@@ -24,19 +24,11 @@ import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nes
 import { ConnectedSocket, MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { KeyParam, Locked } from 'nestjs-interlock';
 import { once } from 'node:events';
-import { createServer, type AddressInfo } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { firstValueFrom, from, Observable, of } from 'rxjs';
 import { WebSocket } from 'ws';
 import { failureOf, guardedApp, Room, turns } from '../support/guarded-app.js';
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, 'close');
-  return port;
-}
+import { freePort } from '../support/ports.js';
 
 async function urlOf(app: INestApplication): Promise<string> {
   await app.listen(0, '127.0.0.1');

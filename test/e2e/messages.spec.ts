@@ -12,7 +12,6 @@ import { APP_FILTER } from '@nestjs/core';
 import { ClientProxyFactory, MessagePattern, Transport, type ClientProxy } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { createServer } from 'node:net';
 import { firstValueFrom, lastValueFrom, Subject, toArray, type Observable } from 'rxjs';
 import {
   currentLease,
@@ -26,6 +25,7 @@ import { WebSocket } from 'ws';
 import { failure } from '../support/failure.js';
 import { until } from '../support/gate.js';
 import { closeLater, serve } from '../support/http-app.js';
+import { freePort } from '../support/ports.js';
 
 let ran: unknown[] = [];
 let numbers = new Subject<number>();
@@ -95,15 +95,6 @@ class OrderSockets {
   ping() {
     return { event: 'pong' };
   }
-}
-
-function freePort(): Promise<number> {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const address = server.address();
-      server.close(() => resolve(typeof address === 'object' && address ? address.port : 0));
-    });
-  });
 }
 
 async function startRpc(): Promise<{ locks: LockService; client: ClientProxy }> {

@@ -9,7 +9,7 @@ import { BackendTrial } from '../support/backend-trial.js';
 import { Certificate } from '../support/certificate.js';
 import { EtcdCluster, EtcdServer } from '../support/etcd-server.js';
 import { failureOf } from '../support/guarded-app.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 import { until } from '../support/until.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {

@@ -6,7 +6,7 @@ import { createPool, type PoolConnection } from 'mysql2/promise';
 import type { LockBackend } from '../../lib/seam/lock-backend.js';
 import { migration, migrationStatements, mysql } from '../../lib/backends/mysql/index.js';
 import { LockConfigurationError } from '../../lib/seam/errors.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 import { MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { MysqlTrial } from '../support/mysql-trial.js';
 import { busy, failureOf, granted } from '../support/redis-trial.js';

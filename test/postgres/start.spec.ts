@@ -8,7 +8,7 @@ import { Locks } from '../../lib/core/locks.js';
 import { LockConfigurationError } from '../../lib/seam/errors.js';
 import { PostgresTrial } from '../support/postgres-trial.js';
 import { busy, failureOf, granted, until } from '../support/redis-trial.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 
 describe('starting on a PostgreSQL database', () => {
   let trial: PostgresTrial;

@@ -3,7 +3,8 @@ import { Redis } from 'ioredis';
 import { redis } from '../../lib/backends/redis/index.js';
 import { redisError } from '../../lib/backends/redis/redis-error.js';
 import { Certificate } from '../support/certificate.js';
-import { freeClusterPort, RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/redis-server.js';
+import { freeClusterPort } from '../support/ports.js';
 import { failureOf, granted, RedisTrial, until } from '../support/redis-trial.js';
 
 describe('what a Redis server refuses', () => {

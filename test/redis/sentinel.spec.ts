@@ -6,7 +6,7 @@ import { BackendTrial, type Client } from '../support/backend-trial.js';
 import { RedisSentinelWorld } from '../support/redis-sentinel.js';
 import { RedisServer } from '../support/redis-server.js';
 import { busy, failureOf, granted, listenTo, until } from '../support/redis-trial.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 
 describe('locks behind Redis Sentinels', () => {
   const trial = new BackendTrial();

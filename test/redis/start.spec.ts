@@ -12,7 +12,7 @@ import { listed } from '../support/listed.js';
 import { RedisServer } from '../support/redis-server.js';
 import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/redis-trial.js';
 import { Tunnel } from '../support/tunnel.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 
 /** What docs/backends/redis.md lets the user do who keeps the locks of the prefix `shop`. */
 const page = readFileSync(new URL('../../docs/backends/redis.md', import.meta.url), 'utf8');

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { PostgresServer } from '../support/postgres-server.js';
 import { numbersOf, promisedLine, SampleRuns, sum } from './sample-run.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {

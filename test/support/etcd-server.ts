@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findEtcd } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { freePort } from './guarded-process.js';
+import { freePort } from './ports.js';
 import { PeerRoad } from './peer-road.js';
 
 /** It does not mind. */

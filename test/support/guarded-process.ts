@@ -1,7 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, readFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { frozen } from './frozen.js';
@@ -91,14 +90,4 @@ async function untilStill(processId: number): Promise<void> {
 export function asUser(user: string, program: string, given: readonly string[]): [string, string[]] {
   if (process.getuid?.() !== 0) return [program, [...given]];
   return ['setpriv', [`--reuid=${user}`, `--regid=${user}`, '--init-groups', program, ...given]];
-}
-
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const address = server.address();
-  server.close();
-  await once(server, 'close');
-  if (typeof address !== 'object' || address === null) throw new Error('no free port');
-  return address.port;
 }

@@ -3,7 +3,8 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { findMariadb } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { asUser, freePort } from './guarded-process.js';
+import { asUser } from './guarded-process.js';
+import { freePort } from './ports.js';
 import { queryMysql, terminateMysql, wipeMysql, type Rows } from './mysql-database.js';
 
 const USER = 'mysql';

@@ -2,7 +2,7 @@ import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { program, TEMPLATE } from '../../scripts/mysql.mjs';
 import { DatabaseServer, scratchFolder } from './database-server.js';
-import { freePort } from './guarded-process.js';
+import { freePort } from './ports.js';
 import { queryMysql } from './mysql-database.js';
 
 /** It lies in the checkout, where another user may not read. */

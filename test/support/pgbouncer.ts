@@ -6,7 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { findPgbouncer } from '../../scripts/servers.mjs';
-import { asUser, freePort, GuardedProcess } from './guarded-process.js';
+import { asUser, GuardedProcess } from './guarded-process.js';
+import { freePort } from './ports.js';
 import type { PostgresServer } from './postgres-server.js';
 
 const BOOT_LIMIT_MS = 60_000;

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { scratchPostgres } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { asUser, freePort } from './guarded-process.js';
+import { asUser } from './guarded-process.js';
+import { freePort } from './ports.js';
 
 const CALL_LIMIT_MS = 15_000;
 const USER = 'postgres';

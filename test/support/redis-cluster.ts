@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { freeClusterPort, RedisServer } from './redis-server.js';
+import { RedisServer } from './redis-server.js';
+import { freeClusterPort } from './ports.js';
 import { stopReplication } from './replication.js';
 import { until } from './until.js';
 

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createConnection, createServer } from 'node:net';
+import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { findRedisServer } from '../../scripts/servers.mjs';
 import { frozen } from './frozen.js';
+import { freePort } from './ports.js';
 
 const BOOT_LIMIT_MS = 60_000;
 const CALL_LIMIT_MS = 15_000;
@@ -31,39 +32,6 @@ export interface RedisServerPlan {
   readonly file?: readonly string[];
   /** On top of our own. */
   readonly environment?: Readonly<Record<string, string>>;
-}
-
-/**
- * Below the range from which systems take the ports of outgoing connections, so that it stays free while a server that
- * was killed is to come back to it.
- */
-async function freePort(): Promise<number> {
-  for (;;) {
-    const free = await listenOn(10_000 + Math.floor(Math.random() * 10_000)).catch(() => undefined);
-    if (free !== undefined) return free;
-  }
-}
-
-/**
- * Free together with the one that is 10,000 above it, where a node of a cluster talks to the others. Both are
- * below the range from which systems take the ports of outgoing connections, so they stay free until used.
- */
-export async function freeClusterPort(): Promise<number> {
-  for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 2_700);
-    const free = await Promise.all([listenOn(port), listenOn(port + 10_000)]).catch(() => undefined);
-    if (free) return port;
-  }
-}
-
-async function listenOn(port: number): Promise<number> {
-  const server = createServer().listen(port, '127.0.0.1');
-  await once(server, 'listening');
-  const address = server.address();
-  server.close();
-  await once(server, 'close');
-  if (typeof address !== 'object' || address === null) throw new Error('no free port');
-  return address.port;
 }
 
 /** A real redis-server on a free port and in a scratch folder. */

@@ -5,7 +5,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { EtcdCluster } from './etcd-server.js';
-import { freePort } from './guarded-process.js';
+import { freePort } from './ports.js';
 import { MariadbServer } from './mariadb-server.js';
 import { PostgresServer } from './postgres-server.js';
 import { RedisClusterWorld } from './redis-cluster.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { findZookeeper } from '../../scripts/servers.mjs';
 import { DatabaseServer, scratchFolder } from './database-server.js';
-import { freePort } from './guarded-process.js';
+import { freePort } from './ports.js';
 import { until } from './until.js';
 import { ZookeeperVisitor } from './zookeeper-visitor.js';
 

@@ -11,7 +11,7 @@ import { isGrant, type Grant, type LockSnapshot, type Place } from '../../lib/se
 import { systemClock, type Clock } from '../../lib/seam/clock.js';
 import { Certificate } from '../support/certificate.js';
 import { failureOf } from '../support/guarded-app.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 import { until } from '../support/until.js';
 import { ticketOn } from '../support/zookeeper-line.js';
 import { ZookeeperServer } from '../support/zookeeper-server.js';

@@ -4,7 +4,7 @@ import { zookeeper, type ZookeeperOptions } from 'nestjs-interlock/zookeeper';
 import type { LockBackend } from '../../lib/seam/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { failureOf } from '../support/guarded-app.js';
-import { freePort } from '../support/guarded-process.js';
+import { freePort } from '../support/ports.js';
 import { ZookeeperEnsemble, ZookeeperServer } from '../support/zookeeper-server.js';
 import { until } from '../support/until.js';
 import { ZookeeperTrial } from '../support/zookeeper-trial.js';
