@@ -15,13 +15,25 @@ function remembers(texts: readonly string[]): boolean[] {
 const others = (length: number): string[] => Array.from({ length }, (_, nth) => `other:${nth}`);
 
 describe('a memo', () => {
-  it('keeps what it worked out for a text only when that has come a second time', () => {
-    expect(remembers(['a', 'a', 'b', 'a', 'b', 'b'])).toEqual([false, false, false, true, false, true]);
+  it('does not work out for a release what it has just worked out for the claim', () => {
+    expect(remembers(['a', 'a', 'b', 'b'])).toEqual([false, true, false, true]);
+  });
+
+  it('keeps what it worked out for a text only when that has come again after others', () => {
+    expect(remembers(['a', 'b', 'a', 'b', 'a', 'b'])).toEqual([false, false, false, false, true, true]);
+    expect(remembers(['a', 'a', 'b', 'a']).at(-1)).toBe(false);
+  });
+
+  it('does not answer for a text that it has refused with what it has for another', () => {
+    const memo = new Memo((text) => BigInt(text));
+    memo.of('1');
+    expect(() => memo.of('x')).toThrow(SyntaxError);
+    expect(() => memo.of('x')).toThrow(SyntaxError);
   });
 
   it('knows 256 texts, and forgets them for one more', () => {
-    expect(remembers(['a', 'a', ...others(255), 'other:0', 'a']).at(-1)).toBe(true);
-    expect(remembers(['a', 'a', ...others(256), 'a']).at(-1)).toBe(false);
+    expect(remembers(['a', 'other:0', 'a', ...others(255), 'other:0', 'a']).at(-1)).toBe(true);
+    expect(remembers(['a', 'other:0', 'a', ...others(256), 'a']).at(-1)).toBe(false);
   });
 
   it('keeps nothing of a whole document', () => {

@@ -160,14 +160,18 @@ export class Releaser implements Counter {
     if (hold.state !== 'held') return done(false);
     hold.state = 'released';
     this.pending++;
+    if (hold.turns) return this.passOn(hold, done);
+    this.sendSettled(hold, done);
     this.keeper.remove(hold);
-    if (hold.turns)
-      this.succession.pass(
-        hold,
-        () => this.passed(hold, done),
-        () => this.sendSettled(hold, done),
-      );
-    else this.sendSettled(hold, done);
+  }
+
+  private passOn(hold: Hold, done: (release: Release) => void): void {
+    this.keeper.remove(hold);
+    this.succession.pass(
+      hold,
+      () => this.passed(hold, done),
+      () => this.sendSettled(hold, done),
+    );
   }
 
   private passed(hold: Hold, done: (release: Release) => void): void {
