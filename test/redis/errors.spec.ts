@@ -4,7 +4,7 @@ import { redis } from '../../lib/backends/redis/index.js';
 import { redisError } from '../../lib/backends/redis/redis-error.js';
 import { Certificate } from '../support/certificate.js';
 import { RedisServer } from '../support/redis-server.js';
-import { freeClusterPort } from '../support/ports.js';
+import { freeClusterPort, freePort } from '../support/ports.js';
 import { failureOf, granted, RedisTrial, until } from '../support/redis-trial.js';
 
 describe('what a Redis server refuses', () => {
@@ -255,10 +255,9 @@ describe('TLS to a Redis server', () => {
 
   /** Any that is free; the server opens it while it runs. */
   async function freeTlsPort(trial: RedisTrial): Promise<[number]> {
-    for (let port = trial.server.port + 1; ; port++) {
-      const opened = await trial.admin.config('SET', 'tls-port', String(port)).catch(() => undefined);
-      if (opened === 'OK') return [port];
-    }
+    const port = await freePort();
+    await trial.admin.config('SET', 'tls-port', String(port));
+    return [port];
   }
 });
 
