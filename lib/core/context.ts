@@ -6,8 +6,8 @@ import { scopeStorage } from './scope-storage.js';
 /** The stretch of a program in which a lock is held: the callback of `using`, the body of `@Locked`. */
 export interface Scope {
   readonly lease: HeldLease;
-  /** By canonical key. */
-  readonly holds: ReadonlyMap<string, Hold>;
+  /** By canonical key; made when something is locked within, which in most scopes nothing is. */
+  holds: ReadonlyMap<string, Hold> | undefined;
   /** Whose locks these are; two services with the same keys have nothing in common. */
   readonly service: object;
   readonly outer: Scope | undefined;
@@ -19,7 +19,7 @@ const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;
 
 /** Within the scope around the caller, if there is one. */
 export function openScope(lease: HeldLease, service: object): Scope {
-  return { lease, holds: lease.holdsByKey, service, outer: currentScope(), open: true };
+  return { lease, holds: undefined, service, outer: currentScope(), open: true };
 }
 
 export function runInScope<T>(scope: Scope, body: () => T): T {
@@ -36,7 +36,7 @@ export function currentScope(): Scope | undefined {
 export function holdInScope(service: object, key: string): Hold | undefined {
   for (let scope = storage.getStore(); scope; scope = scope.outer) {
     if (!scope.open || scope.service !== service) continue;
-    const hold = scope.holds.get(key);
+    const hold = (scope.holds ??= scope.lease.holdsByKey).get(key);
     if (hold && hold.state !== 'released') return hold;
   }
   return undefined;
