@@ -47,6 +47,22 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     },
   );
 
+  it.each([
+    ['is the beginning of', 'ann-1', 'ann-12'],
+    ['is the end of', 'ann-1', 'joann-1'],
+    ['is a pattern for', 'a.n', 'ann'],
+    ['is stored behind', '20000', 'ann-1'],
+  ])("takes nothing from a holder for a name that %s the holder's", async (_, owner, holder) => {
+    const { backend } = await trial.connect();
+    const held = await granted(backend, trial.claim({ owner: holder, ttlMs: 20_000 }));
+    const stale = { ...held, claim: { ...held.claim, owner } };
+    const { released, next } = handOn(backend, stale, trial.claim());
+    expect(await released).toBe('gone');
+    expect(await next).toMatchObject({ busy: { holder } });
+    expect(await backend.release(stale)).toBe('gone');
+    expect(await backend.release(held)).toBe('released');
+  });
+
   it('waits for a lockDelay, when the lease was over before its release', async () => {
     const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '5s' }));
     const first = await granted(backend, trial.claim({ ttlMs: 100 }));
