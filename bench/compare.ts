@@ -9,11 +9,11 @@ export interface Comparison {
 }
 
 /** In turns, round by round, each time from another entry on. */
-export async function compare(
+export async function compare<On extends Pick<Rig, 'quick'>>(
   { turns: usualTurns = 1, rounds: most = Infinity, warmUp = true }: Discipline,
-  field: readonly Entry[],
+  field: readonly Entry<On>[],
   rounds: number,
-  rig: Rig,
+  rig: On,
 ): Promise<Comparison> {
   const results = new Map<string, Measurement[]>();
   const remarks = new Map<string, string>();

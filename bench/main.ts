@@ -6,13 +6,14 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { root } from '../scripts/run.mjs';
+import { choiceOf, countOf } from './choice.js';
 import { compare } from './compare.js';
 import { disciplines } from './disciplines/index.js';
 import type { Results } from './disciplines/discipline.js';
 import { updatePage, writePage } from './page.js';
 import { machine, print, sectionOf, type Report } from './report.js';
 import { Rig } from './rig.js';
-import { Servers } from './server.js';
+import { Servers, serversOf } from './server.js';
 
 const ROUNDS = 9;
 const PAGE = join(root, 'docs', 'benchmarks.md');
@@ -28,30 +29,17 @@ const { values: options } = parseArgs({
     'write-to': { type: 'string' },
   },
 });
-const rounds = Number(options.rounds ?? (options.quick ? 1 : ROUNDS));
-if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds takes a whole number from 1 on.');
+const rounds = countOf('--rounds', options.rounds ?? (options.quick ? 1 : ROUNDS));
 if (options.update && options['write-to'] === undefined && (options.quick || rounds < ROUNDS))
   throw new Error(
     `--update keeps the figures of ${ROUNDS} rounds or more; leave out --quick, or name a page by --write-to.`,
   );
-// a comma with a blank behind it is part of a name
-const only = new Set(options.only.flatMap((names) => names.split(/,(?! )/)));
-const names = [...disciplines, ...disciplines.flatMap(({ entries }) => entries)].map(({ name }) => name);
-for (const name of only) {
-  if (names.includes(name)) continue;
-  throw new Error(`There is no "${name}"; --only takes ${[...new Set(names)].join(', ')}.`);
-}
-
-/** All of them, unless some are named. */
-function chosen<T extends { readonly name: string }>(all: readonly T[]): readonly T[] {
-  const named = all.filter(({ name }) => only.has(name));
-  return named.length > 0 ? named : all;
-}
+const chosen = choiceOf(options.only);
 
 /** Only a full run has figures that are worth to be kept. */
 function pageToWrite(): string | undefined {
   if (options['write-to'] !== undefined) return options['write-to'];
-  const isFull = only.size === 0 && !options.quick && rounds >= ROUNDS;
+  const isFull = options.only.length === 0 && !options.quick && rounds >= ROUNDS;
   return isFull && !options['no-write'] ? PAGE : undefined;
 }
 
@@ -71,9 +59,7 @@ async function run(rig: Rig, title: string): Promise<Report> {
   return { machine: title, sections };
 }
 
-const servers = await Servers.start(
-  chosen(disciplines).flatMap(({ server = 'redis', moreServers = [] }) => [server, ...moreServers]),
-);
+const servers = await Servers.start(chosen(disciplines).flatMap(serversOf));
 const rig = new Rig(servers, options.quick);
 try {
   const title = machine(servers);

@@ -68,7 +68,12 @@ function judge(bar: Bar, results: Results, all: ReadonlyMap<string, Results>): J
   return { title: `${bar.title}: ${show(figure, bar.digits)} (${bar.side} ${bar.limit})`, figure, passes };
 }
 
-export function print({ title, tookMs, table: { head, rows }, bars }: Section): void {
+export function print({
+  title,
+  tookMs,
+  table: { head, rows },
+  bars,
+}: Omit<Section, 'name' | 'figures' | 'remarks'>): void {
   const tables = [head, ...rows.filter(({ length }) => length === head.length)];
   const widths = head.map((_, at) => Math.max(...tables.map((row) => row[at]?.length ?? 0)));
   widths[0] = Math.max(...rows.map(([name = '']) => name.length), 0);
@@ -90,6 +95,6 @@ export function machine({ titles, areApart }: Servers): string {
   return `${more.length + 1} × ${cpu?.model.trim() ?? 'unknown processor'}, ${memory} GiB; Node ${process.versions.node}, ${titles.join(', ')} on ${areApart ? 'a core of their own' : 'any core'}, loopback`;
 }
 
-function show(figure: number, digits: number): string {
+export function show(figure: number, digits: number): string {
   return Number.isFinite(figure) ? figure.toFixed(digits) : '–';
 }

@@ -36,6 +36,11 @@ const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   etcd: startEtcd,
 };
 
+/** Those that a discipline needs. */
+export function serversOf(needs: { server?: ServerName; moreServers?: readonly ServerName[] }): ServerName[] {
+  return [needs.server ?? 'redis', ...(needs.moreServers ?? [])];
+}
+
 /** Servers of our own; stopped also when the bench is interrupted. */
 export class Servers {
   private readonly running = new Map<ServerName, Server>();

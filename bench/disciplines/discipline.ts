@@ -24,10 +24,10 @@ export interface Discipline {
 }
 
 /** One who takes part in a discipline. */
-export interface Entry {
+export interface Entry<On = Rig> {
   readonly name: string;
   /** One turn. */
-  measure(rig: Rig): Promise<Measurement | Remark>;
+  measure(rig: On): Promise<Measurement | Remark>;
 }
 
 /** Why there is no figure, and will be none: the entry is not asked again, and its row says this instead. */

@@ -1,0 +1,104 @@
+/**
+ * `npm run bench:against -- commit [--only name,name --sets n --rounds n --quick]`: the library of the working tree and
+ * that of a commit, in turns, on today's bench.
+ */
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { root } from '../../scripts/run.mjs';
+import { ensureServers } from '../../scripts/servers.mjs';
+import { choiceOf, countOf } from '../choice.js';
+import { compare, type Comparison } from '../compare.js';
+import type { Discipline, Entry } from '../disciplines/discipline.js';
+import { disciplines } from '../disciplines/index.js';
+import { print, show } from '../report.js';
+import { changesOf } from './changes.js';
+import { Side } from './side.js';
+import { commitOf, makeTree } from './trees.js';
+
+const { values: options, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    only: { type: 'string', multiple: true, default: [] },
+    sets: { type: 'string', default: '2' },
+    rounds: { type: 'string', default: '5' },
+    quick: { type: 'boolean', default: false },
+  },
+});
+const [name, another] = positionals;
+if (name === undefined || another !== undefined)
+  throw new Error('Name one commit to compare with, as in `npm run bench:against -- HEAD`.');
+const sets = countOf('--sets', options.sets);
+const rounds = countOf('--rounds', options.rounds);
+const chosen = choiceOf(options.only);
+const commit = await commitOf(name);
+
+await ensureServers();
+const folder = join(root, '.tmp', `against-${process.pid}`);
+process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
+const trees = [
+  { name: 'before', tree: await makeTree(join(folder, 'old'), commit) },
+  { name: 'now', tree: await makeTree(join(folder, 'new')) },
+];
+
+/** Where none has our name, all are ours. */
+function oursOf(entries: readonly Entry[]): readonly Entry[] {
+  const named = entries.filter((entry) => entry.name.includes('interlock'));
+  return named.length > 0 ? named : entries;
+}
+
+/** With new servers and processes: of two alike, one may be the quicker for all its life. */
+async function playSet(
+  discipline: Discipline,
+  entries: readonly Entry[],
+  nth: number,
+): Promise<Comparison[]> {
+  const sides = (nth % 2 === 0 ? trees : trees.toReversed()).map(({ name, tree }) => ({
+    name,
+    side: new Side(tree, discipline.name, options.quick),
+  }));
+  try {
+    await Promise.all(sides.map(({ side }) => side.ready));
+    const comparisons = [];
+    for (const entry of entries) {
+      const field = sides.map(({ name, side }) => ({ name, measure: () => side.measure(entry.name) }));
+      comparisons.push(await compare(discipline, field, rounds, options));
+    }
+    return comparisons;
+  } finally {
+    await Promise.all(sides.map(({ side }) => side.stop()));
+  }
+}
+
+function rowsOf({ columns }: Discipline, entry: string, played: readonly Comparison[]): string[][] {
+  const remarks = new Map(played.flatMap(({ remarks }) => [...remarks]));
+  // an older library may lack what is measured
+  if (remarks.has('now')) process.exitCode = 1;
+  if (remarks.size > 0) return [...remarks].map((remark) => [entry, remark.join(': ')]);
+  const [before = [], now = []] = trees.map(({ name }) =>
+    played.flatMap(({ results }) => results.get(name) ?? []),
+  );
+  return changesOf(columns, entry, { before, now }).map((change) => [
+    `${entry}: ${change.column.title}`,
+    ...[change.before, change.now].map((figure) => show(figure, change.column.digits)),
+    ...[change.times, ...change.range].map((figure) => show(figure, 2)),
+    String(now.length),
+  ]);
+}
+
+for (const discipline of chosen(disciplines)) {
+  const startedAt = performance.now();
+  const entries = oursOf(chosen(discipline.entries));
+  const played: Comparison[][] = [];
+  for (let nth = 0; nth < sets; nth++) played.push(await playSet(discipline, entries, nth));
+  const rows = entries.flatMap((entry, at) =>
+    rowsOf(
+      discipline,
+      entry.name,
+      played.flatMap((set) => set[at] ?? []),
+    ),
+  );
+  const head = ['', commit, 'now', '× before', 'from', 'to', 'pairs'];
+  print({ title: discipline.name, tookMs: performance.now() - startedAt, table: { head, rows }, bars: [] });
+}

@@ -1,0 +1,29 @@
+/** One discipline on servers of its own, a turn whenever `side.ts` names an entry. */
+import { disciplines } from '../disciplines/index.js';
+import { collectGarbage } from '../garbage.js';
+import { Rig } from '../rig.js';
+import { Servers, serversOf } from '../server.js';
+
+const [name, pace] = process.argv.slice(2);
+const discipline = disciplines.find((one) => one.name === name);
+if (!discipline) throw new Error(`There is no discipline "${name}".`);
+const servers = await Servers.start(serversOf(discipline));
+const rig = new Rig(servers, pace === 'quick');
+
+async function end(): Promise<never> {
+  await rig.close();
+  await servers.stop();
+  process.exit();
+}
+
+if (!process.connected) await end();
+process.once('disconnect', () => void end());
+process.on('message', (wanted: string) => {
+  collectGarbage();
+  void discipline.entries
+    .find((entry) => entry.name === wanted)
+    ?.measure(rig)
+    .catch((error: unknown) => ({ remark: `failed: ${String(error).split('\n', 1).join()}` }))
+    .then((outcome) => process.connected && process.send?.(outcome));
+});
+process.send?.('ready');

@@ -1,0 +1,44 @@
+import { existsSync } from 'node:fs';
+import { cp, mkdir, rm, symlink } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { root, run } from '../../scripts/run.mjs';
+
+/** What is compared: the library, and how it is bundled. */
+const PRODUCT = ['lib', 'scripts/build.mjs'];
+/** What measures it. */
+const RIG = ['bench', 'scripts', 'test/support', 'package.json', 'tsconfig.base.json', 'tsconfig.build.json'];
+
+/** @throws Error when the repository has no commit of that name */
+export async function commitOf(name: string): Promise<string> {
+  const args = ['rev-parse', '--verify', '--short', '--end-of-options', `${name}^{commit}`];
+  const found = await run('git', args).catch((cause: unknown) => {
+    throw new Error(`"${name}" is no commit here; in a shallow clone run \`git fetch --unshallow\`.`, {
+      cause,
+    });
+  });
+  return found.trim();
+}
+
+/**
+ * Today's bench around the library of a commit, or else of the working tree.
+ *
+ * @param folder inside the repository, whose packages it uses
+ */
+export async function makeTree(folder: string, commit?: string): Promise<string> {
+  await mkdir(folder, { recursive: true });
+  const filter = (path: string): boolean => basename(path) !== 'node_modules';
+  for (const part of commit === undefined ? [...RIG, ...PRODUCT] : RIG)
+    await cp(join(root, part), join(folder, part), { recursive: true, filter });
+  for (const packages of ['node_modules', 'bench/node_modules', '.tmp/servers']) {
+    if (!existsSync(join(root, packages))) continue;
+    await mkdir(join(folder, packages, '..'), { recursive: true });
+    await symlink(join(root, packages), join(folder, packages));
+  }
+  if (commit !== undefined) {
+    const archive = join(folder, 'product.tar');
+    await run('git', ['archive', '--output', archive, commit, ...PRODUCT]);
+    await run('tar', ['xf', archive], { cwd: folder });
+    await rm(archive);
+  }
+  return folder;
+}

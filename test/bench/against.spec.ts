@@ -1,0 +1,61 @@
+import { expect, test } from '@jest/globals';
+import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { changesOf } from '../../bench/against/changes.js';
+import { commitOf, makeTree } from '../../bench/against/trees.js';
+import { spreadColumns, timesColumn } from '../../bench/disciplines/columns.js';
+import { root, run } from '../../scripts/run.mjs';
+
+const RELEASED = '6381548';
+
+function changes(before: number[], now: number[]) {
+  const turns = (values: number[]) => values.map((value) => ({ values: [value], calls: 0, acquisitions: 0 }));
+  const columns = [...spreadColumns('ms', 1), timesColumn('bare')];
+  return changesOf(columns, 'interlock', { before: turns(before), now: turns(now) });
+}
+
+test('a change is taken turn by turn, and only of figures that a single turn of ours has', () => {
+  expect(changes([1, 10, 100], [2, 5, 200])).toMatchObject([{ before: 10, now: 5, times: 2 }]);
+});
+
+test('a figure that was 0 and is 0 has not changed', () => {
+  expect(changes([0], [0])).toMatchObject([{ times: 1 }]);
+});
+
+test.each([
+  [5, NaN, NaN],
+  [6, 1, 6],
+  [10, 2, 9],
+  [100, 40, 61],
+  [2_000, 956, 1_045],
+])('of %d ratios the median lies between those of rank %d and %d', (length, from, to) => {
+  const ranks = Array.from({ length }, (_, nth) => length - nth);
+  const ones = ranks.map(() => 1);
+  expect(changes(ones, ranks)).toMatchObject([{ range: [from, to] }]);
+});
+
+test("the tree of a commit has its library, and today's bench", async () => {
+  await mkdir(join(root, '.tmp'), { recursive: true });
+  const tree = await mkdtemp(join(root, '.tmp', 'tree-'));
+  const read = (...path: string[]) => readFile(join(...path), 'utf8');
+  try {
+    await makeTree(tree, await commitOf(RELEASED));
+    expect(await read(tree, 'lib/index.ts')).toBe(await run('git', ['show', `${RELEASED}:lib/index.ts`]));
+    await expect(read(tree, 'lib/core/holding/turns.ts')).rejects.toThrow('ENOENT');
+    expect(await read(tree, 'bench/main.ts')).toBe(await read(root, 'bench/main.ts'));
+  } finally {
+    await rm(tree, { recursive: true });
+  }
+});
+
+test('a name that is no commit is refused in a sentence', async () => {
+  await expect(commitOf('no-such')).rejects.toThrow('"no-such" is no commit here');
+});
+
+test('a commit and the working tree take turns on real servers, without the incumbents', async () => {
+  const options = ['HEAD', '--quick', '--only', 'herd-10', '--sets', '1', '--rounds', '2'];
+  const output = await run('npm', ['run', '--silent', 'bench:against', '--', ...options]);
+
+  expect(output).toMatch(/interlock: × ideal( +\d+\.\d\d){3} +– +– +2$/m);
+  expect(output).not.toContain('bare');
+});
