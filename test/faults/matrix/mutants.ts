@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: SCRIPTS,
-        find: "mine: `local value = call('GET', key)\nlocal mine = value and string.find(value, owner, 1, true) == 1 and string.byte(value, #owner + 1) == 124",
+        find: "mine: `local value = call('GET', key)\nlocal mine = value and string.sub(value, 1, #owner + 1) == owner .. '|'",
         replace: "mine: `local value = call('GET', key)\nlocal mine = value",
       },
     ],

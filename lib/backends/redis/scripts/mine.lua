@@ -1,8 +1,7 @@
 -- Whether an exclusive lock is its owner's: a piece, not a script. It expects `call`, `key` and `owner`, and defines the
 -- `value` of the key, `mine`, and `crowded`: false when nobody is in the line.
 local value = call('GET', key)
--- 124 is '|'; no text is made for it, which the server would have to collect
-local mine = value and string.find(value, owner, 1, true) == 1 and string.byte(value, #owner + 1) == 124
+local mine = value and string.sub(value, 1, #owner + 1) == owner .. '|'
 local crowded = false
 if mine and not string.find(value, '|e|', 1, true) then
   crowded = string.find(value, '|E', 1, true)

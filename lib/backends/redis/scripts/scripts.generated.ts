@@ -389,7 +389,7 @@ end
 return answer
 end`,
   mine: `local value = call('GET', key)
-local mine = value and string.find(value, owner, 1, true) == 1 and string.byte(value, #owner + 1) == 124
+local mine = value and string.sub(value, 1, #owner + 1) == owner .. '|'
 local crowded = false
 if mine and not string.find(value, '|e|', 1, true) then
 crowded = string.find(value, '|E', 1, true)
