@@ -21,7 +21,7 @@ import type { RedisServers } from '../servers/redis-servers.js';
 import { sendAnsweredLast } from '../wake-ups/answered-last.js';
 import { resendsNothing, resendsOf, type Repeated } from './resends.js';
 import { ScriptCall, takesScriptCalls } from '../steps/script-call.js';
-import { argumentsOf, type Step } from '../steps/step.js';
+import type { Step } from '../steps/step.js';
 import { settingsWarnings } from './risky-settings.js';
 import { SilenceWatch } from './silence-watch.js';
 import { within } from '../../time-limit.js';
@@ -126,9 +126,9 @@ export class RedisConnection {
   }
 
   private callByName<T>(client: RedisClient, step: Step<T>): Promise<T> {
-    const { script, keys, read } = step;
+    const { script, keys, given, read } = step;
     const repeated = this.resends();
-    const reply = client.evalsha(script.sha, keys.names.length, ...argumentsOf(step));
+    const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...given);
     return reply.then(
       (answer) => read(answer, repeated),
       (error: unknown) => this.repair(step, error, repeated),
@@ -171,8 +171,8 @@ export class RedisConnection {
     try {
       const obstacle = obstacleOf(client);
       if (obstacle) throw obstacle;
-      const { script, keys } = step;
-      reply = await client.eval(script.source, keys.names.length, ...argumentsOf(step));
+      const { script, keys, given } = step;
+      reply = await client.eval(script.source, keys.names.length, ...keys.names, ...given);
     } catch (error) {
       throw redisError(what, servers.address, error, repeatedNow());
     }

@@ -36,9 +36,9 @@ export class RedisScript {
     return (this.hash ??= createHash('sha1').update(this.source).digest('hex'));
   }
 
-  /** How a call of it begins, behind the number of its parts. Joined: a sum of texts stays in pieces, which each write would gather. */
+  /** How a call of it begins, behind the number of its parts. */
   get head(): string {
-    return (this.beginning ??= ['$7', 'evalsha', `$${this.sha.length}`, this.sha, ''].join('\r\n'));
+    return (this.beginning ??= `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`);
   }
 
   load(client: RedisNode): Promise<unknown> {

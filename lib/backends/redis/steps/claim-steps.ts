@@ -106,16 +106,19 @@ export class ClaimSteps {
   }
 
   private sendClaim(claim: Claim, place: WaitingPlace | undefined): Promise<Grant | Place> {
-    const { key, owner } = claim;
+    const { key, owner, ttlMs, queue } = claim;
     const { connection, format } = this;
     const sentAtMs = connection.clock.now();
+    const how = (queue ? 'q' : '') + (connection.countsOn(key, sentAtMs) ? 'n' : '');
+    const given = [owner, String(ttlMs), format.kindOf(claim), how];
+    const keptMs = format.keptMsOf(ttlMs);
+    if (keptMs !== undefined) given.push(keptMs);
     return connection.run({
       verb: 'claim',
       key,
       script: claimScript,
       keys: this.lockAndFence.of(key),
-      given: [owner],
-      terms: format.termsOf(claim, connection.countsOn(key, sentAtMs)),
+      given,
       read: (reply) => this.answer(claim, reply, sentAtMs, place),
     });
   }

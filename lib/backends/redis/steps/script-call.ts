@@ -1,6 +1,6 @@
 import { isCluster, knownOptions, type RedisClient, type RedisNode } from '../client/redis-client.js';
 import type { Repeated } from '../client/resends.js';
-import { argumentsOf, NO_TERMS, type Step } from './step.js';
+import type { Step } from './step.js';
 import { bulk } from './step-keys.js';
 
 const ANSWERED = Promise.resolve() as Promise<never>;
@@ -46,16 +46,16 @@ export class ScriptCall<T = unknown> {
   /** For errors and traces. */
   get args(): string[] {
     if (!this.step) return [];
-    const { script, keys } = this.step;
-    return [script.sha, String(keys.names.length), ...argumentsOf(this.step)];
+    const { script, keys, given } = this.step;
+    return [script.sha, String(keys.names.length), ...keys.names, ...given];
   }
 
   toWritable(): string {
     if (!this.step) return '';
-    const { script, keys, given, terms = NO_TERMS } = this.step;
-    let text = `*${3 + keys.names.length + given.length + terms.values.length}\r\n${script.head}${keys.text}`;
+    const { script, keys, given } = this.step;
+    let text = `*${3 + keys.names.length + given.length}\r\n${script.head}${keys.text}`;
     for (const argument of given) text += bulk(argument);
-    return text + terms.text;
+    return text;
   }
 
   /** Which version of the protocol is spoken makes no difference to what a script answers. */
