@@ -47,7 +47,9 @@ describe('the fault matrix', () => {
       const seed = Date.now() % 1_000_000;
       const runs: Run[] = await play({ cells: CELLS, runs: 1, first: DAY, seed });
       expect(runs).toHaveLength(CELLS.length);
-      const unsafe = runs.flatMap((run) => run.violations.filter((text) => SAFETY.test(text)));
+      const unsafe = runs.flatMap((run) =>
+        run.violations.filter((text) => SAFETY.test(text)).map((text) => `${run.cell.name}: ${text}`),
+      );
       expect({ seed, unsafe }).toEqual({ seed, unsafe: [] });
 
       // a busy machine may be too late once; a defect is so again
