@@ -1,197 +1,146 @@
 /**
- * Lays out in `.tmp/compat` what `npm run compat` plays: the release that every later one stays compatible with, built from
- * the history of this repository; its end-to-end tests, which get today's library; and one replica for each of the two.
+ * Prepares `.tmp/compat` for `npm run compat`. For each release, `<commit>/package` is its library, built from the git
+ * history, and `<commit>/tests` has its tests, rewired to the current library.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import ts from 'typescript';
+import { RELEASES } from '../test/compat/releases/index.mjs';
 import { root, run, script } from './run.mjs';
 import { compile } from './ts-hooks.mjs';
 
-const RELEASED = '6381548';
+/** @typedef {import('../test/compat/releases/index.mjs').Release} Release */
 
-/**
- * Tests that do not keep to the public names, or to servers of their own.
- * @type {readonly { file: string, title: string, why: string }[]}
- */
-const LEFT_OUT = [
-  {
-    file: 'e2e/events.spec.ts',
-    title: 'warns of a lock that is held for many times its ttl, but not of a leadership',
-    why: 'it calls contest(), which is internal',
-  },
-  {
-    file: 'e2e/once-per-tick.spec.ts',
-    title: '[54] is skipped for a tick whose replica died, and runs at the next',
-    why: 'it calls contest(), which is internal',
-  },
-  {
-    file: 'e2e/shutdown.spec.ts',
-    title: '[24][33] 100 holders and 100 waiters: the waiters are refused, the holders told, nothing is left',
-    why: 'it counts the lines of the log, where fewer name the same locks now',
-  },
-  {
-    file: 'e2e/telemetry.spec.ts',
-    title: 'tell losses, refusals, skips and clean-up apart',
-    why: 'it calls skip(), which is internal',
-  },
-  {
-    file: 'e2e/telemetry.spec.ts',
-    title: 'say who leads and which servers are up',
-    why: 'it calls announce(), which is internal',
-  },
-  {
-    file: 'e2e/telemetry.spec.ts',
-    title: 'know a lease of locks that were loaded as another kind of module by what it is',
-    why: 'it makes a LockSpans, which is internal',
-  },
-  {
-    file: 'e2e/telemetry.spec.ts',
-    title: 'nothing is made up, and no span is begun',
-    why: 'it replaces an internal method',
-  },
-  {
-    file: 'e2e/keys.spec.ts',
-    title: 'is refused when an argument is left out, though the parameter has a default',
-    why: 'a plain default is part of the key now',
-  },
-  {
-    file: 'e2e/health.spec.ts',
-    title: 'is tried with every backend there is',
-    why: 'it reads the names of the source folders',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    title: 'says in a sentence that there is no server, and that a prefix is none',
-    why: 'it calls a port that is not its own',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    title: 'lists what is held, for people and for programs',
-    why: 'it was told that nothing is held where other keys are',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    title: 'shows a key, and says when nobody holds it',
-    why: 'the text for people says now what it is that waits',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    title: 'looks as the docs show it',
-    why: 'it reads the docs',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    title: 'examines each backend as the docs show it',
-    why: 'it reads the docs',
-  },
+const FOLDER = join(root, '.tmp/compat');
+
+/** Test infrastructure that is taken from the working tree, which knows where servers are and how to start them. */
+const CURRENT_SUPPORT = [
+  'scripts/servers.mjs',
+  ...['compiled-library', 'mariadb-server', 'postgres-server', 'zookeeper-server'].map(
+    (name) => `test/support/${name}.ts`,
+  ),
 ];
 
-/**
- * Messages that list what there is, where there is more now.
- * @type {readonly { file: string, before: string, now: string }[]}
- */
-const GROWN = [
-  { file: 'e2e/keys.spec.ts', before: 'reentrant, pattern', now: 'reentrant, turns, pattern' },
-  { file: 'e2e/module.spec.ts', before: 'ttl, wait, callTimeout', now: 'ttl, wait, turns, callTimeout' },
-  {
-    file: 'e2e/module.spec.ts',
-    before: 'clock, leadership, name',
-    now: 'clock, leadership, records, version, name',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    before: 'watch, doctor, sql',
-    now: 'watch, jobs, runs, trigger, pause, resume, cancel, doctor, console, sql',
-  },
-  {
-    file: 'cli/command-line.spec.ts',
-    before: 'etcd://secret@localhost\', /^No locks are at "etcd:"',
-    now: 'consul://secret@localhost\', /^No locks are at "consul:"',
-  },
-];
+/** Modules without a public name. A released test that imports one gets the copy of its own release. */
+const INTERNAL = /\/(lease|options|lock-spans|server-attributes|ledger|runner-of|guard-runner)$/;
 
-const folder = join(root, '.tmp/compat');
-const released = join(folder, 'released');
-const tests = join(folder, 'tests');
-
-/** @param {string} target @param {...string} paths */
-function checkOut(target, ...paths) {
+/** @param {string} commit @param {string} target @param {...string} paths */
+function checkOut(commit, target, ...paths) {
   rmSync(target, { recursive: true, force: true });
   mkdirSync(target, { recursive: true });
-  const archive = execFileSync('git', ['archive', RELEASED, ...paths], { cwd: root, maxBuffer: 2 ** 28 });
+  const archive = execFileSync('git', ['archive', commit, ...paths], { cwd: root, maxBuffer: 2 ** 28 });
   execFileSync('tar', ['x', '-C', target], { input: archive });
 }
 
-async function buildReleased() {
-  const mark = join(released, 'built-from');
-  if (existsSync(mark) && readFileSync(mark, 'utf8') === RELEASED) return;
-  const isThere = await run('git', ['cat-file', '-e', `${RELEASED}^{commit}`]).then(
-    () => true,
-    () => false,
-  );
-  if (!isThere)
-    throw new Error(`The released commit ${RELEASED} is not in this clone: run \`git fetch --unshallow\`.`);
-  checkOut(released, 'lib', 'package.json', 'tsconfig.base.json', 'tsconfig.esm.json', 'tsconfig.cjs.json');
-  const projects = ['tsconfig.esm.json', 'tsconfig.cjs.json'];
-  await Promise.all(projects.map((project) => run('tsc', ['-p', project], { cwd: released })));
-  writeFileSync(join(released, 'dist/cjs/package.json'), '{ "type": "commonjs" }\n');
-  writeFileSync(mark, RELEASED);
+/** @param {string} file @param {(text: string) => string} change */
+function edit(file, change) {
+  writeFileSync(file, change(readFileSync(file, 'utf8')));
 }
 
-/** What they took from inside the library they get by its public name. */
-function layOutTests() {
-  checkOut(tests, 'test', 'sample', 'scripts');
-  for (const part of ['cli', 'e2e', 'support'])
-    for (const name of readdirSync(join(tests, 'test', part))) {
-      const file = join(tests, 'test', part, name);
-      writeFileSync(file, byPublicNames(readFileSync(file, 'utf8')));
+/**
+ * Compiles with tsc alone, so that the build tools of a release need not stay installed.
+ * @param {Release} release
+ */
+async function buildPackage({ commit, project, entries }) {
+  const folder = join(FOLDER, commit, 'package');
+  const marker = join(folder, 'built');
+  if (existsSync(marker)) return;
+  await run('git', ['cat-file', '-e', `${commit}^{commit}`]).catch((cause) => {
+    throw new Error(`The released commit ${commit} is not in this clone. Run \`git fetch --unshallow\`.`, {
+      cause,
+    });
+  });
+  checkOut(commit, folder, 'lib', 'package.json', 'tsconfig.base.json', project);
+  await run('tsc', ['-p', project, '--outDir', 'dist', '--importHelpers', 'false'], { cwd: folder });
+  const exports = Object.fromEntries(
+    Object.entries(entries).map(([name, source]) => [
+      name === 'index' ? '.' : `./${name}`,
+      { import: { types: `./dist/${source}.d.ts`, default: `./dist/${source}.js` } },
+    ]),
+  );
+  edit(join(folder, 'package.json'), (text) => JSON.stringify({ ...JSON.parse(text), exports }));
+  writeFileSync(marker, '');
+}
+
+/** @param {Release} release */
+function prepareTests(release) {
+  const { commit, excluded, replacements } = release;
+  const folder = join(FOLDER, commit, 'tests');
+  checkOut(commit, folder, 'test', 'sample', 'scripts');
+  const tests = join(folder, 'test');
+  for (const name of readdirSync(tests, { recursive: true, encoding: 'utf8' }))
+    if (name.endsWith('.ts')) rewireImports(join(tests, name), release);
+  for (const path of CURRENT_SUPPORT) {
+    const current = relative(dirname(join(folder, path)), join(root, path)).replace(/\.ts$/, '.js');
+    writeFileSync(join(folder, path), `export * from '${current}';\n`);
+  }
+  for (const { file, title, why } of excluded) {
+    removeTest(join(tests, file), title);
+    console.log(`${commit}: excluded "${title}": ${why}`);
+  }
+  for (const { file, before, now } of replacements)
+    edit(join(tests, file), (text) => {
+      if (!text.includes(before)) throw new Error(`${file} of ${commit} does not contain: ${before}`);
+      return text.replaceAll(before, () => now);
+    });
+}
+
+/**
+ * Replaces imports of source files with imports of entry points.
+ * @param {string} file
+ * @param {Release} release
+ */
+function rewireImports(file, { commit, entries }) {
+  /** @param {string} source a path in `lib`, without its extension */
+  const specifierOf = (source) => {
+    // the CLI has no entry point: its API is its arguments
+    if (source === 'cli/run') return relative(dirname(file), join(root, 'lib/cli/run.js'));
+    if (INTERNAL.test(source))
+      return relative(dirname(file), join(FOLDER, commit, `package/dist/${source}.js`));
+    const entry = Object.entries(entries).find(([, index]) => source.startsWith(`${dirname(index)}/`));
+    return entry ? `nestjs-interlock/${entry[0]}` : 'nestjs-interlock';
+  };
+  edit(file, (text) =>
+    text
+      .replace(/\bLocks\b(?=.* from '[./]+lib[/]core[/]locks\.js')/, 'LockService as Locks')
+      .replace(/'[./]+lib[/]([^']+)\.js'/g, (_, source) => `'${specifierOf(source)}'`),
+  );
+}
+
+/** @param {string} file @param {string} title */
+function removeTest(file, title) {
+  /** @param {ts.Node} node @returns {ts.Node | undefined} */
+  const find = (node) => {
+    const [name] = ts.isCallExpression(node) ? node.arguments : [];
+    return name && ts.isStringLiteral(name) && name.text === title ? node : ts.forEachChild(node, find);
+  };
+  edit(file, (text) => {
+    const test = find(ts.createSourceFile(file, text, ts.ScriptTarget.Latest));
+    if (!test) throw new Error(`${file} has no test "${title}".`);
+    return text.slice(0, test.pos) + text.slice(test.end);
+  });
+}
+
+/** In each copy of the applications, `nestjs-interlock` resolves to the package that contains the copy. */
+async function copyApplications() {
+  const sources = join(root, 'test/compat/apps');
+  for (const name of readdirSync(sources)) {
+    const source = join(sources, name);
+    const code = await compile(pathToFileURL(source).href, readFileSync(source, 'utf8'));
+    for (const version of ['current', ...RELEASES.map(({ commit }) => commit)]) {
+      const folder = join(FOLDER, version, 'package/apps');
+      mkdirSync(folder, { recursive: true });
+      writeFileSync(join(folder, name.replace(/\.ts$/, '.js')), code);
     }
-  for (const { file, title, why } of LEFT_OUT) leaveOut(join(tests, 'test', file), title, why);
-  for (const { file, before, now } of GROWN) {
-    const path = join(tests, 'test', file);
-    writeFileSync(path, readFileSync(path, 'utf8').replaceAll(before, now));
   }
 }
 
-/** @param {string} text */
-function byPublicNames(text) {
-  return (
-    text
-      // what only tests that are left out have used
-      .replace(
-        /^import .* from '[./]+lib[/](core[/](lease|options)|opentelemetry[/]lock-spans)\.js';\n/gm,
-        '',
-      )
-      .replace(/\bLocks\b(?=.* from '[./]+lib[/]core[/]locks\.js')/, 'LockService as Locks')
-      .replace(/'[./]+lib[/]backends[/](mysql|postgres|redis)[/]index\.js'/g, "'nestjs-interlock/$1'")
-      // the command line is a program: its names are its arguments
-      .replace(/'[./]+(lib[/]cli[/]run\.js')/, "'../../../../../$1")
-      .replace(/'[./]+(support[/]compiled-library\.js')/, "'../../../../../test/$1")
-      .replace(/'[./]+lib[/](?!cli[/])[^']+'/g, "'nestjs-interlock'")
-  );
-}
-
-/** @param {string} file @param {string} title @param {string} why */
-function leaveOut(file, title, why) {
-  const text = readFileSync(file, 'utf8');
-  const start = Math.max(...['it', 'test'].map((word) => text.indexOf(`\n  ${word}('${title}'`)));
-  const [end = ''] = /\n {2}\}.*\n/.exec(text.slice(start)) ?? [];
-  if (start < 0 || end === '') throw new Error(`${file} has no test "${title}".`);
-  writeFileSync(file, text.slice(0, start + 1) + text.slice(text.indexOf(end, start) + end.length));
-  console.log(`left out: ${title} (${why})`);
-}
-
-async function layOutReplicas() {
-  const source = join(root, 'test/compat/replica.ts');
-  const code = await compile(pathToFileURL(source).href, readFileSync(source, 'utf8'));
-  // `nestjs-interlock` is the package that a program is in
-  for (const home of [released, folder]) writeFileSync(join(home, 'replica.js'), code);
-}
-
 await script(async () => {
-  await buildReleased();
-  layOutTests();
-  await layOutReplicas();
+  for (const release of RELEASES) {
+    await buildPackage(release);
+    prepareTests(release);
+  }
+  await copyApplications();
 });

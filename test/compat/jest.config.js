@@ -1,20 +1,21 @@
 import { join } from 'node:path';
 import config from '../../jest.config.js';
+import { RELEASES } from './releases/index.mjs';
 
 const [nest12] = config.projects;
 const common = { ...nest12, testPathIgnorePatterns: ['/node_modules/'] };
 
-/** The released tests with today's library, and today's tests of both releases together: see scripts/compat.mjs. */
+/** Released tests against the current library, and tests of mixed versions; scripts/compat.mjs prepares both. */
 export default {
   ...config,
   rootDir: join(import.meta.dirname, '../..'),
   projects: [
-    {
+    ...RELEASES.map(({ commit, specs }) => ({
       ...common,
-      displayName: 'programs',
-      roots: ['<rootDir>/.tmp/compat/tests/test'],
-      testMatch: ['<rootDir>/.tmp/compat/tests/test/{cli,e2e}/*.spec.ts'],
-    },
+      displayName: commit,
+      roots: [`<rootDir>/.tmp/compat/${commit}/tests/test`],
+      testMatch: specs.map((glob) => `<rootDir>/.tmp/compat/${commit}/tests/test/${glob}.spec.ts`),
+    })),
     {
       ...common,
       displayName: 'data',

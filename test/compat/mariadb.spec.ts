@@ -1,5 +1,12 @@
+import { afterAll } from '@jest/globals';
 import { MariadbServer } from '../support/mariadb-server.js';
-import { describeSideBySide } from './side-by-side.js';
+import { describeSharedLocks } from './shared-locks.js';
+import { describeStoredData } from './stored-data.js';
 
-// who waits there asks
-describeSideBySide('MariaDB', { kind: 'mysql', handOffMs: 500, start: () => MariadbServer.start() });
+const server = await MariadbServer.start();
+afterAll(() => server.stop());
+const shared = { kind: 'mysql', url: server.url } as const;
+
+describeSharedLocks('6381548', shared);
+describeSharedLocks('ae6d43f', shared);
+describeStoredData('ae6d43f', shared);

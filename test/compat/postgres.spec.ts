@@ -1,4 +1,12 @@
+import { afterAll } from '@jest/globals';
 import { PostgresServer } from '../support/postgres-server.js';
-import { describeSideBySide } from './side-by-side.js';
+import { describeSharedLocks } from './shared-locks.js';
+import { describeStoredData } from './stored-data.js';
 
-describeSideBySide('PostgreSQL', { kind: 'postgres', handOffMs: 50, start: () => PostgresServer.start() });
+const server = await PostgresServer.start();
+afterAll(() => server.stop());
+const shared = { kind: 'postgres', url: server.url } as const;
+
+describeSharedLocks('6381548', shared);
+describeSharedLocks('ae6d43f', shared);
+describeStoredData('ae6d43f', shared);

@@ -1,4 +1,12 @@
+import { afterAll } from '@jest/globals';
 import { RedisServer } from '../support/redis-server.js';
-import { describeSideBySide } from './side-by-side.js';
+import { describeSharedLocks } from './shared-locks.js';
+import { describeStoredData } from './stored-data.js';
 
-describeSideBySide('Redis', { kind: 'redis', handOffMs: 50, start: () => RedisServer.start() });
+const server = await RedisServer.start();
+afterAll(() => server.stop());
+const shared = { kind: 'redis', url: server.url } as const;
+
+describeSharedLocks('6381548', shared);
+describeSharedLocks('ae6d43f', shared);
+describeStoredData('ae6d43f', shared);

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
 import { LostNames } from './lost-names.js';
+import { RELEASES } from './releases/index.mjs';
 
 /** The declarations of each entry point of a package. */
 function declarationsOf(folder: string): ReadonlyMap<string, string> {
@@ -20,7 +21,7 @@ it('programs that were written for the released types are accepted', async () =>
   await run('tsc', ['-p', 'test/compat/tsconfig.programs.json']);
 });
 
-it('no name, option or argument of the released types is gone', () => {
-  const then = declarationsOf(join(root, '.tmp/compat/released'));
+it.each(RELEASES)('no name, option or argument of $commit is gone', ({ commit }) => {
+  const then = declarationsOf(join(root, '.tmp/compat', commit, 'package'));
   expect(new LostNames(then, declarationsOf(root)).list()).toEqual([]);
 });

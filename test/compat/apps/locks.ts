@@ -1,9 +1,4 @@
-/**
- * One replica of an application, by the public names alone: which release of the library they mean is up to the folder that
- * it is started in. It does what it is sent, and tells what its jobs do.
- *
- *     node replica.js redis|postgres|mysql <url> <group>
- */
+/** An application that acquires locks on command, runs a cron job, and competes for leadership and shards. */
 import 'reflect-metadata';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,65 +8,30 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import {
   currentLease,
   LeaderService,
-  LockModule,
   LockService,
   OncePerTick,
   Sharded,
   ShardService,
   type Lease,
-  type LockBackend,
   type LockOptions,
   type Shard,
 } from 'nestjs-interlock';
-import { mysql } from 'nestjs-interlock/mysql';
-import { postgres } from 'nestjs-interlock/postgres';
-import { redis } from 'nestjs-interlock/redis';
-import type { Belief } from '../faults/judges/belief.js';
-import type { Share } from '../faults/judges/share.js';
+import type { Belief } from '../../faults/judges/belief.js';
+import type { Share } from '../../faults/judges/share.js';
+import { backend, lockModule, serve } from './runtime.js';
 
-export type BackendKind = 'redis' | 'postgres' | 'mysql';
-
-/** What a job of a replica did at a tick. */
-export interface JobLine {
-  readonly did: 'ran' | 'skipped';
-  readonly key: string;
-}
-
-/** A lease of a replica, as others speak of it. */
+/** A reference to a lease of this application. */
 export interface Holding {
   readonly id: number;
   readonly fence: bigint;
-  /** Since when; of the one clock that all processes of this machine share. */
+  /** When it was acquired, on the monotonic clock that all processes of a machine share. */
   readonly atMs: number;
 }
 
-/** What a replica is asked to do. */
-export interface Request {
-  readonly id: number;
-  readonly deed: keyof Deeds;
-  readonly args: readonly unknown[];
-}
-
-export interface Reply {
-  /** That of the request; 0 says that it is ready. */
-  readonly id: number;
-  readonly value?: unknown;
-  readonly error?: string;
-}
-
-const [kind = '', url = '', group = ''] = process.argv.slice(2);
-const backends: Readonly<Record<BackendKind, () => LockBackend>> = {
-  redis: () => redis(url),
-  postgres: () => postgres(url, { name: group }),
-  mysql: () => mysql(url, { name: group }),
-};
+const ticks = { ran: [] as string[], skipped: [] as string[] };
 
 function nowMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
-}
-
-function tell(line: JobLine | Reply): void {
-  process.send?.(line);
 }
 
 @Injectable()
@@ -79,27 +39,20 @@ class Jobs {
   @Cron('* * * * * *')
   @OncePerTick()
   once(): void {
-    tell({ did: 'ran', key: currentLease()?.key ?? '' });
+    ticks.ran.push(currentLease()?.key ?? '');
   }
+}
 
+@Injectable()
+class ShardedJobs {
   @Cron('* * * * * *')
   @Sharded({ group: 'outbox', shards: 4, ttl: '2s' })
   shared(_shards: readonly Shard[]): void {}
 }
 
 @Module({
-  imports: [
-    LockModule.forRoot({
-      backend: backends[kind as BackendKind](),
-      prefix: group,
-      // the machine may be slow
-      callTimeout: '10s',
-      startTimeout: '1m',
-      leadership: { ttl: '2s' },
-    }),
-    ScheduleModule.forRoot(),
-  ],
-  providers: [Jobs],
+  imports: [lockModule, ScheduleModule.forRoot()],
+  providers: backend.traits.modes.includes('shared') ? [Jobs, ShardedJobs] : [Jobs],
 })
 class AppModule {}
 
@@ -110,7 +63,7 @@ const shards = app.get(ShardService);
 const leases: Lease[] = [];
 
 locks.events$.subscribe((event) => {
-  if (event.type === 'skipped') tell({ did: 'skipped', key: event.key });
+  if (event.type === 'skipped') ticks.skipped.push(event.key);
 });
 
 function keep(lease: Lease): Holding {
@@ -123,7 +76,7 @@ function leaseOf(id: number): Lease {
   return lease;
 }
 
-/** Turns of one contender, each as another kind of holder. */
+/** Acquires the key repeatedly, in random modes among those that the backend supports. */
 async function contend(key: string, who: string, turns: number): Promise<Belief[]> {
   const shares: readonly [Share, LockOptions][] = [
     [{ mode: 'exclusive', take: 1, of: 1 }, {}],
@@ -134,9 +87,10 @@ async function contend(key: string, who: string, turns: number): Promise<Belief[
       { permits: 3, take: 2 },
     ],
   ];
+  const supported = shares.filter(([{ mode }]) => backend.traits.modes.includes(mode));
   const beliefs: Belief[] = [];
   for (let turn = 0; turn < turns; turn++) {
-    const [share, options] = shares[Math.floor(Math.random() * shares.length)] ?? [];
+    const [share, options] = supported[Math.floor(Math.random() * supported.length)] ?? [];
     if (!share) break;
     const lease = await locks.acquire(key, { ...options, wait: '60s', ttl: '20s' });
     const fromMs = nowMs();
@@ -148,7 +102,8 @@ async function contend(key: string, who: string, turns: number): Promise<Belief[
   return beliefs;
 }
 
-const deeds = {
+const commands = {
+  ticks: async () => ticks,
   hold: async (key: string, options?: LockOptions) => keep(await locks.acquire(key, options)),
   handle: async (id: number) => leaseOf(id).handle(),
   adopt: async (handle: string) => keep(await locks.adopt(handle)),
@@ -177,16 +132,6 @@ const deeds = {
   resign: () => leaders.resign(),
   shards: async () => shards.owned('outbox').map(({ index }) => index),
 };
-export type Deeds = typeof deeds;
+export type LockCommands = typeof commands;
 
-async function serve({ id, deed, args }: Request): Promise<void> {
-  try {
-    tell({ id, value: await (Reflect.apply(deeds[deed], undefined, args) as Promise<unknown>) });
-  } catch (error) {
-    tell({ id, error: String(error) });
-  }
-}
-
-process.on('message', (request: Request) => void serve(request));
-process.on('disconnect', () => process.exit());
-tell({ id: 0 });
+serve(commands);

@@ -1,0 +1,92 @@
+import { fork, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import type { FeatureCommands } from './apps/features.js';
+import type { LockCommands } from './apps/locks.js';
+import type { BackendKind, Commands, Request, Response } from './apps/runtime.js';
+
+/** The version name of the working tree; a release is named by its commit. */
+export const CURRENT = 'current';
+
+/** A server that applications of different versions share. */
+export interface SharedServer {
+  readonly kind: BackendKind;
+  readonly url: string;
+}
+
+interface Applications {
+  locks: LockCommands;
+  features: FeatureCommands;
+}
+
+interface PendingCall {
+  resolve(value: unknown): void;
+  reject(error: Error): void;
+}
+
+/** Runs one of `apps/` on a given version of the library in a child process, and sends it commands. */
+export class AppProcess<C extends Commands> implements AsyncDisposable {
+  private readonly calls = new Map<number, PendingCall>();
+  private lastId = 0;
+
+  private constructor(
+    readonly version: string,
+    private readonly child: ChildProcess,
+  ) {
+    child.on('message', ({ id, value, error }: Response) => {
+      const call = this.calls.get(id);
+      this.calls.delete(id);
+      if (error === undefined) call?.resolve(value);
+      else call?.reject(new Error(`Version ${version}: ${error}`));
+    });
+    child.once('exit', () => {
+      for (const { reject } of this.calls.values()) reject(new Error(`Version ${version} has exited.`));
+    });
+  }
+
+  static async start<A extends keyof Applications>(
+    application: A,
+    version: string,
+    server: SharedServer,
+    namespace: string,
+  ): Promise<AppProcess<Applications[A]>> {
+    const file = join(import.meta.dirname, `../../.tmp/compat/${version}/package/apps/${application}.js`);
+    const child = fork(file, [server.kind, server.url, namespace], {
+      env: { ...process.env, NODE_OPTIONS: '' },
+      execArgv: [],
+      serialization: 'advanced',
+    });
+    const app = new AppProcess<Applications[A]>(version, child);
+    await app.responseTo(0);
+    return app;
+  }
+
+  get alive(): boolean {
+    return this.child.exitCode === null && this.child.signalCode === null;
+  }
+
+  do<K extends keyof C & string>(command: K, ...args: Parameters<C[K]>): ReturnType<C[K]> {
+    const id = ++this.lastId;
+    const response = this.responseTo(id);
+    this.child.send({ id, command, args } satisfies Request);
+    return response as ReturnType<C[K]>;
+  }
+
+  /** Without a graceful shutdown, as in a crash. */
+  async kill(): Promise<void> {
+    if (!this.alive) return;
+    const exit = once(this.child, 'exit');
+    this.child.kill('SIGKILL');
+    await exit;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.kill();
+  }
+
+  private responseTo(id: number): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.calls.set(id, { resolve, reject });
+    });
+  }
+}

@@ -1,0 +1,60 @@
+/**
+ * Startup and remote control of the compatibility applications. They use public names only, so the same code runs on
+ * every release.
+ *
+ *     node <application>.js <backend> <url> <namespace>
+ */
+import { LockModule, type LockBackend } from 'nestjs-interlock';
+
+export type Commands = Record<string, (...args: never[]) => Promise<unknown>>;
+
+export interface Request {
+  readonly id: number;
+  readonly command: string;
+  readonly args: readonly unknown[];
+}
+
+export interface Response {
+  /** The id of the request; 0 reports that the application has started. */
+  readonly id: number;
+  readonly value?: unknown;
+  readonly error?: string;
+}
+
+const [kind = '', url = '', name = ''] = process.argv.slice(2);
+
+/** Imported on demand, because the first release lacks some of these entry points. */
+const BACKENDS = {
+  redis: async () => (await import('nestjs-interlock/redis')).redis(url),
+  redlock: async () =>
+    (await import('nestjs-interlock/redis')).redlock({ nodes: url.split(','), durable: true }),
+  postgres: async () => (await import('nestjs-interlock/postgres')).postgres(url, { name }),
+  mysql: async () => (await import('nestjs-interlock/mysql')).mysql(url, { name }),
+  zookeeper: async () => (await import('nestjs-interlock/zookeeper')).zookeeper(url),
+  etcd: async () => (await import('nestjs-interlock/etcd')).etcd(url),
+};
+export type BackendKind = keyof typeof BACKENDS;
+
+export const backend: LockBackend = await BACKENDS[kind as BackendKind]();
+
+export const lockModule = LockModule.forRoot({
+  backend,
+  prefix: name,
+  // the machine may be slow
+  callTimeout: '10s',
+  startTimeout: '1m',
+  leadership: { ttl: '2s' },
+});
+
+/** Runs commands for the parent process, and exits with it. */
+export function serve(commands: Commands): void {
+  const respond = (response: Response): void => void process.send?.(response);
+  process.on('message', ({ id, command, args }: Request) => {
+    commands[command]?.(...(args as never[])).then(
+      (value) => respond({ id, value }),
+      (error: unknown) => respond({ id, error: String(error) }),
+    );
+  });
+  process.on('disconnect', () => process.exit());
+  respond({ id: 0 });
+}

@@ -1,0 +1,9 @@
+import { afterAll } from '@jest/globals';
+import { RedisQuorum } from '../support/redis-quorum.js';
+import { describeSharedLocks } from './shared-locks.js';
+
+const server = await RedisQuorum.start(3);
+afterAll(() => server.stop());
+const shared = { kind: 'redlock', url: server.urls.join() } as const;
+
+describeSharedLocks('ae6d43f', shared);

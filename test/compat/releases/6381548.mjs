@@ -1,0 +1,52 @@
+/** @type {import('./index.mjs').Release} */
+export default {
+  commit: '6381548',
+  project: 'tsconfig.esm.json',
+  entries: {
+    index: 'index',
+    mysql: 'backends/mysql/index',
+    postgres: 'backends/postgres/index',
+    redis: 'backends/redis/index',
+    terminus: 'terminus/index',
+    opentelemetry: 'opentelemetry/index',
+    testing: 'testing/index',
+  },
+  // a selection: the next release has later versions of all its tests
+  specs: [
+    'e2e/{entry-points,exception-filter,fail-closed,generators,handover,instances,interceptor-http}',
+    'e2e/{leader-only,observables,once-per-tick,results,testing-module}',
+  ],
+  excluded: [
+    {
+      file: 'e2e/events.spec.ts',
+      title: 'warns of a lock that is held for many times its ttl, but not of a leadership',
+      why: 'it calls contest(), which is internal',
+    },
+    {
+      file: 'e2e/once-per-tick.spec.ts',
+      title: '[54] is skipped for a tick whose replica died, and runs at the next',
+      why: 'it calls contest(), which is internal',
+    },
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'tell losses, refusals, skips and clean-up apart',
+      why: 'it calls skip(), which is internal',
+    },
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'say who leads and which servers are up',
+      why: 'it calls announce(), which is internal',
+    },
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'know a lease of locks that were loaded as another kind of module by what it is',
+      why: 'it creates a LockSpans, which is internal',
+    },
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'nothing is made up, and no span is begun',
+      why: 'it replaces an internal method',
+    },
+  ],
+  replacements: [],
+};

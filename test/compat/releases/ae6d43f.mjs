@@ -1,0 +1,70 @@
+/** @type {import('./index.mjs').Release} */
+export default {
+  commit: 'ae6d43f',
+  project: 'tsconfig.build.json',
+  entries: {
+    index: 'index',
+    etcd: 'backends/etcd/index',
+    console: 'console/index',
+    latches: 'latches/index',
+    mysql: 'backends/mysql/index',
+    postgres: 'backends/postgres/index',
+    queues: 'queues/index',
+    redis: 'backends/redis/index',
+    signals: 'signals/index',
+    terminus: 'terminus/index',
+    opentelemetry: 'opentelemetry/index',
+    testing: 'testing/index',
+    zookeeper: 'backends/zookeeper/index',
+  },
+  // health-in-trouble reads the source tree, and outage-log calls an internal constructor
+  specs: [
+    'cli/*',
+    'e2e/!(health-in-trouble|outage-log)',
+    'console/{access,jobs}',
+    'latches/module',
+    'queues/consumes',
+  ],
+  excluded: [
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'count the jobs that failed or were missed, by job and outcome',
+      why: 'it calls announce(), which is internal',
+    },
+    {
+      file: 'e2e/once-per-tick.spec.ts',
+      title: '[54] is claimed again and again, each replica at moments of its own, %s',
+      why: 'it replaces an internal method',
+    },
+    {
+      file: 'e2e/once-per-tick.spec.ts',
+      title: '[54] leaves one listener at the end of the application, however many claims are repeated',
+      why: 'it reads internal state',
+    },
+    {
+      file: 'e2e/telemetry.spec.ts',
+      title: 'know a lease of locks that were loaded as another kind of module by what it is',
+      why: 'it creates a LockSpans, which is internal',
+    },
+    {
+      file: 'e2e/telemetry-servers.spec.ts',
+      title: 'a server that is called %j has the attributes %j',
+      why: 'it calls an internal function',
+    },
+    {
+      file: 'cli/command-line.spec.ts',
+      title: 'looks as the docs show it',
+      why: 'it reads the docs',
+    },
+    {
+      file: 'cli/command-line.spec.ts',
+      title: 'examines each backend as the docs show it',
+      why: 'it reads the docs',
+    },
+  ],
+  replacements: [
+    // the version number is that of the working tree
+    { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: '`${process.cwd()}/package.json`' },
+    { file: 'cli/command-line.spec.ts', before: "join(root, 'package.json')", now: "'package.json'" },
+  ],
+};
