@@ -30,8 +30,7 @@ export async function buildPage(folder) {
   await build.write({
     file: join(folder, 'app.js'),
     format: 'es',
-    minify: true,
-    comments: false,
+    minify: false,
     postBanner: await licences(),
   });
   await build.close();

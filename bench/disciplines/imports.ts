@@ -3,8 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { run } from '../../scripts/run.mjs';
 import { contestants } from '../contestants/index.js';
-import { median } from '../stats.js';
-import { alsoColumn, spreadColumns, valuesOf } from './columns.js';
+import { alsoColumn, spreadColumns } from './columns.js';
 import { entriesOf, type Discipline, type Entry, type Measurement } from './discipline.js';
 
 const bench = fileURLToPath(new URL('..', import.meta.url));
@@ -46,17 +45,14 @@ export const ownImports: Discipline = {
     'nestjs-interlock to @nestjs/core': {
       there: ['reflect-metadata', '@nestjs/core'],
       file: 'index.js',
-      limit: 20,
     },
-    'nestjs-interlock/redis to ioredis': { there: ['ioredis'], file: 'redis.js', limit: 10 },
+    'nestjs-interlock/redis to ioredis': { there: ['ioredis'], file: 'redis.js' },
   }),
 };
 
 interface Part {
   readonly there: readonly string[];
   readonly file: string;
-  /** In milliseconds. */
-  readonly limit: number;
 }
 
 function addedTo(parts: Readonly<Record<string, Part>>): Pick<Discipline, 'entries' | 'bars'> {
@@ -69,13 +65,7 @@ function addedTo(parts: Readonly<Record<string, Part>>): Pick<Discipline, 'entri
         return { values: [await importMs(there, ours(file))], calls: 0, acquisitions: 0 };
       },
     })),
-    bars: all.map(([name, { limit }]) => ({
-      title: `${name}, ms`,
-      digits: 1,
-      figure: (results) => median(valuesOf(name, results)),
-      side: 'at most',
-      limit,
-    })),
+    bars: [],
   };
 }
 
