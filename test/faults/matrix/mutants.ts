@@ -3,7 +3,7 @@ import type { Patch } from '../patching.js';
 /** A bug that a lock library may have, planted into the actors to see that the matrix finds it. */
 export interface Mutant {
   readonly name: string;
-  /** Those that find it fastest; the first is played in CI. */
+  /** Those that find it fastest; the first runs in `npm run test:all`. */
   readonly cells: readonly [string, ...string[]];
   readonly patches: readonly Patch[];
 }
@@ -127,6 +127,19 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a fence that forgets the last one',
     cells: ['21R'],
     patches: [
+      { file: SCRIPTS, find: 'if last and (#last ~= #fence', replace: 'if false and (#last ~= #fence' },
+    ],
+  },
+  {
+    name: 'equal fencing tokens',
+    cells: ['2R', '5R'],
+    patches: [
+      { file: SCRIPTS, find: "not time and call('INCRBY', KEYS[2], '1'), nil", replace: 'false, nil' },
+      {
+        file: SCRIPTS,
+        find: "fence = time[1] .. string.sub('00000' .. time[2], -6)",
+        replace: "fence = '1700000000000000'",
+      },
       { file: SCRIPTS, find: 'if last and (#last ~= #fence', replace: 'if false and (#last ~= #fence' },
     ],
   },

@@ -211,6 +211,18 @@ export class Stage {
     this.judge('I6', 'take-over', retMs - fromMs, limitMs, this.stolenMs([actor], fromMs, retMs));
   }
 
+  /**
+   * Makes a successor present its fencing token to the resource, which cannot reject the previous holder before that. Its
+   * own turn does not guarantee it: a successor that stalls past its TTL skips the read.
+   *
+   * @returns false when it never acquired the lock, which `served` reports
+   */
+  async presentToken(successor: Actor, attempt: Attempt): Promise<boolean> {
+    if (!this.history.holdings.has(attempt.id)) return false;
+    await successor.with('read', attempt);
+    return true;
+  }
+
   /** That everybody can work again, so soon after everything was well. */
   async recover(limitMs: number, actors: readonly Actor[] = this.actors, service?: string): Promise<void> {
     const fromMs = this.healedMs;

@@ -137,6 +137,7 @@ export const sessionExpired: Play = {
     if (stage.world.kind === 'etcd') await sleep(stage.ttlMs / 2);
     if (await holder.with('check', lock))
       stage.blame('I3', 'the holder is told that it holds without a session');
-    if (await holder.with('commit', lock)) stage.blame('I1', 'a stale write was accepted');
+    const isFenced = await stage.presentToken(waiter, waiting);
+    if ((await holder.with('commit', lock)) && isFenced) stage.blame('I1', 'a stale write was accepted');
   },
 };

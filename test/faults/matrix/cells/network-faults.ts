@@ -33,7 +33,8 @@ export const holderCutOff: Play = {
     holder.road.silence();
     await stage.served(waiting, stage.takeOverMs);
     if (await holder.with('check', lock)) stage.blame('I3', 'the one who is cut off is told that it holds');
-    if (await holder.with('commit', lock)) stage.blame('I1', 'a stale write was accepted');
+    const isFenced = await stage.presentToken(waiter, waiting);
+    if ((await holder.with('commit', lock)) && isFenced) stage.blame('I1', 'a stale write was accepted');
     holder.road.mend();
     stage.healed();
     await stage.recover(stage.ttlMs + 1_000);

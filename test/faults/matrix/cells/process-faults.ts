@@ -46,13 +46,14 @@ export const holderFrozen: Play = {
     await sleep(stage.ttlMs);
     if (!stage.world.isOneProcess) await stage.served(waiting, stage.takeOverMs);
     else await sleep(stage.roll() * stage.ttlMs);
+    const isFenced = !stage.world.isOneProcess && (await stage.presentToken(waiter, waiting));
     // asked before it goes on, so that nothing else comes first
     const check = holder.with('check', lock);
     const stale = holder.with('commit', lock);
     if (stage.world.isOneProcess) stage.healed();
     holder.thaw();
     if (await check) stage.blame('I3', 'the first check after the freeze says that it is held');
-    if ((await stale) && !stage.world.isOneProcess) stage.blame('I1', 'a stale write was accepted');
+    if ((await stale) && isFenced) stage.blame('I1', 'a stale write was accepted');
     if (stage.world.isOneProcess) await stage.served(waiting, stage.takeOverMs);
     if ((await holder.release(lock)) === true)
       stage.blame('I8', 'a lock that was lost was released with true');
