@@ -1,5 +1,5 @@
 import { Redis } from 'ioredis';
-import { ensureServers, tryToGetCurator } from '../scripts/servers.mjs';
+import { ensure, obtain } from '../scripts/prerequisites.mjs';
 import { EtcdServer } from '../test/support/etcd-server.js';
 import { MariadbServer } from '../test/support/mariadb-server.js';
 import { PostgresServer } from '../test/support/postgres-server.js';
@@ -47,7 +47,7 @@ export class Servers {
 
   /** Redis is always there. */
   static async start(names: Iterable<ServerName>): Promise<Servers> {
-    await ensureServers();
+    await ensure();
     const servers = new Servers();
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       process.once(signal, () => void servers.stop().finally(() => process.exit(1)));
@@ -176,7 +176,7 @@ async function startMariadb(): Promise<Server> {
 }
 
 async function startZookeeper(): Promise<Server> {
-  tryToGetCurator();
+  await obtain(['curator']);
   const server = await ZookeeperServer.start('tickTime=2000');
   const { processIds } = server;
   return {

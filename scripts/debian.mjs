@@ -1,73 +1,57 @@
-/** Programs from Debian's archive: installed by whoever is root, and else unpacked into a folder, where nobody has to be. */
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+/** Downloads Debian or Ubuntu packages and unpacks them into a folder. Needs no privileges and installs nothing. */
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { run } from './run.mjs';
 
-/** A file with this name keeps packages from starting their service when they are installed. */
-const POLICY = '/usr/sbin/policy-rc.d';
-/** For each thing that is run here: a network may be silent. */
-const LIMIT_MS = 300_000;
+const TIMEOUT_MS = 300_000;
 
 /**
- * What the command printed.
- * @param {string} command
- * @param {readonly string[]} args
- * @throws Error with what it complained of
- */
-export function output(command, ...args) {
-  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive', RUNLEVEL: '1' };
-  const options = /** @type {const} */ ({ env, encoding: 'utf8', maxBuffer: 2 ** 26, timeout: LIMIT_MS });
-  const { status, stdout, stderr, error } = spawnSync(command, args, options);
-  if (status === 0) return stdout;
-  throw new Error(`${command} ${args.join(' ')} failed: ${error?.message ?? stderr.trim()}`);
-}
-
-export function isDebian() {
-  return ['/usr/bin/apt-get', '/bin/apt-get'].some((program) => existsSync(program));
-}
-
-/**
- * Installs packages for the whole machine. Leaves no service running, and the machine's own policy as it was.
- * @param {readonly string[]} packages
- */
-export function install(packages) {
-  const isOurs = !existsSync(POLICY);
-  if (isOurs) writeFileSync(POLICY, '#!/bin/sh\nexit 101\n', { mode: 0o755 });
-  try {
-    output('apt-get', '-q', 'update');
-    output('apt-get', '-q', '-y', 'install', '--no-install-recommends', ...packages);
-  } finally {
-    if (isOurs) rmSync(POLICY, { force: true });
-  }
-}
-
-/**
- * Unpacks packages into a folder, with those that they need and that are not in `installed`. The lists of packages are of
- * their own: the machine stays as it is.
+ * Unpacks each group of packages, with the dependencies that the machine lacks. A failed group does not stop the others.
  * @param {string} folder
- * @param {readonly string[]} packages
- * @param {{ installed: string, sources?: string }} machine what is installed, as dpkg notes it, and where packages are
- *   had from; default: where the machine has its own
+ * @param {readonly (readonly string[])[]} groups
+ * @param {(error: unknown) => void} onFailure
  */
-export function unpack(folder, packages, { installed, sources }) {
-  const state = join(folder, 'apt');
-  for (const part of ['lists/partial', 'archives/partial']) mkdirSync(join(state, part), { recursive: true });
-  writeFileSync(join(state, 'status'), installed);
-  const settings = [
-    `Dir::State=${state}`,
-    `Dir::State::status=${join(state, 'status')}`,
-    `Dir::Cache=${state}`,
-    'APT::Sandbox::User=root',
-  ];
-  if (sources !== undefined) {
-    writeFileSync(join(state, 'sources.list'), sources);
-    settings.push(`Dir::Etc::SourceList=${join(state, 'sources.list')}`, 'Dir::Etc::SourceParts=/dev/null');
-  }
-  const apt = ['-q', '-y', ...settings.flatMap((setting) => ['-o', setting])];
-  output('apt-get', ...apt, 'update');
-  output('apt-get', ...apt, 'install', '--download-only', '--no-install-recommends', ...packages);
+export async function unpack(folder, groups, onFailure) {
+  if (!existsSync('/usr/bin/apt-get')) throw new Error('Servers are downloaded only on Debian and Ubuntu.');
+  const state = mkdtempSync(join(tmpdir(), 'interlock-apt-'));
   const archives = join(state, 'archives');
-  for (const file of readdirSync(archives))
-    if (file.endsWith('.deb')) output('dpkg-deb', '--extract', join(archives, file), join(folder, 'root'));
-  rmSync(state, { recursive: true });
+  const config = join(state, 'apt.conf');
+  /** @param {string[]} args */
+  const apt = (...args) => run('apt-get', ['-qq', '-c', config, ...args], { timeout: TIMEOUT_MS });
+  try {
+    for (const path of [folder, join(state, 'lists/partial')]) mkdirSync(path, { recursive: true });
+    writeFileSync(config, aptConfig(state));
+    await apt('update');
+    for (const packages of groups) {
+      mkdirSync(join(archives, 'partial'), { recursive: true });
+      try {
+        await apt('install', '--download-only', '--no-install-recommends', ...packages);
+        for (const file of readdirSync(archives))
+          if (file.endsWith('.deb')) await run('dpkg-deb', ['--extract', join(archives, file), folder]);
+      } catch (error) {
+        onFailure(error);
+      }
+      rmSync(archives, { recursive: true });
+    }
+  } finally {
+    rmSync(state, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Keeps apt's lists and downloads in `state`, and turns off the hooks that would write elsewhere.
+ * @param {string} state
+ */
+function aptConfig(state) {
+  return `
+Dir::State "${state}";
+Dir::State::status "/var/lib/dpkg/status";
+Dir::Cache "${state}";
+Debug::NoLocking "true";
+APT::Sandbox::User "root";
+#clear APT::Update::Pre-Invoke;
+#clear APT::Update::Post-Invoke;
+#clear APT::Update::Post-Invoke-Success;
+`;
 }

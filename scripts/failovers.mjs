@@ -1,6 +1,6 @@
 /**
  * `npm run failovers -- --runs 20 [sentinel | cluster]`: as many fail-overs of each suite as asked for, one after the
- * other, with a line for each. `npm test` has the same ones, a few of each.
+ * other, with a line for each. `npm run test:all` has the same ones, a few of each.
  */
 import { spawnSync } from 'node:child_process';
 import { parseArgs } from 'node:util';

@@ -1,15 +1,15 @@
 /**
  * `npm run model`: checks the model of the lease protocol (test/model/lease.pml) with Spin, over all interleavings
- * within its bounds, and that its mutants fail. It needs `spin` and a C compiler, and says so where they are missing.
+ * within its bounds, and that its mutants fail. It needs Spin and a C compiler, and fails without them.
  */
-import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { ensure } from './prerequisites.mjs';
 import { root, run, script } from './run.mjs';
+import { findCompiler, findProgram } from './servers.mjs';
 
 const MODEL = join(root, 'test/model/lease.pml');
-const COMPILERS = ['cc', 'gcc', 'clang'];
 
 /** @type {readonly { title: string, claim: string, define?: string, holds: boolean }[]} */
 const CHECKS = [
@@ -29,21 +29,13 @@ const CHECKS = [
   },
 ];
 
-/** @param {string} command */
-function isInstalled(command) {
-  return spawnSync(command, ['--version'], { stdio: 'ignore' }).error === undefined;
-}
-
-/**
- * @param {typeof CHECKS[number]} check
- * @param {string} compiler
- */
-async function verify({ title, claim, define, holds }, compiler) {
+/** @param {typeof CHECKS[number]} check */
+async function verify({ title, claim, define, holds }) {
   const cwd = mkdtempSync(join(tmpdir(), 'lease-model-'));
   try {
     const startedAt = performance.now();
-    await run('spin', [...(define ? [`-D${define}`] : []), '-a', MODEL], { cwd });
-    await run(compiler, ['-O2', '-w', '-DSAFETY', '-DCOLLAPSE', '-o', 'pan', 'pan.c'], { cwd });
+    await run(findProgram('spin') ?? 'spin', [...(define ? [`-D${define}`] : []), '-a', MODEL], { cwd });
+    await run(findCompiler() ?? 'cc', ['-O2', '-w', '-DSAFETY', '-DCOLLAPSE', '-o', 'pan', 'pan.c'], { cwd });
     const output = await run(join(cwd, 'pan'), ['-N', claim, '-m200000'], { cwd });
     const [, errors, states] = /errors: (\d+)\s+(\d+) states, stored\b/.exec(output) ?? [];
     // a search that was cut off proves nothing
@@ -59,15 +51,6 @@ async function verify({ title, claim, define, holds }, compiler) {
 }
 
 await script(async () => {
-  const compiler = COMPILERS.find(isInstalled);
-  if (!isInstalled('spin') || !compiler) {
-    const missing = compiler ? 'spin' : 'spin and a C compiler';
-    console.log(
-      `The model was not checked: ${missing} is not installed (Debian, Ubuntu: apt-get install spin gcc libc6-dev).`,
-    );
-    // who asks for it by name has to have it
-    if (process.argv.includes('--required')) process.exitCode = 1;
-    return;
-  }
-  for (const check of CHECKS) await verify(check, compiler);
+  await ensure(['spin', 'compiler']);
+  for (const check of CHECKS) await verify(check);
 });

@@ -1,13 +1,8 @@
-/**
- * The lock servers that tests and samples run against. Each starts its own, on a free port and in a scratch folder;
- * this finds the programs, and installs them where that is possible without asking anybody.
- */
+/** Finds the server programs that tests and samples start. `prerequisites.mjs` obtains the missing ones. */
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { install, isDebian } from './debian.mjs';
-import { hasMysql } from './mysql.mjs';
-import { JARS, LAUNCHERS, unpackServers } from './unpacked-servers.mjs';
+import { findCondaServer, mysqlIn } from './conda-servers.mjs';
+import { JARS, LAUNCHERS } from './unpacked-servers.mjs';
 
 const USUAL_FOLDERS = [
   '/usr/bin',
@@ -26,10 +21,6 @@ const POSTGRES_VERSIONS = '/usr/lib/postgresql';
 export const POSTGRES_ADVICE =
   'Install PostgreSQL 12 or newer (Debian, Ubuntu: apt-get install postgresql; macOS: brew install postgresql), or give ' +
   'the folder of `initdb` in INTERLOCK_POSTGRES.';
-const MARIADB_ADVICE =
-  'The tests need MariaDB 10.6 or newer. Install it (Debian, Ubuntu: apt-get install mariadb-server; macOS: brew install ' +
-  'mariadb).';
-const PGBOUNCER_ADVICE = 'The tests need pgbouncer. Install it (Debian, Ubuntu: apt-get install pgbouncer).';
 
 export const ZOOKEEPER_ADVICE =
   'Install ZooKeeper 3.8 or newer, and Java (Debian, Ubuntu: apt-get install zookeeper).';
@@ -39,22 +30,6 @@ export const ETCD_ADVICE =
 
 export const CHROMIUM_ADVICE =
   'The tests of the console need Chromium. Install it (Debian, Ubuntu: apt-get install chromium).';
-
-const COMPILER_ADVICE =
-  'Some tests need a C compiler. Install one (Debian, Ubuntu: apt-get install gcc libc6-dev).';
-/** What Debian calls them. */
-const SERVERS = [
-  'redis-server',
-  'postgresql',
-  'pgbouncer',
-  'mariadb-server',
-  'default-jre-headless',
-  'zookeeper',
-  'etcd-server',
-  'etcd-client',
-];
-/** What only the deeper tests need. */
-const DEEPER = ['gcc', 'libc6-dev', 'chromium'];
 
 /** @param {string} file */
 function isProgram(file) {
@@ -70,6 +45,24 @@ function searched() {
   return [...(process.env['PATH'] ?? '').split(delimiter), ...USUAL_FOLDERS, LAUNCHERS];
 }
 
+/** @param {string} name */
+export function findProgram(name) {
+  return searched()
+    .map((folder) => join(folder, name))
+    .find(isProgram);
+}
+
+/**
+ * A Java class path; undefined when a library is missing. Some may be installed and others unpacked.
+ * @param {readonly string[]} names
+ */
+function classPathOf(names) {
+  const jars = names.map((name) =>
+    ['/usr/share/java', JARS].map((folder) => join(folder, `${name}.jar`)).find(existsSync),
+  );
+  return jars.includes(undefined) ? undefined : jars.join(delimiter);
+}
+
 /**
  * Where redis-server is; undefined when it is nowhere.
  * @returns {string | undefined}
@@ -81,9 +74,7 @@ export function findRedisServer() {
       throw new Error(`INTERLOCK_REDIS_SERVER is ${given}, which is no program. ${REDIS_ADVICE}`);
     return given;
   }
-  return searched()
-    .map((folder) => join(folder, 'redis-server'))
-    .find(isProgram);
+  return findProgram('redis-server');
 }
 
 /**
@@ -112,8 +103,7 @@ export function findPostgres() {
 export function scratchPostgres() {
   const folder = findPostgres();
   if (!folder) return undefined;
-  const user = 'postgres';
-  const made = ['-A', 'trust', '-U', user, '-E', 'UTF8', '--locale=C.UTF-8', '--no-sync'];
+  const made = ['-A', 'trust', '-U', 'postgres', '-E', 'UTF8', '--locale=C.UTF-8', '--no-sync'];
   const settings = [
     'listen_addresses=127.0.0.1',
     'unix_socket_directories=',
@@ -122,7 +112,7 @@ export function scratchPostgres() {
     'fsync=off',
   ].flatMap((setting) => ['-c', setting]);
   return {
-    user,
+    user: 'postgres',
     make: [join(folder, 'initdb'), '-D', 'data', ...made],
     serve: (port) => [join(folder, 'postgres'), '-D', 'data', '-p', String(port), ...settings],
   };
@@ -133,9 +123,7 @@ export function scratchPostgres() {
  * @returns {string | undefined}
  */
 export function findPgbouncer() {
-  return searched()
-    .map((folder) => join(folder, 'pgbouncer'))
-    .find(isProgram);
+  return findProgram('pgbouncer');
 }
 
 /**
@@ -143,11 +131,7 @@ export function findPgbouncer() {
  * @returns {{ server: string, install: string } | undefined}
  */
 export function findMariadb() {
-  const [server, install] = ['mariadbd', 'mariadb-install-db'].map((name) =>
-    searched()
-      .map((folder) => join(folder, name))
-      .find(isProgram),
-  );
+  const [server, install] = ['mariadbd', 'mariadb-install-db'].map(findProgram);
   return server && install ? { server, install } : undefined;
 }
 
@@ -163,12 +147,9 @@ const ZOOKEEPER_JARS = (
  * @returns {{ java: string, classPath: string } | undefined}
  */
 export function findZookeeper() {
-  const java = searched()
-    .map((folder) => join(folder, 'java'))
-    .find(isProgram);
-  const jars = ['/usr/share/java', JARS].find((folder) => existsSync(join(folder, 'zookeeper.jar')));
-  if (!java || !jars) return undefined;
-  return { java, classPath: ZOOKEEPER_JARS.map((name) => join(jars, `${name}.jar`)).join(delimiter) };
+  const java = findProgram('java');
+  const classPath = classPathOf(ZOOKEEPER_JARS);
+  return java && classPath ? { java, classPath } : undefined;
 }
 
 /**
@@ -176,11 +157,7 @@ export function findZookeeper() {
  * @returns {{ etcd: string, etcdctl: string } | undefined}
  */
 export function findEtcd() {
-  const [etcd, etcdctl] = ['etcd', 'etcdctl'].map((name) =>
-    searched()
-      .map((folder) => join(folder, name))
-      .find(isProgram),
-  );
+  const [etcd, etcdctl] = ['etcd', 'etcdctl'].map(findProgram);
   return etcd && etcdctl ? { etcd, etcdctl } : undefined;
 }
 
@@ -192,29 +169,30 @@ export const CURATOR_ADVICE =
  * @returns {{ java: string, classPath: string } | undefined}
  */
 export function findCurator() {
-  const found = findZookeeper();
-  const hasJavac = searched().some((folder) => isProgram(join(folder, 'javac')));
-  const jars = ['/usr/share/java', JARS].find((folder) => existsSync(join(folder, 'curator-recipes.jar')));
-  if (!found || !hasJavac || !jars) return undefined;
-  const own = ['curator-client', 'curator-framework', 'curator-recipes', 'guava'];
-  return {
-    ...found,
-    classPath: [found.classPath, ...own.map((name) => join(jars, `${name}.jar`))].join(delimiter),
-  };
+  const java = findProgram('java');
+  const classPath = classPathOf([
+    ...ZOOKEEPER_JARS,
+    'curator-client',
+    'curator-framework',
+    'curator-recipes',
+    'guava',
+  ]);
+  return java && classPath && findProgram('javac') ? { java, classPath } : undefined;
 }
 
-/** Gets it where packages can be installed; whoever wants to compare does without it elsewhere. */
-export function tryToGetCurator() {
-  if (findCurator() || !isDebian() || process.getuid?.() !== 0) return;
-  try {
-    install(['libcurator-recipes-java', 'default-jdk-headless']);
-  } catch {
-    // its row says what is missing
-  }
+export function findValkey() {
+  const prefix = findCondaServer('valkey-9');
+  return prefix ? join(prefix, 'bin/valkey-server') : findProgram('valkey-server');
+}
+
+/** MySQL from conda-forge: 8.4, unless INTERLOCK_MYSQL names the folder of another version. */
+export function findMysql() {
+  const prefix = process.env['INTERLOCK_MYSQL'] ?? findCondaServer('mysql-8.4');
+  return prefix ? mysqlIn(prefix) : undefined;
 }
 
 /**
- * A MySQL server for tests, where somebody may do everything; undefined when none is given.
+ * The URL of an existing MySQL server for tests, with a user that has all privileges.
  * @returns {string | undefined}
  */
 export function mysqlUrl() {
@@ -227,74 +205,13 @@ export function mysqlUrl() {
 }
 
 /**
- * What a run leaves untried, for people; undefined when nothing.
- * @returns {string | undefined}
- */
-export function untried() {
-  if (mysqlUrl() || hasMysql()) return undefined;
-  return 'MySQL itself was not tried, MariaDB was: name a MySQL server for tests in INTERLOCK_MYSQL_URL, as in mysql://root:secret@127.0.0.1:3306, or fetch one by `node scripts/mysql.mjs`.';
-}
-
-/**
  * Where Chromium is; undefined when it is nowhere.
  * @returns {string | undefined}
  */
 export function findChromium() {
-  return searched()
-    .map((folder) => join(folder, 'chromium'))
-    .find(isProgram);
+  return findProgram('chromium');
 }
 
-/** Some tests set the clock of a server, by a piece of C that they compile. */
-function hasCompiler() {
-  return searched().some((folder) =>
-    ['cc', 'gcc', 'clang', 'tcc'].some((compiler) => isProgram(join(folder, compiler))),
-  );
-}
-
-/**
- * Makes sure that the programs are there.
- * @param {'first' | 'all'} [tests] what they are for: the first verdict needs fewer of them
- * @returns {Promise<void>}
- */
-export async function ensureServers(tests = 'all') {
-  const missing = () => {
-    const advice = [];
-    if (!findRedisServer()) advice.push(REDIS_ADVICE);
-    if (!findPostgres()) advice.push(POSTGRES_ADVICE);
-    if (!findMariadb()) advice.push(MARIADB_ADVICE);
-    if (!findZookeeper()) advice.push(ZOOKEEPER_ADVICE);
-    if (!findEtcd()) advice.push(ETCD_ADVICE);
-    if (tests === 'all' && !findPgbouncer()) advice.push(PGBOUNCER_ADVICE);
-    if (tests === 'all' && !hasCompiler()) advice.push(COMPILER_ADVICE);
-    if (tests === 'all' && !findChromium()) advice.push(CHROMIUM_ADVICE);
-    return advice;
-  };
-  if (missing().length === 0) return;
-  let problem;
-  if (isDebian()) {
-    console.log('Getting the servers that the tests need …');
-    try {
-      if (process.getuid?.() === 0) install([...SERVERS, ...DEEPER]);
-      else unpackServers([...SERVERS, 'chromium']);
-    } catch (error) {
-      problem = error;
-    }
-  }
-  const advice = missing();
-  if (advice.length > 0) throw new Error(advice.join('\n'), { cause: problem });
-}
-
-if (process.argv[1] && import.meta.url === pathToFileURL(process.argv[1]).href) {
-  await ensureServers();
-  console.log(
-    [
-      findRedisServer(),
-      findPostgres(),
-      findPgbouncer(),
-      findMariadb()?.server,
-      findZookeeper()?.java,
-      findEtcd()?.etcd,
-    ].join('\n'),
-  );
+export function findCompiler() {
+  return ['cc', 'gcc', 'clang'].map(findProgram).find(Boolean);
 }

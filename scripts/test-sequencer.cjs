@@ -1,6 +1,9 @@
 const { default: Sequencer } = require('@jest/test-sequencer');
 
-/** On a new machine Jest begins with the largest files. Those of the contract are small, and take longest. */
+/** Small files that run for long. */
+const SLOW = /test.(conformance.|compat.|faults.records|queues.|redis.sentinel)/;
+
+/** Starts slow files first, so that no worker idles at the end. Without timings from an earlier run, Jest goes by size. */
 module.exports = class extends Sequencer {
   /**
    * @override
@@ -8,7 +11,6 @@ module.exports = class extends Sequencer {
    */
   async sort(tests) {
     const sorted = await super.sort(tests);
-    const isContract = ({ path = '' }) => /[\\/]conformance[\\/]/.test(path);
-    return [...sorted.filter(isContract), ...sorted.filter((test) => !isContract(test))];
+    return sorted.toSorted((one, other) => Number(SLOW.test(other.path)) - Number(SLOW.test(one.path)));
   }
 };

@@ -1,87 +1,115 @@
 /**
- * `npm test` is the first verdict, in minutes: the contract of each backend, the behaviour of an application, the units.
- * `npm run test:all` plays everything; `npm run test:all -- --rest` what `npm test` leaves out. `npm test -- test/redis`
- * hands its arguments to Jest. All of them install the servers that are needed where they may.
+ * Runs Jest, after obtaining what the selected tests need. Without arguments it runs the quick tier; `--tier ci` runs the
+ * rest of CI's selection, and `--tier all` every test in every variant. Other arguments are passed to Jest.
+ *
+ * Tests whose prerequisites cannot be obtained are listed at the end. With INTERLOCK_REQUIRE_ALL set, that is a failure.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { fetchMysql } from './mysql.mjs';
-import { root } from './run.mjs';
-import { ensureServers, mysqlUrl, untried } from './servers.mjs';
+import { join, relative } from 'node:path';
+import { ensure, obtain } from './prerequisites.mjs';
+import { root, script } from './run.mjs';
 import { tell } from './tally-reporter.mjs';
+import { prerequisitesOf, tierOf, workersFor } from './test-plan.mjs';
 
-const jest = createRequire(import.meta.url).resolve('jest/bin/jest');
-const flags = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning'];
+const JEST = createRequire(import.meta.url).resolve('jest/bin/jest');
+const NODE_FLAGS = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning'];
+const PROJECTS = ['nest-12', 'nest-11'];
+const TIERS = ['quick', 'ci', 'all'];
 
-/** A run of Jest for some of the tests; `test-part.cjs` knows which. */
-const FIRST = { part: 'first', args: ['--selectProjects', 'nest-12'] };
-const REST = [
-  { part: 'all but first', args: ['--selectProjects', 'nest-12'] },
-  { part: 'side by side', args: ['--selectProjects', 'nest-11'] },
-  { part: 'in pairs', args: ['--maxWorkers=2'] },
-  // one worker, and a process of its own: Jest ends that even when a test left something running
-  { part: 'alone', args: ['--maxWorkers=1', '--workerIdleMemoryLimit=4GB'] },
-];
+/** @typedef {{ project: string, file: string, needs: import('./prerequisites.mjs').Name[] }} TestFile */
 
 /**
  * @param {readonly string[]} args
+ * @param {'inherit' | 'pipe'} stdio
  * @param {Record<string, string>} [variables]
  */
-function run(args, variables) {
-  const nodeOptions = [process.env['NODE_OPTIONS'], ...flags].filter(Boolean).join(' ');
-  const { status } = spawnSync(process.execPath, [...flags, jest, ...args], {
-    cwd: root,
-    stdio: 'inherit',
-    env: { ...process.env, ...variables, NODE_OPTIONS: nodeOptions },
-  });
-  return status ?? 1;
+function jest(args, stdio, variables) {
+  const NODE_OPTIONS = [process.env['NODE_OPTIONS'], ...NODE_FLAGS].filter(Boolean).join(' ');
+  const env = { ...process.env, ...variables, NODE_OPTIONS };
+  return spawnSync(process.execPath, [JEST, ...args], { cwd: root, stdio, env, encoding: 'utf8' });
+}
+
+/** @param {readonly string[]} args */
+function listFiles(args) {
+  const { status, stdout, stderr } = jest([...args, '--listTests'], 'pipe');
+  if (status !== 0) throw new Error(`Jest could not list the tests:\n${stderr}`);
+  return stdout
+    .split('\n')
+    .filter((line) => line.endsWith('.spec.ts'))
+    .map((path) => relative(root, path));
 }
 
 /**
- * Prints one line for all parts: the last one, which CI reads.
- * @param {readonly (typeof FIRST)[]} parts
+ * Runs Jest once per project and worker count, and adds up the results.
+ * @param {readonly TestFile[]} tests
  */
-function runParts(parts) {
+function runFiles(tests) {
   const folder = mkdtempSync(join(tmpdir(), 'interlock-tally-'));
-  /** @type {{ passed: number, failed: number, skipped: number, repeated: string[] }} */
-  const tally = { passed: 0, failed: 0, skipped: 0, repeated: [] };
-  let status = 0;
+  const total = { passed: 0, failed: 0, skipped: 0, repeated: /** @type {string[]} */ ([]) };
   try {
-    for (const { part, args } of parts) {
-      const file = join(folder, `${part}.json`);
-      const variables = { INTERLOCK_PART: part, INTERLOCK_TALLY: file };
-      if (run(['--filter', join(root, 'scripts/test-part.cjs'), ...args], variables) !== 0) status = 1;
-      const one = JSON.parse(readFileSync(file, 'utf8'));
-      tally.passed += one.passed;
-      tally.failed += one.failed;
-      tally.skipped += one.skipped;
-      tally.repeated.push(...one.repeated);
-    }
+    for (const project of PROJECTS)
+      for (const workers of [3, 2, 1]) {
+        const files = tests
+          .filter((test) => test.project === project && workersFor(test.file) === workers)
+          .map(({ file }) => file);
+        if (files.length === 0) continue;
+        const INTERLOCK_TALLY = join(folder, `${project}-${workers}.json`);
+        // the memory limit gives even a single worker its own process, which Jest ends if a test leaks a handle
+        const args = ['--selectProjects', project, `--maxWorkers=${workers}`, '--workerIdleMemoryLimit=4GB'];
+        if (jest([...args, '--runTestsByPath', ...files], 'inherit', { INTERLOCK_TALLY }).status !== 0)
+          process.exitCode = 1;
+        const tally = JSON.parse(readFileSync(INTERLOCK_TALLY, 'utf8'));
+        total.passed += tally.passed;
+        total.failed += tally.failed;
+        total.skipped += tally.skipped;
+        total.repeated.push(...tally.repeated);
+      }
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
-  tell(tally);
-  return status;
+  tell(total);
 }
 
-function tellUntried() {
-  const what = untried();
-  if (what) process.stdout.write(`${what}\n`);
+/**
+ * @param {readonly TestFile[]} tests
+ * @param {Awaited<ReturnType<typeof obtain>>} missing
+ */
+function reportMissing(tests, missing) {
+  const rule = '='.repeat(80);
+  console.log(`\n${rule}\nSOME TESTS WERE NOT RUN`);
+  for (const [name, advice] of missing) {
+    const files = new Set(tests.filter(({ needs }) => needs.includes(name)).map(({ file }) => file));
+    console.log(`\nMissing: ${name}. ${advice}`);
+    if (name === 'mysql') console.log('  The MySQL tests ran on MariaDB only.');
+    for (const file of files) console.log(`  ${file}`);
+  }
+  console.log(rule);
 }
 
-const args = process.argv.slice(2);
-await ensureServers(args.length === 0 ? 'first' : 'all');
-const isAll = args[0] === '--all';
-if (args.length === 0) {
-  process.exit(runParts([FIRST]));
-} else if (isAll && (args.length === 1 || args[1] === '--rest')) {
-  if (!mysqlUrl()) fetchMysql();
-  tellUntried();
-  process.exit(runParts(args[1] === '--rest' ? REST : [FIRST, ...REST]));
-} else {
-  tellUntried();
-  process.exit(run(isAll ? args.slice(1) : args));
+/** @param {string} tier */
+async function runTier(tier) {
+  if (!TIERS.includes(tier)) throw new Error(`Unknown tier "${tier}". Choose from: ${TIERS.join(', ')}.`);
+  if (tier !== 'all') process.env['INTERLOCK_SAMPLE'] = 'true';
+  const tests = PROJECTS.flatMap((project) =>
+    listFiles(['--selectProjects', project])
+      .filter((file) => tier === 'all' || tierOf(project, file) === tier)
+      .map((file) => ({ project, file, needs: prerequisitesOf(file) })),
+  );
+  if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
+  const needs = tests.flatMap((test) => test.needs);
+  if (tier !== 'quick') needs.push('mysql');
+  if (process.env['INTERLOCK_REQUIRE_ALL']) await ensure(needs);
+  const missing = await obtain(needs);
+  runFiles(tests.filter((test) => !test.needs.some((name) => missing.has(name))));
+  if (missing.size > 0) reportMissing(tests, missing);
 }
+
+await script(async () => {
+  const args = process.argv.slice(2);
+  if (args.length === 0 || args[0] === '--tier') return runTier(args[1] ?? 'quick');
+  await ensure(listFiles(args).flatMap(prerequisitesOf));
+  process.exitCode = jest(args, 'inherit').status ?? 1;
+});

@@ -1,11 +1,9 @@
-/** The lock servers where nobody may install any: unpacked into `.tmp/servers`, with a launcher for each program. */
+/** Unpacks Debian's servers into `.tmp/servers`, with a launcher for each program that sets its library path. */
 import {
   existsSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
   readlinkSync,
-  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -21,24 +19,25 @@ export const LAUNCHERS = join(FOLDER, 'bin');
 /** Where the classes of programs in Java are. */
 export const JARS = join(FOLDER, 'root', 'usr', 'share', 'java');
 
-/** @param {readonly string[]} packages */
-export function unpackServers(packages) {
-  const draft = `${FOLDER}.new`;
-  for (const folder of [draft, FOLDER]) rmSync(folder, { recursive: true, force: true });
-  unpack(draft, packages, { installed: readFileSync('/var/lib/dpkg/status', 'utf8') });
-  renameSync(draft, FOLDER);
-  mkdirSync(LAUNCHERS);
+/**
+ * Adds to what was unpacked before.
+ * @param {readonly (readonly string[])[]} groups the packages of each program
+ * @param {(error: unknown) => void} onFailure
+ */
+export async function unpackServers(groups, onFailure) {
+  await unpack(join(FOLDER, 'root'), groups, onFailure);
+  mkdirSync(LAUNCHERS, { recursive: true });
   const usr = join(FOLDER, 'root', 'usr');
-  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl']);
+  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin']);
+  launch(join(usr, 'lib', 'chromium'), ['chromium']);
   launch(join(usr, 'sbin'), ['pgbouncer']);
   // last, where it overrules its own defaults
   launch(join(usr, 'bin'), ['mariadb-install-db'], `--basedir=${usr}`);
   launch(join(usr, 'sbin'), ['mariadbd'], `--basedir=${usr}`);
   const versions = join(usr, 'lib', 'postgresql');
-  for (const version of existsSync(versions) ? readdirSync(versions) : [])
-    launch(join(versions, version, 'bin'), ['initdb', 'postgres']);
+  for (const version of namesIn(versions)) launch(join(versions, version, 'bin'), ['initdb', 'postgres']);
   const machines = join(usr, 'lib', 'jvm');
-  for (const machine of existsSync(machines) ? readdirSync(machines) : []) {
+  for (const machine of namesIn(machines)) {
     if (!existsSync(join(machines, machine, 'bin', 'java'))) continue;
     findSettings(join(machines, machine));
     launch(join(machines, machine, 'bin'), ['java']);
@@ -65,9 +64,16 @@ function findSettings(folder) {
  * @param {string} [setting]
  */
 function launch(folder, programs, setting = '') {
-  const lib = join(FOLDER, 'root', 'usr', 'lib');
-  const libraries = readdirSync(lib).filter((name) => name.includes('-linux-gnu'));
-  const paths = libraries.flatMap((name) => [join(lib, name), join(FOLDER, 'root', 'lib', name)]).join(':');
+  const paths = ['usr/lib', 'lib']
+    .map((name) => join(FOLDER, 'root', name))
+    .flatMap((lib) =>
+      namesIn(lib)
+        .filter((name) => name.includes('-linux-gnu'))
+        .map((name) => join(lib, name)),
+    )
+    // libpulse, which Chromium links, keeps a library of its own in a subfolder
+    .flatMap((path) => [path, join(path, 'pulseaudio')])
+    .join(':');
   for (const program of programs) {
     const file = join(folder, program);
     if (!existsSync(file)) continue;
@@ -78,3 +84,6 @@ function launch(folder, programs, setting = '') {
 
 /** @param {string} text for the shell */
 const quoted = (text) => `'${text.replaceAll("'", `'\\''`)}'`;
+
+/** @param {string} folder */
+const namesIn = (folder) => (existsSync(folder) ? readdirSync(folder) : []);

@@ -6,7 +6,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { root } from '../../scripts/run.mjs';
-import { ensureServers } from '../../scripts/servers.mjs';
+import { ensure } from '../../scripts/prerequisites.mjs';
 import { choiceOf, countOf } from '../choice.js';
 import { compare, type Comparison } from '../compare.js';
 import type { Discipline, Entry } from '../disciplines/discipline.js';
@@ -33,7 +33,7 @@ const rounds = countOf('--rounds', options.rounds);
 const chosen = choiceOf(options.only);
 const commit = await commitOf(name);
 
-await ensureServers();
+await ensure();
 const folder = join(root, '.tmp', `against-${process.pid}`);
 process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));

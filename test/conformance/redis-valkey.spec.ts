@@ -1,24 +1,41 @@
-import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { speaking, valkey } from '../support/dialect.js';
-import { RedisServer } from '../support/redis-server.js';
-import type { Wire } from '../support/wire.js';
+import { BackendTrial } from '../support/backend-trial.js';
+import type { RedisServer } from '../support/redis-server.js';
+import { failureOf } from '../support/redis-trial.js';
+import { startValkey } from '../support/valkey-server.js';
 
+const trial = new BackendTrial();
 let server: RedisServer;
-let wire: Wire;
 
 beforeAll(async () => {
-  server = await RedisServer.start();
-  wire = await speaking(valkey, server.port);
+  server = await startValkey();
 });
 
 afterAll(async () => {
-  await wire.stop();
+  await trial.stopAll();
   await server.stop();
 });
 
-describeLockBackend('redis, a server that answers as Valkey 8 does', {
+it('reports the Valkey version, not the Redis version that Valkey announces', async () => {
+  const { backend } = await trial.start(redis(server.url));
+  const version = (await server.info('server')).get('valkey_version');
+  expect(version).toMatch(/^\d+\.\d+/);
+  expect(await backend.nodes()).toMatchObject([{ state: 'up', version }]);
+});
+
+it.each([
+  ['cluster node', ['--cluster-enabled', 'yes'], 'redis({ cluster:'],
+  ['Sentinel', ['--sentinel'], 'redis({ sentinels:'],
+])('rejects the URL of a Valkey %s at startup', async (_, settings, remedy) => {
+  await using other = await startValkey(...settings);
+  const { certainty, message } = await failureOf(trial.start(redis(other.url)));
+  expect(message).toContain(remedy);
+  expect(certainty).toBe('denied');
+});
+
+describeLockBackend('redis, on Valkey', {
   runner: { describe, it },
   sideBySide: 8,
   shortTtlMs: 600,
@@ -29,7 +46,7 @@ describeLockBackend('redis, a server that answers as Valkey 8 does', {
     stay: true,
     reserve: true,
   },
-  create: () => redis(wire.url),
+  create: () => redis(server.url),
   leftovers: async () => {
     const names = (await server.call('KEYS', '*')) as string[];
     return names.filter((name) => !/:fence$|:gone:/.test(name));

@@ -5,8 +5,10 @@ import { promisify } from 'node:util';
 import { afterAll, expect, test } from '@jest/globals';
 import { pages, root, textOf } from './pages.js';
 
-mkdirSync(join(root, '.tmp'), { recursive: true });
-const folder = mkdtempSync(join(root, '.tmp', 'snippets-'));
+// from there, imports resolve to the companions' packages as well
+const parent = join(root, 'test/companions/.tmp');
+mkdirSync(parent, { recursive: true });
+const folder = mkdtempSync(join(parent, 'snippets-'));
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 

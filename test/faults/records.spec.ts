@@ -12,6 +12,7 @@ import { PostgresServer } from '../support/postgres-server.js';
 import { RECORD_CHILD, RecordReplica } from '../support/record-replica.js';
 import { RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
+import { variants } from '../support/variants.js';
 
 /** How often each fault is played: `INTERLOCK_RUNS=25`. */
 const RUNS = Number(process.env['INTERLOCK_RUNS'] ?? 1);
@@ -34,7 +35,7 @@ interface Company {
   start(): Promise<void>;
 }
 
-describe.each(WORLDS)('the record of jobs on $name tells the truth', ({ Server, backend }) => {
+describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', ({ Server, backend }) => {
   let library: CompiledLibrary;
   let server: RedisServer | PostgresServer;
   /** One after the other: a crowd that starts keeps a small machine busy for longer than a server may be silent. */

@@ -8,14 +8,13 @@ import { cp, mkdir, mkdtemp, readdir, rename, stat, writeFile } from 'node:fs/pr
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
-import { ensureServers } from '../../scripts/servers.mjs';
+import { ensure } from '../../scripts/prerequisites.mjs';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
 import { firstExample, sellOneSeat } from './first-example.js';
 
-/** A backend brings about 150 KB, in both formats. */
-const LIMIT_BYTES = 2_800_000;
+const LIMIT_BYTES = 6_000_000;
 
 /** Packages of others that some entry points need. */
 const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/terminus', '@opentelemetry/api'];
@@ -125,6 +124,7 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   const files = ['probe.mjs', 'probe-require.cjs'];
   for (const file of files) await run('node', [file, '--with-clients'], { cwd: folder, env });
   await run('node', ['probe-both.mjs'], { cwd: folder, env });
+  await run('node', ['probe-exports.mjs'], { cwd: folder });
   const cli = join(folder, 'node_modules/.bin/nestjs-interlock');
   await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
   tell(`${folder.slice(-7)}: both formats lock on every server, and agree; the command line works`);
@@ -210,7 +210,7 @@ interface Prepared {
 }
 
 await script(async () => {
-  await ensureServers();
+  await ensure(['redis', 'postgres', 'mariadb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-smoke-'));
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));

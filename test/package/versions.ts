@@ -8,7 +8,7 @@ import { cp, mkdtemp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
-import { ensureServers } from '../../scripts/servers.mjs';
+import { ensure } from '../../scripts/prerequisites.mjs';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
@@ -51,7 +51,7 @@ async function runtimesIn(folder: string): Promise<Readonly<Record<string, strin
 }
 
 await script(async () => {
-  await ensureServers();
+  await ensure(['redis', 'postgres', 'mariadb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-versions-'));
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));

@@ -13,9 +13,10 @@ import { RedisServer } from '../support/redis-server.js';
 import { MysqlLine, PostgresLine } from '../support/sql-line.js';
 import { Wire, type CommandFilter, type LineKind } from '../support/wire.js';
 import { FaultRun, nowMs, VISIBILITY_MS } from './fault-rig.js';
+import { IS_SAMPLED } from '../support/variants.js';
 
 /** How often each fault is tried; `QUEUE_FAULT_RUNS=25 node scripts/test.mjs test/queues/faults.spec.ts` for a verdict. */
-const RUNS = Number(process.env['QUEUE_FAULT_RUNS'] ?? 2);
+const RUNS = Number(process.env['QUEUE_FAULT_RUNS'] ?? (IS_SAMPLED ? 1 : 2));
 const CHILD = 'test/queues/queue-child';
 const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
 

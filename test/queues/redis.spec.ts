@@ -5,10 +5,11 @@ import { BackendTrial } from '../support/backend-trial.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 import { REDIS_WORLDS, type World } from './worlds.js';
+import { variants } from '../support/variants.js';
 
 const wait = (ms: number): Promise<void> => sleep(ms);
 
-describe.each(REDIS_WORLDS)('$where', ({ where, start }) => {
+describe.each(variants(REDIS_WORLDS))('$where', ({ where, start }) => {
   const trial = new BackendTrial();
   let world: World;
   beforeAll(async () => {

@@ -56,11 +56,3 @@ function changed(frame: Buffer, change: (text: string) => string): Buffer {
     Buffer.from('\r\n'),
   ]);
 }
-
-/** Valkey, from version 8 on. */
-export const valkey: Dialect = {
-  info: (text) =>
-    text
-      .replace('redis_mode:', 'server_mode:')
-      .replace(/redis_version:.*/, 'redis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:8.1.1'),
-};

@@ -261,6 +261,6 @@ function peerUrlOf({ road, peerPort }: Member): string {
 
 function programs(): { etcd: string; etcdctl: string } {
   const found = findEtcd();
-  if (!found) throw new Error('etcd is missing: run `node scripts/servers.mjs`.');
+  if (!found) throw new Error('etcd is missing: run `node scripts/prerequisites.mjs`.');
   return found;
 }

@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, readFile } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
@@ -86,8 +86,21 @@ async function untilStill(processId: number): Promise<void> {
   for (let looks = 0; looks < MOST_LOOKS && (await isMoving()); looks++) await sleep(1);
 }
 
-/** The command and its arguments, as that user when we are root, which database servers refuse to run as. */
+/** Runs the servers that refuse to run as root. Unlike `postgres` or `mysql`, it exists without their packages. */
+export const UNPRIVILEGED = 'nobody';
+const NOGROUP = 65_534;
+
+/** Lets a server load its files from a checkout that only root can enter, such as one in root's home directory. */
+const KEEP_FILE_ACCESS = [
+  '--securebits=+no_setuid_fixup',
+  '--inh-caps=+dac_override',
+  '--ambient-caps=+dac_override',
+];
+
+/** Wraps a command so that it runs as `user` when this process is root. */
 export function asUser(user: string, program: string, given: readonly string[]): [string, string[]] {
-  if (process.getuid?.() !== 0) return [program, [...given]];
-  return ['setpriv', [`--reuid=${user}`, `--regid=${user}`, '--init-groups', program, ...given]];
+  if (process.getuid?.() !== 0 || user === 'root') return [program, [...given]];
+  const identity = [`--reuid=${user}`, `--regid=${NOGROUP}`, '--clear-groups'];
+  const canRead = spawnSync('setpriv', [...identity, 'test', '-r', import.meta.filename]).status === 0;
+  return ['setpriv', [...identity, ...(canRead ? [] : KEEP_FILE_ACCESS), program, ...given]];
 }

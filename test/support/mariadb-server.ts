@@ -3,11 +3,10 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { findMariadb } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { asUser } from './guarded-process.js';
+import { asUser, UNPRIVILEGED } from './guarded-process.js';
 import { freePort } from './ports.js';
 import { queryMysql, terminateMysql, wipeMysql, type Rows } from './mysql-database.js';
 
-const USER = 'mysql';
 const DATABASE = 'locks';
 
 /** A real MariaDB server on a free port and in a scratch folder. */
@@ -17,12 +16,12 @@ export class MariadbServer extends DatabaseServer {
     folder: string,
     private readonly settings: readonly string[],
   ) {
-    super(port, folder, USER);
+    super(port, folder, UNPRIVILEGED);
   }
 
   /** @param settings as in `--max-connections=20` */
   static async start(...settings: string[]): Promise<MariadbServer> {
-    const folder = await scratchFolder('mariadb', USER);
+    const folder = await scratchFolder('mariadb', UNPRIVILEGED);
     const install = [
       '--no-defaults',
       '--auth-root-authentication-method=normal',
@@ -31,7 +30,7 @@ export class MariadbServer extends DatabaseServer {
       // a server that starts removes what it takes for left-overs, also of others
       `--tmpdir=${folder}`,
     ];
-    await run(...asUser(USER, programs().install, install), { cwd: folder });
+    await run(...asUser(UNPRIVILEGED, programs().install, install), { cwd: folder });
     const server = new MariadbServer(await freePort(), folder, settings);
     await server.boot();
     await server.query(`CREATE DATABASE ${DATABASE}`, 'mysql');
@@ -108,6 +107,6 @@ export class MariadbServer extends DatabaseServer {
 
 function programs(): { readonly server: string; readonly install: string } {
   const found = findMariadb();
-  if (!found) throw new Error('MariaDB is missing: run `node scripts/servers.mjs`.');
+  if (!found) throw new Error('MariaDB is missing: run `node scripts/prerequisites.mjs`.');
   return found;
 }

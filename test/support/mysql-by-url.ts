@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { hasMysql } from '../../scripts/mysql.mjs';
-import { mysqlUrl } from '../../scripts/servers.mjs';
+import { findMysql, mysqlUrl } from '../../scripts/servers.mjs';
 import { MariadbServer } from './mariadb-server.js';
 import { MysqlServer } from './mysql-server.js';
 import { queryMysql, terminateMysql, wipeMysql, type Rows } from './mysql-database.js';
+import { variants } from './variants.js';
 
 /** A MySQL server, and a database of our own on it. */
 export class MysqlByUrl {
@@ -86,11 +86,14 @@ export const MARIADB: MysqlWorld = {
   start: (...settings) => MariadbServer.start(...settings),
 };
 
-/** Where what may differ between MariaDB and MySQL is tried: a run without the second says so at its end. */
-export const MYSQL_WORLDS: readonly MysqlWorld[] = [
-  MARIADB,
-  ...(url === undefined && !hasMysql() ? [] : [{ name: 'MySQL', start: startOne }]),
-];
+/**
+ * The servers for behaviour that may differ between MariaDB and MySQL. A sampled run uses MySQL where it is available,
+ * because all other tests use MariaDB.
+ */
+export const MYSQL_WORLDS: readonly MysqlWorld[] = variants(
+  [MARIADB, ...(url === undefined && !findMysql() ? [] : [{ name: 'MySQL', start: startOne }])],
+  -1,
+);
 
 /** The one that `INTERLOCK_MYSQL_URL` names, or one that was fetched. */
 async function startOne(): Promise<MysqlByUrl> {

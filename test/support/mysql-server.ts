@@ -1,18 +1,17 @@
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { program, TEMPLATE } from '../../scripts/mysql.mjs';
+import { findMysql } from '../../scripts/servers.mjs';
 import { DatabaseServer, scratchFolder } from './database-server.js';
 import { freePort } from './ports.js';
 import { queryMysql } from './mysql-database.js';
 
-/** It lies in the checkout, where another user may not read. */
 const USER = 'root';
 
-/** The MySQL that `scripts/mysql.mjs` has fetched, on a free port and in a scratch folder. */
+/** A real MySQL server on a free port and in a scratch folder. */
 export class MysqlServer extends DatabaseServer {
   static async start(): Promise<MysqlServer> {
     const folder = await scratchFolder('mysql', USER);
-    await cp(TEMPLATE, join(folder, 'data'), { recursive: true });
+    await cp(installation().template, join(folder, 'data'), { recursive: true });
     const server = new MysqlServer(await freePort(), folder, USER);
     await server.boot();
     return server;
@@ -24,7 +23,7 @@ export class MysqlServer extends DatabaseServer {
 
   protected command(more: readonly string[]): [string, ...string[]] {
     return [
-      ...program(),
+      ...installation().command,
       `--datadir=${join(this.folder, 'data')}`,
       `--socket=${join(this.folder, 'socket')}`,
       `--port=${this.port}`,
@@ -33,8 +32,8 @@ export class MysqlServer extends DatabaseServer {
       '--mysqlx=OFF',
       '--max-connections=300',
       '--innodb-buffer-pool-size=64M',
-      '--innodb-redo-log-capacity=8M',
       '--innodb-flush-log-at-trx-commit=2',
+      '--sync-binlog=0',
       ...more,
     ];
   }
@@ -42,4 +41,10 @@ export class MysqlServer extends DatabaseServer {
   protected greet(): Promise<unknown> {
     return queryMysql(this.url, 'SELECT 1');
   }
+}
+
+function installation(): NonNullable<ReturnType<typeof findMysql>> {
+  const found = findMysql();
+  if (!found) throw new Error('MySQL is missing: run `node scripts/prerequisites.mjs mysql`.');
+  return found;
 }

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { findPgbouncer } from '../../scripts/servers.mjs';
-import { asUser, GuardedProcess } from './guarded-process.js';
+import { asUser, GuardedProcess, UNPRIVILEGED } from './guarded-process.js';
 import { freePort } from './ports.js';
 import type { PostgresServer } from './postgres-server.js';
 
@@ -26,7 +26,7 @@ export class Pgbouncer implements AsyncDisposable {
     mode: 'transaction' | 'session' = 'transaction',
   ): Promise<Pgbouncer> {
     const program = findPgbouncer();
-    if (!program) throw new Error('pgbouncer is missing: run `node scripts/servers.mjs`.');
+    if (!program) throw new Error('pgbouncer is missing: run `node scripts/prerequisites.mjs`.');
     const folder = await mkdtemp(join(tmpdir(), 'interlock-pgbouncer-'));
     const port = await freePort();
     const configuration = [
@@ -41,10 +41,10 @@ export class Pgbouncer implements AsyncDisposable {
       `default_pool_size = ${connections}`,
     ];
     await writeFile(join(folder, 'pgbouncer.ini'), configuration.join('\n'));
-    if (process.getuid?.() === 0) await promisify(execFile)('chown', ['-R', 'postgres', folder]);
+    if (process.getuid?.() === 0) await promisify(execFile)('chown', ['-R', UNPRIVILEGED, folder]);
     const guarded = await GuardedProcess.start(
       folder,
-      ...asUser('postgres', program, [join(folder, 'pgbouncer.ini')]),
+      ...asUser(UNPRIVILEGED, program, [join(folder, 'pgbouncer.ini')]),
     );
     const bouncer = new Pgbouncer(port, folder, guarded);
     await bouncer.becomesReady();

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { scratchPostgres } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
-import { asUser } from './guarded-process.js';
+import { asUser, UNPRIVILEGED } from './guarded-process.js';
 import { freePort } from './ports.js';
 
 const CALL_LIMIT_MS = 15_000;
@@ -19,14 +19,14 @@ export class PostgresServer extends DatabaseServer {
     folder: string,
     private readonly settings: readonly string[],
   ) {
-    super(port, folder, USER);
+    super(port, folder, UNPRIVILEGED);
   }
 
   /** @param settings as in `max_connections=20` */
   static async start(...settings: string[]): Promise<PostgresServer> {
-    const folder = await scratchFolder('postgres', USER);
+    const folder = await scratchFolder('postgres', UNPRIVILEGED);
     const [initdb, ...given] = plan().make;
-    await run(...asUser(USER, initdb, given), { cwd: folder });
+    await run(...asUser(UNPRIVILEGED, initdb, given), { cwd: folder });
     const server = new PostgresServer(await freePort(), folder, settings);
     await server.boot();
     return server;
@@ -107,6 +107,6 @@ export class PostgresServer extends DatabaseServer {
 
 function plan() {
   const found = scratchPostgres();
-  if (!found) throw new Error('PostgreSQL is missing: run `node scripts/servers.mjs`.');
+  if (!found) throw new Error('PostgreSQL is missing: run `node scripts/prerequisites.mjs`.');
   return found;
 }

@@ -25,6 +25,8 @@ const GUARD = '"$0" "$@" >redis.log 2>&1 & echo $!; cat >/dev/null; kill -9 $! 2
 
 /** How a server is to be started. */
 export interface RedisServerPlan {
+  /** Default: redis-server. */
+  readonly program?: string;
   readonly port?: number;
   /** As on the command line; they win over the file at each start. */
   readonly settings?: readonly string[];
@@ -41,6 +43,7 @@ export class RedisServer implements AsyncDisposable {
   processId = 0;
 
   private constructor(
+    private readonly program: string,
     readonly port: number,
     private readonly folder: string,
     private readonly settings: readonly string[],
@@ -53,10 +56,11 @@ export class RedisServer implements AsyncDisposable {
   }
 
   static async launch(plan: RedisServerPlan): Promise<RedisServer> {
-    const { port, settings = [], file = [], environment = {} } = plan;
+    const { program = findRedisServer(), port, settings = [], file = [], environment = {} } = plan;
+    if (!program) throw new Error('redis-server is missing: run `node scripts/prerequisites.mjs`.');
     const folder = await mkdtemp(join(tmpdir(), 'interlock-redis-'));
     await writeFile(join(folder, CONFIGURATION), file.map((line) => `${line}\n`).join(''));
-    const server = new RedisServer(port ?? (await freePort()), folder, settings, environment);
+    const server = new RedisServer(program, port ?? (await freePort()), folder, settings, environment);
     await server.boot();
     return server;
   }
@@ -142,11 +146,9 @@ export class RedisServer implements AsyncDisposable {
   }
 
   private async boot(): Promise<void> {
-    const program = findRedisServer();
-    if (!program) throw new Error('redis-server is missing: run `node scripts/servers.mjs`.');
     const basics = ['--port', String(this.port), '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'];
     const given = [join(this.folder, CONFIGURATION), ...basics, '--dir', this.folder, ...this.settings];
-    const guard = spawn('sh', ['-c', GUARD, program, ...given], {
+    const guard = spawn('sh', ['-c', GUARD, this.program, ...given], {
       cwd: this.folder,
       env: { ...process.env, ...this.environment },
       stdio: ['pipe', 'pipe', 'ignore'],

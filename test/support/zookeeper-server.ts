@@ -131,7 +131,7 @@ export class ZookeeperServer extends DatabaseServer {
 
   protected command(): [string, ...string[]] {
     const found = findZookeeper();
-    if (!found) throw new Error('ZooKeeper is missing: run `node scripts/servers.mjs`.');
+    if (!found) throw new Error('ZooKeeper is missing: run `node scripts/prerequisites.mjs`.');
     const properties = [...PROPERTIES, ...this.properties].map((property) => `-D${property}`);
     const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
     return [found.java, ...FLAGS, ...properties, '-cp', found.classPath, main, join(this.folder, 'zoo.cfg')];

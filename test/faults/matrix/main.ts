@@ -7,7 +7,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { ensureServers } from '../../../scripts/servers.mjs';
+import { ensure } from '../../../scripts/prerequisites.mjs';
 import { plantPatches } from '../patching.js';
 import { patchesOf } from './mutants.js';
 import type { Order, Run } from './runner.js';
@@ -37,7 +37,7 @@ const runs = Number(values.runs);
 const seed = Number(values.seed);
 if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs is ${values.runs}; give a whole number.`);
 if (!Number.isInteger(seed)) throw new Error(`--seed is ${values.seed}; give a whole number.`);
-await ensureServers();
+await ensure();
 process.exitCode = await (values.incumbents ? playIncumbents() : playOurs());
 
 async function playOurs(): Promise<number> {
@@ -57,6 +57,7 @@ async function playOurs(): Promise<number> {
 }
 
 async function playIncumbents(): Promise<number> {
+  await ensure(['bench']);
   const { INCUMBENTS } = await import('../../../bench/incumbents.js');
   const lines = [
     '| library | cell | runs | broken, how many times | the first of them |',

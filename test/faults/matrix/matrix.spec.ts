@@ -1,7 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { CELLS } from './cells.js';
+import { IS_SAMPLED } from '../../support/variants.js';
+import { CELLS, type Cell } from './cells.js';
 import { FAULTS, type Letter } from './fault-table.js';
 import { rowsOf } from './report.js';
 import { play, type Run } from './runner.js';
@@ -23,6 +24,17 @@ const DAY = Math.floor(Date.now() / 86_400_000);
 const SAFETY = /^I[127] /;
 const LIMIT_MS = 1_800_000;
 
+/** One cell per fault, on the backend that has the fewest so far. */
+function sampleCells(): Cell[] {
+  const sample: Cell[] = [];
+  const load = ({ letter }: Cell): number => sample.filter((cell) => cell.letter === letter).length;
+  for (const fault of FAULTS.toSorted((one, other) => one.on.length - other.on.length)) {
+    const candidates = CELLS.filter((cell) => cell.fault === fault);
+    sample.push(...candidates.sort((one, other) => load(one) - load(other)).slice(0, 1));
+  }
+  return sample;
+}
+
 describe('the fault matrix', () => {
   const folders = readdirSync(join(import.meta.dirname, '../../../lib/backends'), { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
@@ -41,12 +53,18 @@ describe('the fault matrix', () => {
     expect(CELLS.length).toBeGreaterThanOrEqual(117);
   });
 
+  it('has every fault and every backend in its sample', () => {
+    expect(new Set(sampleCells().map(({ fault }) => fault))).toEqual(new Set(FAULTS));
+    expect(new Set(sampleCells().map(({ letter }) => letter))).toEqual(new Set(Object.keys(WORLDS)));
+  });
+
   it(
     '[6, 14, 16, 21, 22, 24, 25, 33, 37, 47] breaks no promise in any of its cells',
     async () => {
       const seed = Date.now() % 1_000_000;
-      const runs: Run[] = await play({ cells: CELLS, runs: 1, first: DAY, seed });
-      expect(runs).toHaveLength(CELLS.length);
+      const cells = IS_SAMPLED ? sampleCells() : CELLS;
+      const runs: Run[] = await play({ cells, runs: 1, first: DAY, seed });
+      expect(runs).toHaveLength(cells.length);
       const unsafe = runs.flatMap((run) =>
         run.violations.filter((text) => SAFETY.test(text)).map((text) => `${run.cell.name}: ${text}`),
       );

@@ -161,12 +161,3 @@ test('every contestant has figures in every kind of discipline, or a reason, and
   expect(figure('zookeeper-herd', 'interlock, recipe: simple', 'watch events')).toBeGreaterThan(1);
   for (const name of renewals) expect(figure(name, 'interlock', 'lost')).toBe(0);
 }, 1_200_000);
-
-test('one can choose, sees it as a table, and nothing is written', async () => {
-  const output = await bench('--quick', '--only', 'sequential,interlock,bare');
-
-  const firsts = output.split('\n').map((line) => line.trim().split(/\s{2,}/, 1)[0]);
-  expect(firsts.filter((first) => everybody.includes(first ?? ''))).toEqual(['interlock', 'bare']);
-  expect(output).toMatch(/(PASS|miss) {2}one caller, × bare: \d/);
-  expect(output).not.toContain('written to');
-});

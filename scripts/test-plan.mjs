@@ -1,0 +1,112 @@
+/** Assigns each test file to a tier and a Jest run, and finds its prerequisites. A new file runs in CI by default. */
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import picomatch from 'picomatch';
+import { root } from './run.mjs';
+
+/** @typedef {'quick' | 'ci' | 'exhaustive'} Tier */
+/** @typedef {import('./prerequisites.mjs').Name} Prerequisite */
+
+/** @param {string[]} globs paths without `.spec.ts` */
+const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}.spec.ts`));
+
+/** Units, application behaviour, and the contract of each backend. */
+const isQuick = matcher(
+  'lib/**/*',
+  'test/*',
+  'test/{memory,scheduling,testing}/*',
+  'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd}',
+  'test/core/!(nth-call|soak)',
+  'test/docs/!(snippets)',
+  'test/e2e/!(closed-client|health-in-trouble)',
+  'test/leadership/!(processes)',
+);
+
+const isExhaustive = matcher(
+  // a suite that CI runs, on another topology, driver, backend or setting
+  'test/conformance/{mysql,postgres,redlock,zookeeper,etcd}-locks*',
+  'test/conformance/{latches,signals,node}-redis-{cluster,sentinel}',
+  'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
+  'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
+  'test/redis/{failover-*,node-redis-cluster}',
+  // scale and duration
+  'test/{console/load,core/soak,redis/scale,redis/line-cost,sql/many-holders,postgres/open-snapshot}',
+  // tests of the test tools and benchmarks
+  'test/{faults/matrix/mutants,faults/simulator/simulator,sql/mutants,redis/*-world}',
+  'test/bench/{against,all-scenarios}',
+  // demos that repeat one scenario on each backend
+  'test/sample/{ticket-shop,nightly-report}',
+);
+
+/** The selection that CI repeats with Nest 11 and the older Redis drivers. */
+const isInNest11Ci = matcher('test/e2e/!(closed-client|flood|telemetry-servers)', 'test/conformance/redis');
+
+const needsTwoWorkers = matcher('test/{bench,sample,faults/simulator}/*');
+const needsBothCores = matcher(
+  'test/faults/matrix/{matrix,mutants}',
+  'test/leadership/processes',
+  'test/redis/failover-*',
+);
+
+/**
+ * @param {string} project
+ * @param {string} file relative to the repository root
+ * @returns {Tier}
+ */
+export function tierOf(project, file) {
+  if (project === 'nest-11') return isInNest11Ci(file) ? 'ci' : 'exhaustive';
+  if (isQuick(file)) return 'quick';
+  return isExhaustive(file) ? 'exhaustive' : 'ci';
+}
+
+/**
+ * How many files may run concurrently with this one, itself included. Most tests mainly wait for servers and timers.
+ * @param {string} file
+ */
+export function workersFor(file) {
+  if (needsBothCores(file)) return 1;
+  return needsTwoWorkers(file) ? 2 : 3;
+}
+
+/** @type {readonly [RegExp, ...Prerequisite[]][]} */
+const PREREQUISITES = [
+  [/^test\/support\/redis-server/, 'redis'],
+  [/^test\/support\/valkey-server/, 'valkey'],
+  [/^test\/support\/postgres-server/, 'postgres'],
+  [/^test\/support\/pgbouncer/, 'pgbouncer'],
+  [/^test\/support\/mariadb-server/, 'mariadb'],
+  [/^test\/support\/zookeeper-server/, 'zookeeper'],
+  [/^test\/support\/etcd-server/, 'etcd'],
+  [/^test\/support\/browser/, 'chromium'],
+  [/^test\/support\/clock-shim/, 'compiler'],
+  [/^test\/(companions\/|docs\/snippets)/, 'companions'],
+  [/^test\/bench\//, 'bench'],
+  // these start their servers in child processes
+  [
+    /^test\/(bench\/|sample\/|faults\/matrix\/mutants\.spec)/,
+    'redis',
+    'postgres',
+    'mariadb',
+    'zookeeper',
+    'etcd',
+  ],
+];
+
+/**
+ * Derived from the support modules that a test file imports, directly or not.
+ * @param {string} file relative to the repository root
+ * @returns {Prerequisite[]}
+ */
+export function prerequisitesOf(file) {
+  const modules = new Set([file]);
+  for (const module of modules) {
+    const source = readFileSync(join(root, module), 'utf8');
+    for (const [, path] of source.matchAll(/^(?:import|export) (?!type )[^;']*'(\.[^']+)\.js';/gm)) {
+      const imported = relative(root, join(root, dirname(module), `${path}.ts`));
+      if (!imported.startsWith('lib/') && existsSync(join(root, imported))) modules.add(imported);
+    }
+  }
+  return PREREQUISITES.flatMap(([pattern, ...names]) =>
+    [...modules].some((module) => pattern.test(module)) ? names : [],
+  );
+}

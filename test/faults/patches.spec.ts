@@ -1,0 +1,15 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from '@jest/globals';
+import { root } from '../../scripts/run.mjs';
+import { MUTANTS as MATRIX } from './matrix/mutants.js';
+import { HARMLESS, MUTANTS as SIMULATOR } from './simulator/mutants.js';
+
+// The mutants themselves run only in `npm run test:all`; this notices when a refactoring breaks one.
+it.each(
+  [...MATRIX, ...SIMULATOR, ...HARMLESS].flatMap(({ name, patches = [] }) =>
+    patches.map((patch) => ({ name, ...patch })),
+  ),
+)('the mutant "$name" matches $file exactly once', ({ file, find }) => {
+  expect(readFileSync(join(root, 'lib', file), 'utf8').split(find).length - 1).toBe(1);
+});

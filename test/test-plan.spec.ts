@@ -1,0 +1,21 @@
+import { readdirSync } from 'node:fs';
+import { expect, it } from '@jest/globals';
+import { prerequisitesOf, tierOf } from '../scripts/test-plan.mjs';
+
+it('finds the servers that a test starts through its support modules', () => {
+  expect(prerequisitesOf('test/conformance/redlock.spec.ts')).toEqual(['redis']);
+  expect(prerequisitesOf('test/conformance/memory.spec.ts')).toEqual([]);
+});
+
+it('runs a new test file in CI', () => {
+  expect(tierOf('nest-12', 'test/new-feature/new.spec.ts')).toBe('ci');
+});
+
+it('needs only the five basic servers for npm test', () => {
+  const quick = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' })
+    .map((name) => `test/${name}`)
+    .filter((file) => tierOf('nest-12', file) === 'quick');
+  expect(new Set(quick.flatMap(prerequisitesOf))).toEqual(
+    new Set(['redis', 'postgres', 'mariadb', 'zookeeper', 'etcd']),
+  );
+});
