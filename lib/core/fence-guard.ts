@@ -3,6 +3,7 @@ import { LockConfigurationError, LockError, show, quote } from '../seam/errors.j
 /** A write came with a fence that is older than one already seen: its holder lost the lock. */
 export class StaleFenceError extends LockError {
   static override readonly kind = 'StaleFenceError';
+  static override readonly defaultCode: string = 'STALE_FENCE';
   /** That of the write. */
   readonly fence: bigint;
   /** The newest that was seen for the key. */

@@ -3,6 +3,7 @@ import { LockError } from '../seam/errors.js';
 /** There was no room for what was to be pushed; nothing of it was added. */
 export class QueueFullError extends LockError {
   static override readonly kind = 'QueueFullError';
+  static override readonly defaultCode: string = 'QUEUE_FULL';
   readonly queue: string;
 
   constructor(queue: string, maxLength: number) {

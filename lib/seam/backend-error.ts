@@ -11,6 +11,7 @@ export type Certainty = 'denied' | 'unknown';
 /** What may be known of a {@link BackendError} beside its message. */
 export interface BackendErrorOptions {
   readonly cause?: unknown;
+  readonly code?: string | undefined;
   readonly said?: string | undefined;
   readonly isFinal?: true | undefined;
   readonly node?: string | undefined;
@@ -19,6 +20,11 @@ export interface BackendErrorOptions {
 /** The only error that a method of a {@link LockBackend} may reject with. */
 export class BackendError extends Error {
   override readonly name = 'BackendError';
+  /**
+   * Stable identifier of the cause, such as `BACKEND_UNREACHABLE`. Defaults to `BACKEND_DENIED` or
+   * `BACKEND_OUTCOME_UNKNOWN`, according to `certainty`.
+   */
+  declare readonly code: string;
   /** What it says about the server's state. */
   readonly certainty: Certainty;
   /** Whether no repetition can ever succeed, because whatever led to the server is gone for good. */
@@ -34,6 +40,9 @@ export class BackendError extends Error {
   constructor(message: string, certainty: Certainty, options: BackendErrorOptions = {}) {
     super(message, options);
     this.certainty = certainty;
+    // A subclass may define `code` on its prototype, possibly as a getter without a setter.
+    if (!Reflect.has(this, 'code'))
+      this.code = options.code ?? (certainty === 'denied' ? 'BACKEND_DENIED' : 'BACKEND_OUTCOME_UNKNOWN');
     for (const name of ['isFinal', 'said', 'node'] as const)
       if (options[name] !== undefined) Object.defineProperty(this, name, { value: options[name] });
   }

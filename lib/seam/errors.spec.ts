@@ -12,5 +12,7 @@ it.each([
 
 it('and what is there', () => {
   const error = new LockTimeoutError('busy', { key: 'k', waitedMs: 0, holder: 'h', expiresInMs: 7 });
-  expect(inspect(error)).toMatch(/\{\s*key: 'k',\s*waitedMs: 0,\s*holder: 'h',\s*expiresInMs: 7\s*\}$/);
+  expect(inspect(error)).toMatch(
+    /\{\s*code: 'LOCK_TIMEOUT',\s*key: 'k',\s*waitedMs: 0,\s*holder: 'h',\s*expiresInMs: 7\s*\}$/,
+  );
 });

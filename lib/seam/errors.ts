@@ -8,13 +8,22 @@ const LINEAGE = Symbol.for('nestjs-interlock.error.lineage');
 export class LockError extends Error {
   /** Stable through minification, and what `instanceof` goes by. */
   static readonly kind: string = 'LockError';
+  /** The `code` of errors of this class, unless the constructor receives a more specific one. */
+  static readonly defaultCode: string = 'LOCK_ERROR';
 
+  /** Stable identifier of the cause, such as `LOCK_TIMEOUT`. Match on this rather than on the message. */
+  declare readonly code: string;
   /** The key in question, as the caller wrote it; the first of several. */
   declare readonly key: string | undefined;
 
-  constructor(message: string, details: { key?: string | undefined; cause?: unknown } = {}) {
+  constructor(
+    message: string,
+    details: { key?: string | undefined; cause?: unknown; code?: string | undefined } = {},
+  ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.name = new.target.kind;
+    // A subclass may define `code` on its prototype, possibly as a getter without a setter.
+    if (!Reflect.has(this, 'code')) this.code = details.code ?? new.target.defaultCode;
     // what is not there is not printed either
     if (details.key !== undefined) this.key = details.key;
     const lineage: string[] = [];
@@ -39,6 +48,7 @@ function isKind(value: unknown): value is { kind: string } {
 /** The key was not to be had within the wait. */
 export class LockTimeoutError extends LockError {
   static override readonly kind = 'LockTimeoutError';
+  static override readonly defaultCode: string = 'LOCK_TIMEOUT';
   /** How long the caller waited, in whole milliseconds. */
   readonly waitedMs: number;
   /** The owner in the way, when the server said so. Its first part is the holder's identity. */
@@ -48,7 +58,13 @@ export class LockTimeoutError extends LockError {
 
   constructor(
     message: string,
-    details: { key: string; waitedMs: number; holder?: string | undefined; expiresInMs?: number | undefined },
+    details: {
+      key: string;
+      waitedMs: number;
+      holder?: string | undefined;
+      expiresInMs?: number | undefined;
+      code?: string | undefined;
+    },
   ) {
     super(message, details);
     this.waitedMs = details.waitedMs;
@@ -66,12 +82,16 @@ export type LossReason = 'gone' | 'silent' | 'shutdown';
 /** A lock that was held is not held any more, though nobody released it. Also the reason of `lease.signal`. */
 export class LockLostError extends LockError {
   static override readonly kind = 'LockLostError';
+  static override readonly defaultCode: string = 'LOCK_LOST';
   /** How it was noticed. */
   readonly reason: LossReason;
   /** The fence that is stale now. */
   readonly fence: bigint;
 
-  constructor(message: string, details: { key: string; reason: LossReason; fence: bigint }) {
+  constructor(
+    message: string,
+    details: { key: string; reason: LossReason; fence: bigint; code?: string | undefined },
+  ) {
     super(message, details);
     this.reason = details.reason;
     this.fence = details.fence;
@@ -81,16 +101,19 @@ export class LockLostError extends LockError {
 /** The lock server did not do, or did not confirm, what it was asked. When that was an acquisition, nothing guarded has run. */
 export class LockUnavailableError extends LockError {
   static override readonly kind = 'LockUnavailableError';
+  static override readonly defaultCode: string = 'LOCK_UNAVAILABLE';
 }
 
 /** A key, or a key template with its arguments, that cannot name a lock. */
 export class LockKeyError extends LockError {
   static override readonly kind = 'LockKeyError';
+  static override readonly defaultCode: string = 'LOCK_KEY_INVALID';
 }
 
 /** An option, a decorator or a module that is set up wrongly. */
 export class LockConfigurationError extends LockError {
   static override readonly kind = 'LockConfigurationError';
+  static override readonly defaultCode: string = 'LOCK_CONFIGURATION';
 }
 
 /** Who leads a group, as its lock says. */
@@ -106,13 +129,17 @@ export interface LeaderInfo {
 /** This process does not lead the group, or not any more. */
 export class NotLeaderError extends LockError {
   static override readonly kind = 'NotLeaderError';
+  static override readonly defaultCode: string = 'NOT_LEADER';
   /** The group that it does not lead. */
   readonly group: string;
   /** Who does, where that was known. */
   declare readonly leader: LeaderInfo | undefined;
 
-  constructor(message: string, details: { group: string; leader?: LeaderInfo | undefined; cause?: unknown }) {
-    super(message, { key: `leader:${details.group}`, cause: details.cause });
+  constructor(
+    message: string,
+    details: { group: string; leader?: LeaderInfo | undefined; cause?: unknown; code?: string | undefined },
+  ) {
+    super(message, { key: `leader:${details.group}`, cause: details.cause, code: details.code });
     this.group = details.group;
     if (details.leader) this.leader = details.leader;
   }
