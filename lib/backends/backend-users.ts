@@ -18,7 +18,7 @@ export class BackendUsers {
    */
   constructor(
     private readonly backend: string,
-    private readonly advice = `call ${backend}() once for each of them`,
+    private readonly advice = `call ${backend}() once per service`,
   ) {}
 
   /** Whoever came first of those who are here; undefined without any. */
@@ -50,7 +50,7 @@ export class BackendUsers {
     const first = this.first?.clock;
     if (first && first !== context.clock && Math.abs(first.now() - context.clock.now()) > CLOCK_GRAIN_MS) {
       throw new BackendError(
-        `One ${this.backend}() backend was given to two services whose clocks differ; ${this.advice}.`,
+        `One ${this.backend}() backend is shared by two services with different clocks; ${this.advice}.`,
         'denied',
       );
     }

@@ -7,6 +7,6 @@ import { BackendError } from '../seam/backend-error.js';
  * @param what what was attempted, as in "release lock:a"
  */
 export function closedClient(server: string, what: string, cause: unknown): BackendError {
-  const message = `${server} did not ${what}: the application has closed the client that it gave to the locks. Close it in onApplicationShutdown, not before.`;
-  return new BackendError(message, 'denied', { cause, isFinal: true });
+  const message = `${server} did not ${what}: the application has closed the client that the locks use. Close it in onApplicationShutdown, not before.`;
+  return new BackendError(message, 'denied', { cause, code: 'BACKEND_CLIENT_CLOSED', isFinal: true });
 }

@@ -14,7 +14,7 @@ export function checkTarget(call: string, example: string, given: readonly unkno
   if (given.length === 0 || (typeof target === 'object' && target !== null)) return;
   if (typeof target === 'string' && target.trim() !== '') return;
   throw new LockConfigurationError(
-    `${call}() was given ${show(target)} for its address: see that the setting it comes from is there, and give a URL like '${example}', options or a client.`,
+    `${call}() received ${show(target)} as its address; check that the setting is defined, and pass a URL such as '${example}', options or a client.`,
   );
 }
 
@@ -26,6 +26,6 @@ export function checkTarget(call: string, example: string, given: readonly unkno
  */
 export function refuseTarget(call: string, what: string): never {
   throw new LockConfigurationError(
-    `${call}() was given ${what}, and the locks need a pool: steps go side by side, to one server. Give a pool to the primary, its URL or its options.`,
+    `${call}() received ${what}, but locks need a pool to send concurrent requests to one server. Pass a pool, URL or options for the primary.`,
   );
 }

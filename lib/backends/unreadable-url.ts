@@ -1,4 +1,5 @@
 import { BackendError } from '../seam/backend-error.js';
+import { addressOption } from './remedies.js';
 
 /**
  * What a client says of a URL that it cannot read carries that URL, with the password in it; so this takes its place.
@@ -12,7 +13,8 @@ export function unreadableUrl(call: string, example: string, reason: unknown): B
   const { code, name } = reason as { readonly code?: unknown; readonly name?: unknown };
   if (code !== 'ERR_INVALID_URL' && name !== 'URIError') return undefined;
   return new BackendError(
-    `The URL given to ${call}() cannot be read: write it like ${example}, and signs like # / ? @ % in a password by encodeURIComponent().`,
+    `Cannot parse ${addressOption(call)}: use the form ${example}, and escape characters such as # / ? @ % in the password with encodeURIComponent().`,
     'denied',
+    { code: 'BACKEND_URL_INVALID' },
   );
 }

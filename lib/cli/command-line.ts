@@ -49,39 +49,41 @@ export class WrongUsage extends Error {}
 
 export const USAGE = `nestjs-interlock <command> [options]
 
-  ls [PREFIX]           the keys that are held or waited for
-  inspect KEY           who holds a key, until when, with which fence, and how many wait
-  release KEY           takes a key from its holder, who is told; asks before it does
-  watch [PREFIX]        tells what changes, until it is interrupted
-  jobs                  the guarded jobs: when they run, who has them, and what became of the last run
-  runs JOB              the last runs of a job, and its last failures
-  trigger JOB           has a job run once, now, on a replica that has it
-  pause JOB             no replica begins a run of it, until
-  resume JOB              it is taken up again
-  cancel RUN            tells a run to stop, by its id
-  doctor                connects, asks every server, takes locks and gives them back
-  console               serves a web page to this machine that shows everything on the server
-  sql DATABASE          the SQL that makes the tables: postgres, mysql or mariadb;
-                          with --url only what is missing there
+  ls [PREFIX]           List locks that have holders or waiters
+  inspect KEY           Show the holders, expiry, fencing tokens and waiter count of a lock
+  release KEY           Force-release a lock after confirmation and notify its holder
+  watch [PREFIX]        Print lock changes until interrupted
+  jobs                  List guarded jobs with their schedule, replicas and last outcome
+  runs JOB              List recent runs and failures of a job
+  trigger JOB           Run a job once, now, on a replica that has registered it
+  pause JOB             Stop all replicas from starting new runs of a job
+  resume JOB            Resume a paused job
+  cancel RUN            Signal the run with this ID to stop
+  doctor                Check the connection, every server, locking and handoff
+  console               Serve the web console on localhost
+  sql DATABASE          Print the migration SQL for postgres, mysql or mariadb;
+                          with --url, only the changes that database needs
 
-  --url URL             where the locks are; default: the variable INTERLOCK_URL
+  --url URL             Lock server URL; default: $INTERLOCK_URL
                           redis://[user:password@]host[:port][/db]   rediss:// with TLS
                           redis+sentinel://[user:password@]host:port,host:port/NAME
                           redis+cluster://[user:password@]host:port,host:port
                           redis+redlock://[user:password@]host:port,host:port,host:port[/db]
                           postgres://[user:password@]host[:port]/database
                           mysql://[user:password@]host[:port]/database, also for MariaDB
-  --prefix PREFIX       that of the LockModule; default: interlock
-  --schema SCHEMA       where the tables are, as given to postgres() or mysql(); also for \`sql\`
-  --name NAME           what their names begin with, likewise; default: interlock
-  --json                for programs; \`watch\` writes a line of JSON for each change
-  --yes                 \`release\` does not ask
-  --interval DURATION   how often \`watch\` looks; default: 1s
-  --for DURATION        when \`watch\` or \`console\` ends by itself
-  --port PORT           where \`console\` listens, 0 for any that is free; default: 4680
-  --write               people may step in by \`console\`: release, pause, run, cancel
-  -h, --help            this text
-  -v, --version         of this package`;
+                          zookeeper://[user:password@]host:port,host:port[/path]
+                          etcd://[user:password@]host:port,host:port[/folder]  etcds:// with TLS
+  --prefix PREFIX       Key prefix of the LockModule; default: interlock
+  --schema SCHEMA       Schema of the tables, as passed to postgres() or mysql(); also for \`sql\`
+  --name NAME           Prefix of the table names, also for \`sql\`; default: interlock
+  --json                Print JSON; \`watch\` prints one line per change
+  --yes                 Skip the confirmation of \`release\`
+  --interval DURATION   Poll interval of \`watch\`; default: 1s
+  --for DURATION        Stop \`watch\` or \`console\` after this time
+  --port PORT           Port of \`console\`, 0 for any free port; default: 4680
+  --write               Enable admin actions in \`console\`: release, pause, run, cancel
+  -h, --help            Show this help
+  -v, --version         Show the package version`;
 
 /** Which commands take something behind them, and whether they need it. */
 const SUBJECTS: Readonly<
@@ -126,10 +128,10 @@ export function parseCommandLine(
   const [command, subject, ...more] = positionals;
   if (values.help || command === 'help') return 'help';
   if (values.version) return 'version';
-  if (command === undefined) throw new WrongUsage('Say what to do.');
+  if (command === undefined) throw new WrongUsage('Missing command.');
   const name = COMMAND_NAMES.find((known) => known === command);
   if (!name)
-    throw new WrongUsage(`There is no command ${show(command)}; there are ${COMMAND_NAMES.join(', ')}.`);
+    throw new WrongUsage(`Unknown command ${show(command)}; valid commands: ${COMMAND_NAMES.join(', ')}.`);
   checkSubject(name, subject, more);
   return {
     command: name,
@@ -153,7 +155,7 @@ export function parseCommandLine(
 function portOf(text: string): number {
   const port = /^\d{1,5}$/.test(text) ? Number(text) : Infinity;
   if (port < 65_536) return port;
-  throw new WrongUsage(`--port is ${show(text)}; give a number from 0 to 65535.`);
+  throw new WrongUsage(`--port is ${show(text)}; use a number from 0 to 65535.`);
 }
 
 type Parsed = ReturnType<typeof parseArgs<{ options: typeof OPTIONS; allowPositionals: true }>>;
@@ -168,9 +170,10 @@ function parse(args: readonly string[]): Parsed {
 
 function checkSubject(command: CommandName, subject: string | undefined, more: readonly string[]): void {
   const wanted = SUBJECTS[command];
-  if (!wanted && subject !== undefined) throw new WrongUsage(`${command} takes nothing but options.`);
+  if (!wanted && subject !== undefined) throw new WrongUsage(`${command} takes no arguments.`);
   if (wanted?.isNeeded && !subject) throw new WrongUsage(`${command} needs a ${wanted.what}.`);
-  if (more.length > 0) throw new WrongUsage(`${command} takes one ${wanted?.what ?? 'word'}, not several.`);
+  if (more.length > 0)
+    throw new WrongUsage(`${command} takes one ${wanted?.what ?? 'argument'}, not several.`);
 }
 
 /** Of keys, and also where somebody puts a `*` behind it, as for files; no key has one in it. */
@@ -178,7 +181,7 @@ function beginningOf(command: CommandName, subject: string | undefined): string 
   const beginning = subject?.replace(/\*+$/, '');
   if (!beginning?.includes('*')) return beginning;
   throw new WrongUsage(
-    `${command} takes what keys begin with, as in "seat:" or "seat:*", and no pattern like ${show(subject)}.`,
+    `${command} takes a key prefix, such as "seat:" or "seat:*", not a pattern like ${show(subject)}.`,
   );
 }
 

@@ -76,8 +76,8 @@ async function ls(locks: Locks, call: CommandCall, console: Console): Promise<nu
   console.say(found, () =>
     found.length === 0
       ? subject
-        ? `Nothing that begins with ${quote(subject)} is held or waited for under the prefix "${prefix}".`
-        : `Nothing is held, and nobody waits, under the prefix "${prefix}".`
+        ? `No locks starting with ${quote(subject)} have holders or waiters under the prefix "${prefix}".`
+        : `No locks have holders or waiters under the prefix "${prefix}".`
       : table(
           ['KEY', 'MODE', 'HELD BY', 'FENCE', 'EXPIRES IN', 'WAITING PROCESSES'],
           found.map((snapshot) => [
@@ -93,21 +93,20 @@ async function ls(locks: Locks, call: CommandCall, console: Console): Promise<nu
 
 async function inspect(locks: Locks, key: string, console: Console): Promise<number> {
   const snapshot = await locks.inspect(key);
-  console.say(snapshot, () =>
-    snapshot ? describe(snapshot) : `Nobody holds ${quote(key)}, and nobody waits for it.`,
-  );
+  console.say(snapshot, () => (snapshot ? describe(snapshot) : `${quote(key)} has no holders or waiters.`));
   return snapshot ? 0 : 1;
 }
 
 async function release(locks: Locks, key: string, yes: boolean, console: Console): Promise<number> {
   const snapshot = await locks.inspect(key);
   if (!snapshot || snapshot.holders.length === 0) {
-    console.say({ key, released: false }, () => `Nobody holds ${quote(key)}.`);
+    console.say({ key, released: false }, () => `${quote(key)} is not held.`);
     return 1;
   }
   if (!yes) {
     console.note(describe(snapshot));
-    const question = `Take it away? The holder is told, but work that is under way may go on beside the next one.`;
+    const question =
+      'Force-release this lock? The holder is notified, but its work may continue concurrently with the next holder.';
     if (!(await console.confirm(question))) {
       console.say({ key, released: false }, () => 'Nothing was released.');
       return 1;
@@ -115,7 +114,7 @@ async function release(locks: Locks, key: string, yes: boolean, console: Console
   }
   const released = await locks.forceRelease(key);
   console.say({ key, released }, () =>
-    released ? `${quote(key)} was released.` : `Nobody holds ${quote(key)} any more.`,
+    released ? `${quote(key)} was released.` : `${quote(key)} is no longer held.`,
   );
   return released ? 0 : 1;
 }
@@ -123,7 +122,7 @@ async function release(locks: Locks, key: string, yes: boolean, console: Console
 function describe(snapshot: LockSnapshot): string {
   const { key, holders, waiting } = snapshot;
   const lines = [`${oneLine(key)}  ${modeText(snapshot)}  ${waitingText(waiting)}`];
-  if (holders.length === 0) return `${lines.join('')}\nNobody holds it at the moment.`;
+  if (holders.length === 0) return `${lines.join('')}\nNo current holder.`;
   const rows = holders.map((holder) => [
     identityOf(holder.owner),
     stateOf(holder),
@@ -132,12 +131,12 @@ function describe(snapshot: LockSnapshot): string {
     msText(holder.expiresInMs),
     holder.owner,
   ]);
-  return `${lines.join('')}\n${table(['HELD BY', 'STATE', 'TAKES', 'FENCE', 'EXPIRES IN', 'OWNER'], rows)}`;
+  return `${lines.join('')}\n${table(['HELD BY', 'STATE', 'PERMITS', 'FENCE', 'EXPIRES IN', 'OWNER'], rows)}`;
 }
 
 function holderCells({ holders }: LockSnapshot): [string, string, string] {
   const [first, ...more] = holders;
-  if (!first) return ['nobody', '', ''];
+  if (!first) return ['none', '', ''];
   const others = more.length > 0 ? ` and ${more.length} more` : '';
   return [`${identityOf(first.owner)}${others}`, `${first.fence}`, msText(first.expiresInMs)];
 }

@@ -1,7 +1,7 @@
 import type { Locks } from '../core/locks.js';
 import { systemClock } from '../seam/clock.js';
 import { msText, type Console } from './console.js';
-import { inOwnWords } from './own-words.js';
+import { withHints } from './error-hints.js';
 
 const WAIT_MS = 5_000;
 
@@ -32,7 +32,7 @@ export async function doctor(
   const started = await examine('start', find, async () => {
     const reports: string[] = [];
     const listening = locks.events$.subscribe((event) => {
-      if (event.type === 'backend-error') reports.push(inOwnWords(event.error));
+      if (event.type === 'backend-error') reports.push(withHints(event.error));
     });
     await locks.start();
     listening.unsubscribe();
@@ -43,7 +43,7 @@ export async function doctor(
     await askServers(locks, find);
     await examine('lock', find, () => takeOne(locks));
     await examine('hand-off', find, () => handOn(locks));
-    const others = await warnings().catch((error: unknown) => [inOwnWords(error)]);
+    const others = await warnings().catch((error: unknown) => [withHints(error)]);
     for (const says of others) find({ check: 'database', result: 'warning', says });
   }
   const isWell = findings.every(({ result }) => result !== 'wrong');
@@ -63,7 +63,7 @@ async function examine(
     find({ check, result: 'well', says: `${says} (${msText(ms)})`, ms });
     return true;
   } catch (error) {
-    find({ check, result: 'wrong', says: inOwnWords(error) });
+    find({ check, result: 'wrong', says: withHints(error) });
     return false;
   }
 }
@@ -71,7 +71,7 @@ async function examine(
 async function askServers(locks: Locks, find: (finding: Finding) => void): Promise<void> {
   const health = await locks.health({ timeout: '2s' });
   for (const { node, role, state, latencyMs, version, spare, error } of health.nodes) {
-    const why = error === undefined ? 'it did not say why' : inOwnWords(new Error(error));
+    const why = error === undefined ? 'no reason reported' : withHints(error);
     const what = [node, role, version].filter(Boolean).join('  ');
     if (state === 'up') {
       const took = latencyMs === undefined ? '' : ` (${msText(latencyMs)})`;
@@ -93,8 +93,8 @@ async function askServers(locks: Locks, find: (finding: Finding) => void): Promi
 async function takeOne(locks: Locks): Promise<string> {
   const lease = await locks.acquire(`doctor:${process.pid}`, { wait: 0, ttl: '10s' });
   const wasHeld = await lease.release();
-  if (!wasHeld) throw new Error('A lock was granted, and was not ours when it was given back.');
-  return `took a lock and gave it back, fence ${lease.fence}`;
+  if (!wasHeld) throw new Error('The test lock was acquired, but was lost before its release.');
+  return `acquired and released a lock, fencing token ${lease.fence}`;
 }
 
 /** Somebody who waits has to be woken, and not only find out by asking again. */
@@ -115,6 +115,7 @@ async function handOn(locks: Locks): Promise<string> {
   const lease = await second;
   const tookMs = systemClock.now() - releasedAtMs;
   await lease.release();
-  if (lease.fence <= first.fence) throw new Error(`The fence fell from ${first.fence} to ${lease.fence}.`);
-  return `handed a lock on to one who waited, ${msText(tookMs)} after its release`;
+  if (lease.fence <= first.fence)
+    throw new Error(`The fencing token did not increase: ${first.fence} was followed by ${lease.fence}.`);
+  return `handed a lock to a waiter ${msText(tookMs)} after its release`;
 }

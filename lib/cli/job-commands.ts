@@ -11,7 +11,7 @@ export async function listJobs(jobs: JobRecords, console: Console): Promise<numb
     found.length === 0
       ? 'No replica has recorded a job under this prefix.'
       : table(
-          ['JOB', 'PATTERN', 'TIME ZONE', 'NEXT', 'STATE', 'REPLICAS', 'LAST RUN', 'CAME TO'],
+          ['JOB', 'PATTERN', 'TIME ZONE', 'NEXT', 'STATE', 'REPLICAS', 'LAST RUN', 'OUTCOME'],
           found.map(({ job, pattern, timeZone = '', nextTick, pausedBy, replicas, last }) => [
             job,
             pattern,
@@ -31,9 +31,9 @@ export async function listRuns(jobs: JobRecords, job: string, console: Console):
   const runs = await jobs.runs(job, { limit: 100 });
   console.say(runs, () =>
     runs.length === 0
-      ? `Nothing is recorded of ${quote(job)} yet.`
+      ? `No runs of ${quote(job)} are recorded yet.`
       : table(
-          ['RUN', 'CAUSE', 'STARTED', 'TOOK', 'CAME TO', 'REPLICA', 'ERROR'],
+          ['RUN', 'CAUSE', 'STARTED', 'DURATION', 'OUTCOME', 'REPLICA', 'ERROR'],
           runs.map((run) => [
             run.id,
             run.by === undefined ? run.cause : `${run.cause} by ${run.by}`,
@@ -59,25 +59,27 @@ export async function step(
       const run = await jobs.trigger(subject);
       console.say(
         { job: subject, run },
-        () => `A replica that has ${subject} runs it within seconds: ${run}`,
+        () => `Triggered ${subject}; a replica will run it within seconds: ${run}`,
       );
       return 0;
     }
     case 'pause':
       await jobs.pause(subject);
-      console.say(
-        { job: subject, paused: true },
-        () => `No replica begins a run of ${subject} from here on.`,
-      );
+      console.say({ job: subject, paused: true }, () => `Paused ${subject}; no new runs will start.`);
       return 0;
     case 'resume':
       await jobs.resume(subject);
-      console.say({ job: subject, paused: false }, () => `${subject} runs again from its next tick on.`);
+      console.say(
+        { job: subject, paused: false },
+        () => `Resumed ${subject}; it runs again from its next tick.`,
+      );
       return 0;
     case 'cancel': {
       const cancelled = await jobs.cancel(subject);
       console.say({ run: subject, cancelled }, () =>
-        cancelled ? 'The run is told to stop within seconds.' : 'That run has ended.',
+        cancelled
+          ? 'Cancellation requested; the run will be signalled within seconds.'
+          : 'That run has already ended.',
       );
       return cancelled ? 0 : 1;
     }

@@ -86,22 +86,22 @@ function schemeOf(url: string): string {
 /** @throws WrongUsage when no backend has such addresses */
 export function backendAt(url: string | undefined, tables: Tables): Promise<LockBackend> {
   if (url === undefined) {
-    throw new WrongUsage(
-      'Say where the locks are: --url redis://localhost:6379, or the variable INTERLOCK_URL.',
-    );
+    throw new WrongUsage('Missing server URL: pass --url redis://localhost:6379, or set INTERLOCK_URL.');
   }
   const scheme = schemeOf(url);
   if (scheme === 'memory') {
-    throw new WrongUsage('Locks in the memory of a process can be seen in that process alone.');
+    throw new WrongUsage('In-memory locks are only visible inside their own process.');
   }
   const make = MAKERS[scheme];
   // not the URL itself: there may be a password in it
   if (!make)
-    throw new WrongUsage(`No locks are at "${scheme}:"; there are ${Object.keys(MAKERS).join(', ')}.`);
+    throw new WrongUsage(
+      `Unsupported URL scheme "${scheme}:"; supported schemes: ${Object.keys(MAKERS).join(', ')}.`,
+    );
   const [misplaced] = DATABASES.has(make) ? [] : Object.keys(tables);
   if (misplaced !== undefined)
     throw new WrongUsage(
-      `--${misplaced} is for databases; on ${PROPER_NAMES.get(make) ?? 'Redis'} the --prefix says which locks are meant.`,
+      `--${misplaced} applies only to SQL databases; on ${PROPER_NAMES.get(make) ?? 'Redis'}, use --prefix to select the locks.`,
     );
   return make(url, tables);
 }
@@ -113,10 +113,12 @@ export function backendAt(url: string | undefined, tables: Tables): Promise<Lock
 export async function migrationOf(database: string, tables: Tables, url?: string): Promise<string> {
   const make = MIGRATIONS[database];
   if (!make)
-    throw new WrongUsage(`There is SQL for ${Object.keys(MIGRATIONS).join(', ')}, not for "${database}".`);
+    throw new WrongUsage(
+      `SQL is available for ${Object.keys(MIGRATIONS).join(', ')}, not for "${database}".`,
+    );
   const care = CARE[url === undefined ? database : schemeOf(url)];
   if (care === undefined || care !== CARE[database])
-    throw new WrongUsage(`The --url is of "${schemeOf(url ?? '')}:", not of ${database}.`);
+    throw new WrongUsage(`The --url scheme "${schemeOf(url ?? '')}:" does not match ${database}.`);
   const features = await featuresBesideLocks();
   const { differenceAt, featureName } = await care();
   if (url !== undefined) return differenceAt(url, tables, features);
@@ -148,7 +150,8 @@ interface Hosts {
 function hostsOf(url: string): Hosts {
   const [, scheme = '', credentials = '', hosts = '', path = ''] =
     /^(rediss?)\+\w+:\/\/([^@/]*@)?([^/]+)(?:\/(.*))?$/.exec(url) ?? [];
-  if (hosts === '') throw new WrongUsage('The URL names no host; write redis+cluster://host:port,host:port.');
+  if (hosts === '')
+    throw new WrongUsage('The URL has no host; use the form redis+cluster://host:port,host:port.');
   const [username, password] = credentials.slice(0, -1).split(':').map(decodeURIComponent);
   return { scheme, credentials, username, password, hosts: hosts.split(','), path };
 }
@@ -169,7 +172,7 @@ async function redlock(url: string): Promise<LockBackend> {
 async function sentinels(url: string): Promise<LockBackend> {
   const { scheme, username, password, hosts, path } = hostsOf(url);
   if (path === '')
-    throw new WrongUsage('Write what the Sentinels call the primary: redis+sentinel://host:port/NAME.');
+    throw new WrongUsage('The URL has no primary name; use the form redis+sentinel://host:port/NAME.');
   const { redis: make } = await import('../backends/redis/index.js');
   return make({
     sentinels: hosts.map((host) => {

@@ -3,7 +3,7 @@ import { VERSION } from '../seam/version.js';
 import { parseCommandLine, USAGE, WrongUsage } from './command-line.js';
 import { COMMANDS } from './commands.js';
 import { openConsole, type Terminal } from './console.js';
-import { inOwnWords } from './own-words.js';
+import { withHints } from './error-hints.js';
 
 /**
  * Does what somebody asked for at a terminal. Never rejects.
@@ -19,7 +19,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     }
     return await COMMANDS[call.command](call, openConsole(call.json, terminal));
   } catch (error) {
-    terminal.notes.write(`${printable(inOwnWords(error))}\n`);
+    terminal.notes.write(`${printable(withHints(error))}\n`);
     // what the settings of the locks would be comes from the command line
     if (!(error instanceof WrongUsage || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');

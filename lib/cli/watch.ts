@@ -5,7 +5,7 @@ import type { CommandCall } from './command-line.js';
 import { oneLine, type Console } from './console.js';
 import { Interruption } from './interruption.js';
 import { modeText, waitingText } from './mode-text.js';
-import { inOwnWords } from './own-words.js';
+import { withHints } from './error-hints.js';
 
 /** What there is to tell of one key. */
 interface Seen {
@@ -31,7 +31,7 @@ export async function watch(
       tell(before, now, console);
       before = now;
     } catch (error) {
-      console.note(inOwnWords(error));
+      console.note(withHints(error));
     }
     await pause(intervalMs, over.signal);
   } while (!over.signal.aborted);
@@ -71,7 +71,7 @@ function textOf(seen: Seen | undefined): string {
   if (!seen) return 'free';
   const { mode, holders, waiting } = seen;
   const list = holders.map(({ by, fence }) => `${by} (fence ${fence})`).join(', ');
-  return `${mode}  ${list === '' ? 'nobody' : `held by ${list}`}${waiting > 0 ? `  ${waitingText(waiting)}` : ''}`;
+  return `${mode}  ${list === '' ? 'no holder' : `held by ${list}`}${waiting > 0 ? `  ${waitingText(waiting)}` : ''}`;
 }
 
 function pause(ms: number, over: AbortSignal): Promise<void> {

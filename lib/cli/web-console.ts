@@ -17,7 +17,7 @@ export async function webConsole(
   const over = new Interruption();
   try {
     const { url, close } = await standAlone(backend, settings, { port, write });
-    console.say({ url, write }, () => `The console is at ${url}${write ? '' : ', to look at'}.`);
+    console.say({ url, write }, () => `The console is at ${url}${write ? '' : ' (read-only)'}.`);
     over.comeIn(forMs);
     if (!over.signal.aborted) await once(over.signal, 'abort');
     await close();

@@ -6,19 +6,19 @@ import type { LockService } from '../locks/lock.service.js';
 import { labelsOf, LockMetrics } from './lock-metrics.js';
 import { LockSpans } from './lock-spans.js';
 
-/** What is measured, and where it goes. */
+/** Options for lock metrics and traces. */
 export interface LockTelemetryOptions {
-  /** Default: the global one, as it is when the application starts. */
+  /** Default: the global provider at application startup. */
   readonly meterProvider?: MeterProvider;
-  /** Default: the global one. */
+  /** Default: the global provider. */
   readonly tracerProvider?: TracerProvider;
-  /** Whether there are metrics. Default true. */
+  /** Enables metrics. Default true. */
   readonly metrics?: boolean;
-  /** Whether there are spans. Default true. */
+  /** Enables spans. Default true. */
   readonly spans?: boolean;
-  /** Whether spans tell the keys as well as their pattern. Default false: keys may be somebody's. */
+  /** Records keys on spans as well as their pattern. Default false, because keys may contain personal data. */
   readonly keys?: boolean;
-  /** Whether each collection of metrics tells which servers are up, by way of `LockService.health()`. Default true. */
+  /** Reports server availability at each metrics collection, using `LockService.health()`. Default true. */
   readonly nodes?: boolean;
 }
 
@@ -32,22 +32,22 @@ const NAMES: ReadonlySet<string> = new Set([
   'nodes',
 ]);
 
-/** @throws LockConfigurationError that says which option is wrong, and how */
+/** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
   refuseUnknown('option of telemetry', options, NAMES);
   for (const name of ['metrics', 'spans', 'keys', 'nodes'] as const) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === 'boolean') continue;
-    throw new LockConfigurationError(`${name} is ${show(value)}; give true or false.`);
+    throw new LockConfigurationError(`${name} is ${show(value)}; use true or false.`);
   }
   return options;
 }
 
 /**
- * Makes metrics and spans of what the locks of one service do, until they are shut down.
+ * Records metrics and spans for one lock service until it shuts down.
  *
- * @returns ends it earlier
- * @throws LockConfigurationError when an option is wrong
+ * @returns a function that stops recording earlier
+ * @throws LockConfigurationError if an option is invalid
  */
 export function instrumentLocks(locks: LockService, options: LockTelemetryOptions = {}): () => void {
   const {

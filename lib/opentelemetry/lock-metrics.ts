@@ -41,10 +41,10 @@ export class LockMetrics {
     const seconds = { unit: 's', advice: { explicitBucketBoundaries: BUCKETS } };
     this.acquisitions = meter.createCounter('interlock.acquisitions', {
       unit: '{acquisition}',
-      description: 'Acquisitions, by what they came to',
+      description: 'Lock acquisitions, by outcome',
     });
     this.waits = meter.createHistogram('interlock.wait.duration', {
-      description: 'How long callers waited for a lock, by what it came to',
+      description: 'Time spent waiting for a lock, by outcome',
       ...seconds,
     });
     this.holds = meter.createHistogram('interlock.hold.duration', {
@@ -53,11 +53,11 @@ export class LockMetrics {
     });
     this.losses = meter.createCounter('interlock.losses', {
       unit: '{loss}',
-      description: 'Locks that were lost while they were held, by how that was noticed',
+      description: 'Locks lost while held, by reason',
     });
     this.lateRenewals = meter.createCounter('interlock.renewals.late', {
       unit: '{renewal}',
-      description: 'Renewals that a blocked event loop held up',
+      description: 'Renewals delayed by a blocked event loop',
     });
     this.skips = meter.createCounter('interlock.skips', {
       unit: '{skip}',
@@ -65,15 +65,15 @@ export class LockMetrics {
     });
     this.jobFailures = meter.createCounter('interlock.job.failures', {
       unit: '{run}',
-      description: 'Jobs that came to nothing after their last attempt, or were due and did not run',
+      description: 'Jobs that failed their last attempt, or were due and did not run',
     });
     this.cleanups = meter.createCounter('interlock.cleanups', {
       unit: '{cleanup}',
-      description: 'What may have been left on the lock server, by what became of it',
+      description: 'Cleanups of state possibly left on the lock server, by outcome',
     });
     this.errors = meter.createCounter('interlock.backend.errors', {
       unit: '{error}',
-      description: 'Trouble of the backend that no caller hears of',
+      description: 'Background backend errors not reported to any caller',
     });
     this.stopObserving = this.observe(meter, asksHealth);
   }
@@ -158,15 +158,11 @@ export class LockMetrics {
     const gauge = (name: string, unit: string, description: string) =>
       meter.createObservableGauge(name, { unit, description });
     const held = gauge('interlock.held', '{lock}', 'Locks that this process holds');
-    const waiting = gauge('interlock.waiting', '{caller}', 'Callers of this process that wait for a lock');
-    const owed = gauge('interlock.owed', '{cleanup}', 'Clean-ups that are owed to the lock server');
-    const unsent = gauge(
-      'interlock.unsent',
-      '{step}',
-      'Steps that wait in this process for their turn at a lock server',
-    );
+    const waiting = gauge('interlock.waiting', '{caller}', 'Callers in this process waiting for a lock');
+    const owed = gauge('interlock.owed', '{cleanup}', 'Pending cleanups on the lock server');
+    const unsent = gauge('interlock.unsent', '{step}', 'Requests queued in this process for a lock server');
     const leader = gauge('interlock.leader', '{leader}', 'Whether this replica leads the group');
-    const up = gauge('interlock.node.up', '{server}', 'Whether a server behind the locks is up');
+    const up = gauge('interlock.node.up', '{server}', 'Whether a lock server is up');
     const gauges = [held, waiting, owed, unsent, leader, ...(asksHealth ? [up] : [])];
 
     const look = async (result: BatchObservableResult): Promise<void> => {

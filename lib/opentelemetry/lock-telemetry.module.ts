@@ -7,7 +7,7 @@ import { checkTelemetryOptions, instrumentLocks, type LockTelemetryOptions } fro
 const OPTIONS = Symbol('options of LockTelemetryModule');
 
 /**
- * Metrics and spans of all lock services of an application, by OpenTelemetry.
+ * Records OpenTelemetry metrics and spans for all lock services of an application.
  *
  * @example
  * @Module({ imports: [LockModule.forRoot({ backend }), LockTelemetryModule.forRoot()] })
@@ -20,7 +20,7 @@ export class LockTelemetryModule implements OnModuleInit {
     @Inject(ModulesContainer) private readonly modules: ModulesContainer,
   ) {}
 
-  /** @throws LockConfigurationError at once, when an option is wrong */
+  /** @throws LockConfigurationError synchronously, if an option is invalid */
   static forRoot(options: LockTelemetryOptions = {}): DynamicModule {
     return {
       module: LockTelemetryModule,

@@ -1,14 +1,14 @@
 /**
- * What a failed backend call says about the server's state.
+ * Indicates whether a failed backend call may have changed the server's state.
  *
- * - `denied`: the server refused, or was never reached; nothing has been changed by this call.
- * - `unknown`: it may or may not have been carried out (the reply was lost, the connection broke).
+ * - `denied`: the server rejected the request or was never reached; nothing changed.
+ * - `unknown`: the request may have been executed (the response was lost or the connection broke).
  *
- * Taking an unknown outcome for a denial leaves ghosts behind; taking it for a loss throws away good leases.
+ * Treating an unknown outcome as a denial leaves orphaned locks; treating it as a loss discards valid leases.
  */
 export type Certainty = 'denied' | 'unknown';
 
-/** What may be known of a {@link BackendError} beside its message. */
+/** Optional details of a {@link BackendError}. */
 export interface BackendErrorOptions {
   readonly cause?: unknown;
   readonly code?: string | undefined;
@@ -25,18 +25,16 @@ export class BackendError extends Error {
    * `BACKEND_OUTCOME_UNKNOWN`, according to `certainty`.
    */
   declare readonly code: string;
-  /** What it says about the server's state. */
+  /** Indicates whether the call may have changed the server's state. */
   readonly certainty: Certainty;
-  /** Whether no repetition can ever succeed, because whatever led to the server is gone for good. */
+  /** True if no retry can succeed, because the client or pool is permanently closed. */
   declare readonly isFinal?: true;
-  /** What in its message are the server's own words: they may name the user, so telemetry leaves them out. */
+  /** The part of the message that came from the server. It may contain the user name, so telemetry omits it. */
   declare readonly said?: string;
-  /** The server that cannot be reached, as `LockBackend.nodes` calls it; the log tells of it once then. */
+  /** The unreachable server, as named by `LockBackend.nodes`. Used to log an outage only once. */
   declare readonly node?: string;
 
-  /**
-   * @param message a sentence that says what failed, why, and, where there is one, the remedy
-   */
+  /** @param message what failed, the cause and, if there is one, the remedy */
   constructor(message: string, certainty: Certainty, options: BackendErrorOptions = {}) {
     super(message, options);
     this.certainty = certainty;

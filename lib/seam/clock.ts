@@ -1,15 +1,12 @@
 /** A timer that was set on a {@link Clock}. Clearing it twice, or after it fired, is harmless. */
 export interface Timer {
-  /** It does not fire from here on. */
+  /** Cancels the timer. */
   clear(): void;
 }
 
-/**
- * Where time comes from. Everything of ours that waits or compares times goes through one of these,
- * so that a test drives hours in microseconds.
- */
+/** Time source for all waits and time comparisons in the library. Tests can replace it to control time. */
 export interface Clock {
-  /** Milliseconds from an arbitrary origin, with fractions; it never goes back. */
+  /** Monotonic time in fractional milliseconds from an arbitrary origin. */
   now(): number;
   /**
    * Calls `callback` once, `delayMs` from now (at once, but never synchronously, when not positive).
@@ -61,10 +58,11 @@ function leadOfWallMs(monotonicMs: number): number {
 const suspension = { totalMs: 0, leadMs: leadOfWallMs(performance.now()) };
 
 /**
- * The machine's clock: the monotonic one, and whatever the wall clock gained on it. The monotonic clock stands
- * still while a machine is suspended, so alone it would let a lease outlive the server's; the wall clock can be
- * set back, so alone it would do the same, and so would the larger of the two after a leap forward that is
- * corrected later. What was gained once is kept, which errs only towards giving a lease up too early.
+ * The monotonic clock, plus any time that the wall clock has gained on it.
+ *
+ * Either clock alone could let a lease outlive its expiry on the server: the monotonic clock stops while the
+ * machine is suspended, and the wall clock can be set back. So could the maximum of the two, after a forward
+ * jump is corrected. Gains are therefore permanent, which can only end a lease early.
  */
 export class SystemClock implements Clock {
   now(): number {
@@ -81,5 +79,5 @@ export class SystemClock implements Clock {
   }
 }
 
-/** The one that is used unless another is given. */
+/** The default clock. */
 export const systemClock: Clock = new SystemClock();

@@ -28,7 +28,7 @@ type Unit =
   | 'week'
   | 'weeks';
 
-/** Whole milliseconds, or a number with a unit in the syntax of the `ms` package: `'30s'`, `'1.5 hours'`. */
+/** Integer milliseconds, or a number with a unit in the syntax of the `ms` package: `'30s'`, `'1.5 hours'`. */
 export type Duration = number | `${number}` | `${number}${Unit}` | `${number} ${Unit}`;
 
 const UNIT_MS: Readonly<Record<string, number>> = {
@@ -59,12 +59,12 @@ export function durationMs(option: string, value: unknown, limits: DurationLimit
   const ms = typeof value === 'string' ? parse(value) : value;
   if (typeof ms !== 'number' || Number.isNaN(ms)) {
     throw new LockConfigurationError(
-      `${option} is ${show(value)}; give milliseconds as a number, or a text like '30s' or '5 minutes'.`,
+      `${option} is ${show(value)}; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`,
     );
   }
   if (ms === Infinity && limits.endless) return ms;
   if (!Number.isInteger(ms)) {
-    throw new LockConfigurationError(`${option} is ${show(value)}; give a whole number of milliseconds.`);
+    throw new LockConfigurationError(`${option} is ${show(value)}; use an integer number of milliseconds.`);
   }
   if (ms < limits.minMs || ms > limits.maxMs) {
     const end = limits.endless ? ', or Infinity' : '';

@@ -4,16 +4,16 @@
  */
 const LINEAGE = Symbol.for('nestjs-interlock.error.lineage');
 
-/** Everything that this library throws on purpose. No HTTP status in it: see `LockExceptionFilter`. */
+/** Base class of the library's errors. Carries no HTTP status; see `LockExceptionFilter`. */
 export class LockError extends Error {
-  /** Stable through minification, and what `instanceof` goes by. */
+  /** Class name that survives minification. Used by `instanceof`. */
   static readonly kind: string = 'LockError';
   /** The `code` of errors of this class, unless the constructor receives a more specific one. */
   static readonly defaultCode: string = 'LOCK_ERROR';
 
   /** Stable identifier of the cause, such as `LOCK_TIMEOUT`. Match on this rather than on the message. */
   declare readonly code: string;
-  /** The key in question, as the caller wrote it; the first of several. */
+  /** The affected key as the caller passed it, or the first of several keys. */
   declare readonly key: string | undefined;
 
   constructor(
@@ -45,15 +45,15 @@ function isKind(value: unknown): value is { kind: string } {
   return typeof value === 'function' && 'kind' in value && typeof value.kind === 'string';
 }
 
-/** The key was not to be had within the wait. */
+/** The lock was not acquired within the `wait` timeout. */
 export class LockTimeoutError extends LockError {
   static override readonly kind = 'LockTimeoutError';
   static override readonly defaultCode: string = 'LOCK_TIMEOUT';
-  /** How long the caller waited, in whole milliseconds. */
+  /** Time waited, in integer milliseconds. */
   readonly waitedMs: number;
-  /** The owner in the way, when the server said so. Its first part is the holder's identity. */
+  /** Owner ID of the current holder, if the server reported it. Starts with the holder's identity. */
   declare readonly holder: string | undefined;
-  /** The remaining lease of the holder in milliseconds, when the server said so. */
+  /** The holder's remaining lease in milliseconds, if the server reported it. */
   declare readonly expiresInMs: number | undefined;
 
   constructor(
@@ -74,18 +74,21 @@ export class LockTimeoutError extends LockError {
 }
 
 /**
- * How a loss was noticed. `gone`: the server says that the lock is not ours any more. `silent`: the local
- * deadline passed and no renewal had been confirmed. `shutdown`: the service was closed under the holder.
+ * The reason a lock was lost.
+ *
+ * - `gone`: the server reported that this owner no longer holds it.
+ * - `silent`: the local deadline passed without a confirmed renewal.
+ * - `shutdown`: the service shut down while the lock was held.
  */
 export type LossReason = 'gone' | 'silent' | 'shutdown';
 
-/** A lock that was held is not held any more, though nobody released it. Also the reason of `lease.signal`. */
+/** A lock was lost before its holder released it. Also the abort reason of `lease.signal`. */
 export class LockLostError extends LockError {
   static override readonly kind = 'LockLostError';
   static override readonly defaultCode: string = 'LOCK_LOST';
-  /** How it was noticed. */
+  /** The reason for the loss. */
   readonly reason: LossReason;
-  /** The fence that is stale now. */
+  /** The fencing token of the lost lease, now stale. */
   readonly fence: bigint;
 
   constructor(
@@ -98,41 +101,44 @@ export class LockLostError extends LockError {
   }
 }
 
-/** The lock server did not do, or did not confirm, what it was asked. When that was an acquisition, nothing guarded has run. */
+/**
+ * The lock server did not execute or did not confirm a request. If it was an acquisition, the guarded code
+ * did not run.
+ */
 export class LockUnavailableError extends LockError {
   static override readonly kind = 'LockUnavailableError';
   static override readonly defaultCode: string = 'LOCK_UNAVAILABLE';
 }
 
-/** A key, or a key template with its arguments, that cannot name a lock. */
+/** A key is invalid, or a key template cannot produce a valid key from its arguments. */
 export class LockKeyError extends LockError {
   static override readonly kind = 'LockKeyError';
   static override readonly defaultCode: string = 'LOCK_KEY_INVALID';
 }
 
-/** An option, a decorator or a module that is set up wrongly. */
+/** An option, decorator or module is misconfigured. */
 export class LockConfigurationError extends LockError {
   static override readonly kind = 'LockConfigurationError';
   static override readonly defaultCode: string = 'LOCK_CONFIGURATION';
 }
 
-/** Who leads a group, as its lock says. */
+/** The leader of a group, according to the leader lock. */
 export interface LeaderInfo {
   /** The `identity` of the replica. */
   readonly identity: string;
-  /** What it advertises, so that others can reach it. */
+  /** The address that the leader advertises. */
   readonly address: string | undefined;
-  /** The fence of its leadership: above those of all earlier leaders of the group. */
+  /** Fencing token of this leadership term, greater than those of all earlier leaders of the group. */
   readonly term: bigint;
 }
 
-/** This process does not lead the group, or not any more. */
+/** This process is not, or is no longer, the leader of the group. */
 export class NotLeaderError extends LockError {
   static override readonly kind = 'NotLeaderError';
   static override readonly defaultCode: string = 'NOT_LEADER';
-  /** The group that it does not lead. */
+  /** The election group. */
   readonly group: string;
-  /** Who does, where that was known. */
+  /** The current leader, if known. */
   declare readonly leader: LeaderInfo | undefined;
 
   constructor(

@@ -13,7 +13,8 @@ const READABLE_LENGTH = 40;
 export function checkPrefix(prefix: unknown): string {
   if (typeof prefix === 'string' && PREFIX.test(prefix)) return prefix;
   throw new LockConfigurationError(
-    `prefix is ${show(prefix)}; give 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).`,
+    `prefix is ${show(prefix)}; use 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).`,
+    { code: 'LOCK_PREFIX_INVALID' },
   );
 }
 
@@ -26,11 +27,11 @@ export function checkPrefix(prefix: unknown): string {
  */
 export function canonicalKey(prefix: string, key: unknown): string {
   if (typeof key !== 'string') {
-    throw new LockKeyError(`A lock's key is a text, and this one is ${show(key)}.`);
+    throw new LockKeyError(`A lock key must be a string, but is ${show(key)}.`);
   }
   if (PLAIN.test(key)) return `${prefix}:${key}`;
   if (key === '')
-    throw new LockKeyError("A lock's key is empty; name what is to be locked, like 'order:42'.", { key });
+    throw new LockKeyError("The lock key is empty; name the resource to lock, such as 'order:42'.", { key });
   // utf16le, not utf8: lone surrogates would all become one replacement character
   const digest = createHash('sha256').update(Buffer.from(key, 'utf16le')).digest('hex');
   const readable = key.slice(0, READABLE_LENGTH).replace(/[^A-Za-z0-9_.:/@-]/g, '_');
@@ -48,7 +49,7 @@ export function locksMeantBy(prefix: string, key: string): readonly string[] {
   return SHORTENED.test(key) ? [`${prefix}:${key}`, canonical] : [canonical];
 }
 
-/** One key or several; of several, all are acquired or none. */
+/** One or more keys. Multiple keys are acquired all or nothing. */
 export type Keys = string | readonly string[];
 
 /** A key by its two names: the canonical one, and the one that its caller wrote. */
@@ -77,8 +78,8 @@ export class KeyNames {
 
 function canonicalKeys(prefix: string, keys: unknown): readonly [NamedKey, ...NamedKey[]] {
   if (!Array.isArray(keys))
-    throw new LockKeyError(`A lock's key is a text or a list of texts, and this one is ${show(keys)}.`);
-  if (keys.length === 0) throw new LockKeyError('The list of keys is empty; name at least one.');
+    throw new LockKeyError(`A lock key must be a string or an array of strings, but is ${show(keys)}.`);
+  if (keys.length === 0) throw new LockKeyError('The list of keys is empty; pass at least one.');
   // not keys.map, which would leave the holes of a list as they are
   const pairs = Array.from(keys, (key: unknown): [string, NamedKey] => {
     const named = { key: canonicalKey(prefix, key), name: key as string };

@@ -2,342 +2,355 @@ import type { Clock } from './clock.js';
 import type { ServerLink } from './server-link.js';
 
 /**
- * How holders of one key exclude each other.
+ * The mode in which a key is held.
  *
- * - `exclusive`: alone.
- * - `shared`: together with other shared holders, never with an exclusive one.
- * - `permits`: together with other permit holders, as long as the sum of what they take stays within the
- *   smallest `of` among them.
+ * - `exclusive`: a single holder (mutex or write lock).
+ * - `shared`: any number of shared holders (read lock).
+ * - `permits`: a semaphore; the permits held never exceed the smallest `of` among the holders.
  *
- * Holders of different modes never hold one key at the same time.
+ * Holders of different modes never hold a key at the same time.
  */
 export type LockMode = 'exclusive' | 'shared' | 'permits';
 
-/**
- * One request for one key. Immutable; it may be sent again after an unknown outcome, and means the same then.
- */
+/** An immutable request to acquire one key. It may be resent after an unknown outcome. */
 export interface Claim {
   /**
-   * Canonical and prefixed; at most 512 characters out of `[A-Za-z0-9_.:/@~-]`, so that no backend has to escape any;
-   * compared byte by byte.
+   * Canonical, prefixed key, compared byte by byte. At most 512 characters from `[A-Za-z0-9_.:/@~-]`, so
+   * backends need no escaping.
    */
   readonly key: string;
-  /** Unique to this acquisition; out of the same characters, at most 128 of them. */
+  /** Owner ID, unique to this acquisition. At most 128 characters from the same set as `key`. */
   readonly owner: string;
-  /** How it is to be held. */
+  /** The requested lock mode. */
   readonly mode: LockMode;
-  /** Permits wanted; 1 in the other modes. */
+  /** Number of permits requested; 1 in other modes. */
   readonly take: number;
-  /** Permits that exist; 1 when exclusive, and meaningless (0) when shared. */
+  /** Total number of permits; 1 when exclusive, unused (0) when shared. */
   readonly of: number;
-  /** A whole number of milliseconds, counted by the server from the moment that it carries the claim out. */
+  /** Lease duration in integer milliseconds, counted from when the server executes the claim. */
   readonly ttlMs: number;
-  /** True: when busy, take a place in the line. False: leave no trace when busy. */
+  /** If the key is busy: true joins the wait queue, false leaves no state on the server. */
   readonly queue: boolean;
-  /** True: the lease has to have its ttl from the start, because nobody renews it or its holder goes by what is left. Default false. */
+  /**
+   * Requires the lease to start with its full TTL, because it is not renewed or its holder relies on the
+   * remaining time. Default false.
+   */
   readonly firm?: boolean;
-  /** When its caller came, by the context's clock: he may have waited in this process before it was sent. Default: unknown. */
+  /** Time at which the caller started waiting, on the context's clock; may precede sending. Default: unknown. */
   readonly sinceMs?: number;
 }
 
 /** A claim that was granted. */
 export interface Grant {
-  /** The claim as it was made. */
+  /** The original claim. */
   readonly claim: Claim;
-  /** Strictly above every fence that was given out for this key before. */
+  /** Fencing token, strictly greater than all earlier tokens for this key. */
   readonly fence: bigint;
-  /** The context's clock, read before the request that was granted left this process. */
+  /** Time on the context's clock, read before the granted request was sent. */
   readonly sentAtMs: number;
-  /** The context's clock when it came with a hint; `sentAtMs` is that of an earlier request then. */
+  /**
+   * Arrival time on the context's clock, if a notification delivered the grant. `sentAtMs` then refers to an
+   * earlier request.
+   */
   readonly cameAtMs?: number;
-  /** Whatever the backend needs to find the grant again; JSON, so that a handle can carry it. */
+  /** Backend-specific data that identifies the grant. Must be JSON, so that a lease handle can carry it. */
   readonly ticket?: unknown;
 }
 
-/** What is known of whoever is in the way. */
+/** Describes the holder or predecessor that blocks a claim. */
 export interface Busy {
-  /** The owner of one of the holders; absent when the key is kept free for somebody ahead in the line. */
+  /** Owner ID of one holder; absent if the key is reserved for an earlier waiter. */
   readonly holder?: string;
   /**
-   * When asking again is worth while without a hint: the holder's remaining lease, or the time after which
-   * somebody ahead in the line who shows no life is skipped.
+   * Time until a retry is useful without a notification: the holder's remaining lease, or the time until an
+   * unresponsive predecessor is skipped.
    */
   readonly expiresInMs?: number;
-  /** How many stand in the line before this claim, where the backend knows. */
+  /** Number of waiters ahead of this claim, if known. */
   readonly ahead?: number;
 }
 
 /**
- * A claim that has to wait. With `queue`, it stands in the server's line until it is granted, abandoned, or
- * shows no life for longer than the backend allows; a claim that was dropped from the line joins its end
- * again by `retry()`.
+ * A waiting claim. With `queue`, it is an entry in the server's wait queue until it is granted, abandoned or
+ * misses its heartbeats. A dropped claim rejoins the end of the queue on `retry()`.
  */
 export interface Place {
-  /** Who is in the way, by the last answer. */
+  /** The blocking holder or predecessor, as of the last response. */
   readonly busy: Busy;
   /**
-   * Calls `wake` when asking again is worth while. It is a hint: spurious, late and lost are legal. Replaces
-   * the callback given before. After a grant or an abandonment it is not called any more. To throw makes the
-   * step that gave this place one of unknown outcome.
+   * Registers the wake-up callback, replacing the previous one. Notifications may be spurious, late or lost,
+   * and stop once the claim is granted or abandoned. If this method throws, the operation that returned this
+   * place has an unknown outcome.
    */
   onHint(wake: () => void): void;
   /**
-   * Asks again, in one atomic server step, which is also the sign of life. With a place comes who is in the way by now:
-   * whoever waits goes by the end of that one's lease.
+   * Retries the claim in one atomic operation, which also serves as its heartbeat. A returned place must
+   * describe the current holder, because the waiter schedules its next retry by that lease's expiry.
    */
   retry(): Promise<Grant | Place>;
   /**
-   * The lock itself, once, when it came with the last hint; nothing is sent. It is what `retry` would resolve with then,
-   * a turn earlier. Default: no hint brings a lock.
+   * Returns, once, the grant delivered with the last notification (direct handoff). Sends nothing; the result
+   * is what `retry` would resolve with, but synchronous. Default: notifications never carry a grant.
    */
   takeOver?(): Grant | undefined;
   /**
-   * Nobody waits any more: what was kept here for the hints can go. Nothing is sent; an abandonment follows, though perhaps
-   * not before the server is back, and not at all when that takes longer than the ttl. Default: the hints end with the
-   * abandonment alone.
+   * Frees local notification state when the caller stops waiting. Sends nothing. `abandon` follows when the
+   * server is reachable, unless the outage outlasts the TTL. Default: only `abandon` ends notifications.
    */
   leave?(): void;
 }
 
 /** One holder of a key, as the server sees it. */
 export interface HolderSnapshot {
-  /** That of its claim; it begins with the identity of its service. */
+  /** Owner ID of the claim. Starts with the identity of its service. */
   readonly owner: string;
-  /** The permits that it took; 1 in the other modes. */
+  /** Number of permits held; 1 in other modes. */
   readonly take: number;
-  /** That of its grant. */
+  /** Fencing token of the grant. */
   readonly fence: bigint;
-  /** Its remaining lease in milliseconds, or the rest of what `state` says. */
+  /** Remaining milliseconds of the lease, or of `state` if that is set. */
   readonly expiresInMs: number;
   /**
-   * Absent while it has a lease. `lingering`: released, and kept busy until then. `delayed`: its lease ran out, and
-   * its `lockDelay` keeps the key, or its share of it, closed until then.
+   * Absent while the lease is valid. `lingering`: released, but kept busy for `minHold`. `delayed`: expired,
+   * but `lockDelay` keeps the key, or this holder's share, unavailable.
    */
   readonly state?: 'lingering' | 'delayed';
 }
 
 /** The state of one key, as the server sees it. */
 export interface LockSnapshot {
-  /** With its prefix on the seam, without it from the service. */
+  /** Includes the prefix when returned by a backend, but not when returned by the service. */
   readonly key: string;
-  /** That of the holders; without any, that of the first who waits. */
+  /** Mode of the holders, or of the first waiter if there are none. */
   readonly mode: LockMode;
-  /** Permits that exist, by the smallest claim among the holders; 1 when exclusive, 0 when shared. */
+  /** Total number of permits (the smallest `of` among the holders); 1 when exclusive, 0 when shared. */
   readonly of: number;
-  /** In no order; empty when the key is kept for whoever waits first. */
+  /** Unordered; empty if the key is reserved for the first waiter. */
   readonly holders: readonly HolderSnapshot[];
-  /** How many stand in the server's line. One process is one waiter, however many callers wait in it. */
+  /** Length of the server's wait queue. A process counts once, however many of its callers wait. */
   readonly waiting: number;
-  /** Owners of the first of them, in order; where somebody asked for it, and the server says so. */
+  /** Owner IDs at the head of the wait queue, in order, if requested and supported by the server. */
   readonly line?: readonly string[];
 }
 
-/** A key that is held or waited for, seen from afar. */
+/** Summary of a key with holders or waiters, as returned by a key scan. */
 export interface KeySight {
-  /** With its prefix. */
+  /** The key, including its prefix. */
   readonly key: string;
   readonly isWaitedFor: boolean;
 }
 
 /** The state of one server behind a backend. */
 export interface NodeHealth {
-  /** Where it is, without credentials. */
+  /** Server address, without credentials. */
   readonly node: string;
-  /** `primary`, `replica`, or another word of the backend's; `unknown` when it did not say. */
+  /** `primary`, `replica` or a backend-specific role; `unknown` if not reported. */
   readonly role: string;
-  /** Whether it answered in time, and can do its part. */
+  /** `up` if the server responded in time and can fulfil its role. */
   readonly state: 'up' | 'down';
   /**
-   * True when the locks work without it: a replica, a Sentinel. Of all others, a majority has to be up. Default false.
+   * True if locks work without this server, as for a replica or Sentinel. A majority of the other servers
+   * must be up. Default false.
    */
   readonly spare?: boolean;
-  /** How long it took to answer, in milliseconds. */
+  /** Response time in milliseconds. */
   readonly latencyMs?: number;
-  /** How many clients are connected to it, where it says so. */
+  /** Number of connected clients, if reported. */
   readonly connections?: number;
-  /** Of the server's software. */
+  /** Server software version. */
   readonly version?: string;
-  /** A sentence, when it is down. */
+  /** The reason, if the server is down. */
   readonly error?: string;
 }
 
-/** What a backend promises; the contract suite runs the lines that these admit. */
+/** Capabilities and guarantees of a backend. The contract suite selects its tests by them. */
 export interface BackendTraits {
-  /** For messages and events, like 'redis'. */
+  /** Name used in messages and events, such as 'redis'. */
   readonly name: string;
-  /** Those that it can keep; a claim of any other is refused before it is sent. */
+  /** Supported modes. Other claims are rejected before they are sent. */
   readonly modes: readonly LockMode[];
-  /** Why it has no other modes, in a sentence: told to whoever asks for one. */
+  /** Explanation included in the error for an unsupported mode. */
   readonly whyNoOthers?: string;
   /**
-   * `strict`: fences always rise. `clocked`: they do, with the exceptions that the backend documents. `none`: they may repeat
-   * or fall, so nobody can go by them.
+   * Fencing token guarantee. `strict`: tokens always increase. `clocked`: they increase, with exceptions that
+   * the backend documents. `none`: they may repeat or decrease and must not be relied on.
    */
   readonly fence: 'strict' | 'clocked' | 'none';
-  /** `queue`: the server keeps the line and wakes its head. `notify`: it wakes anybody. `poll`: it wakes nobody. */
+  /**
+   * `queue`: the server keeps a wait queue and wakes its head. `notify`: it wakes waiters in no order.
+   * `poll`: it sends no notifications.
+   */
   readonly wakeUp: 'queue' | 'notify' | 'poll';
   /**
-   * How often a waiting place is retried without a hint. In a queue this is its sign of life as well: a
-   * backend drops a place that was silent for longer than three of these.
+   * Retry interval of a waiter without notifications. In a wait queue it is also the heartbeat interval: an
+   * entry is dropped after three intervals without one.
    */
   readonly pollMs: number;
-  /** How seldom `stay` may come for each place, when a process has very many of them. Default: `pollMs`. */
+  /**
+   * Maximum interval between `stay` calls for an entry, used when a process has many waiters. Default:
+   * `pollMs`.
+   */
   readonly longestPollMs?: number;
-  /** True when a server outside this process is behind it, so that calls can be lost. */
+  /** True if the server is outside this process, so that requests can be lost. */
   readonly remote: boolean;
   /**
-   * How many steps of one process each of its servers takes well side by side: the size of a pool, for example. More of
-   * them wait in the process, where renewals overtake them. Default 256, and without end when it is not remote.
+   * Maximum concurrent requests per process and server, such as the pool size. Further requests queue in the
+   * process, where renewals have priority. Default 256, or unlimited if not `remote`.
    */
   readonly sideBySide?: number;
   /**
-   * How long a key, or the share of it that was taken, stays closed after a lease ran out; not after a release, an
-   * abandonment or an eviction. Only compatible claims come in meanwhile: readers beside a dead reader, permits beside
-   * a dead one's. Default 0.
+   * How long a key, or a holder's share of it, stays unavailable after a lease expires. Does not apply after
+   * a release, abandonment or eviction. Compatible claims (other readers, remaining permits) are still
+   * granted. Default 0.
    */
   readonly lockDelayMs?: number;
 }
 
-/** What the core lends to a backend. */
+/** Services that the core provides to a backend. */
 export interface BackendContext {
-  /** Where all times of the backend come from. */
+  /** The backend's only time source. */
   readonly clock: Clock;
-  /** Who we are, for people: it is part of every owner. */
+  /** Human-readable identity of this service; part of every owner ID. */
   readonly identity: string;
-  /** The ttl of locks that ask for no other. */
+  /** The default lock TTL. */
   readonly ttlMs?: number;
   /**
-   * "Ask again": the connection came back, a session ended, a key was evicted. The core renews at once, all
-   * leases or those of one owner, to find out, and inspects those that nobody renews; it believes nothing else.
+   * Requests revalidation of all leases, or those of one owner, after a reconnect, session expiry or
+   * eviction. The core immediately renews them, or inspects those without automatic renewal, and trusts only
+   * the server's response.
    */
   doubt(owner?: string): void;
-  /** Something went wrong that no caller will hear of. Never throws. */
+  /** Reports a background error that reaches no caller. Never throws. */
   report(error: Error): void;
 }
 
 /**
- * THE SEAM: what a lock server has to be able to do. The core owns time, retries and order within the
- * process; a backend only carries out single steps. `nestjs-interlock/testing` has this contract as a suite.
+ * The interface of a lock backend. The core handles timing, retries and in-process ordering; a backend only
+ * executes single operations. `nestjs-interlock/testing` provides this contract as a test suite.
  *
- * 1. A method is one server step. No retries, timers or logs in it.
- * 2. It rejects with a {@link BackendError} only, which says whether the step is `denied` or `unknown`. A
- *    method that never settles is legal: the core counts it as unknown after its own deadline.
- * 3. After an unknown outcome, `claim` or `retry` of the same owner finds its own grant: same fence, lease
- *    counted anew. After `abandon`, nothing of that owner remains, and a claim of its that arrives late is
- *    rejected as denied: nobody would hold what it locks.
- * 4. `sentAtMs` is read before the request is sent: a lease is over at `sentAtMs + ttlMs` by the caller's
- *    clock at the latest, and not earlier by the server's.
- * 5. Fences strictly rise per key: over release, expiry, eviction and restart.
- * 6. A backend built on sessions sets the server's own time-out to the ttl as well.
- * 7. Server time decides expiry; the clocks of clients are never compared.
+ * 1. Each method is one server operation, without retries, timers or logging.
+ * 2. Methods reject only with a {@link BackendError}, whose outcome is `denied` or `unknown`. A call may
+ *    never settle: the core treats it as unknown after its own deadline.
+ * 3. After an unknown outcome, `claim` or `retry` by the same owner returns its existing grant, with the same
+ *    fencing token and a restarted lease. After `abandon`, nothing of that owner remains, and its late claims
+ *    are denied, since they would create an orphaned lock.
+ * 4. `sentAtMs` is read before sending. A lease ends no later than `sentAtMs + ttlMs` for the caller, and no
+ *    earlier on the server.
+ * 5. Fencing tokens strictly increase per key, across release, expiry, eviction and restart.
+ * 6. A session-based backend also sets the server's session timeout to the TTL.
+ * 7. Server time decides expiry; client clocks are never compared.
  */
 export interface LockBackend {
-  /** What it promises; they do not change. */
+  /** Capabilities and guarantees; constant. */
   readonly traits: BackendTraits;
 
   /**
-   * Connects and checks the server, its version and its settings. Fails fast, in a sentence; with `unknown` when the
-   * server may be there in a moment, which the service tries until its `startTimeout`. Called once by each service; and
-   * again after it failed or took too long, also while the one that takes too long is still on its way. Each that succeeds
-   * is followed by a `stop`.
+   * Connects and validates the server, its version and its settings. Fails fast with a descriptive error. Use
+   * `unknown` for transient failures, which the service retries until `startTimeout`.
+   *
+   * Called once per service, and again after a failure or timeout, possibly while the timed-out call is still
+   * in flight. Each successful call is followed by a `stop`.
    */
   start(context: BackendContext): Promise<void>;
 
   /**
-   * Which of several servers has a key: anything that is equal for two keys of one server. Each server is asked by calls
-   * of its own then, so that one which is silent holds up nothing of the others. Where it is a text like `host:port`,
-   * traces tell it. Cheap, and never throws. Optional: all keys are on one.
+   * Identifies the server of a key, by any value that is equal for keys on the same server. Each server then
+   * gets separate calls, so an unresponsive one does not delay the others. A `host:port` string appears in
+   * traces. Must be cheap and never throw. Default: all keys are on one server.
    */
   serverOf?(key: string): unknown;
 
-  /** One atomic step: the grant, or a place (in the line, with `queue`). Idempotent per owner. */
+  /** Atomically grants the claim or returns a place (a wait queue entry, with `queue`). Idempotent per owner. */
   claim(claim: Claim): Promise<Grant | Place>;
 
-  /** Gives up the place, and anything granted to that owner, and wakes who comes next. Idempotent. */
+  /** Removes the owner's queue entry and any grant, and wakes the next waiter. Idempotent. */
   abandon(claim: Claim): Promise<void>;
 
   /**
-   * Sets the remaining lease of each to its `claim.ttlMs`, and answers in the same order. `gone` is said only
-   * by a server that knows; a single one that could not be asked is `unknown`, and the rejection of the whole
-   * batch means that for all.
+   * Resets each lease to its `claim.ttlMs` and returns the outcomes in order. `gone` requires a definite
+   * server response; a grant that could not be checked is `unknown`. A rejection means `unknown` for the
+   * whole batch.
    */
   renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]>;
 
   /**
-   * Signs of life of many waiting claims in one step, in place of a `retry` of each. True, in the same order, for
-   * those that should ask again: the key may be free for them, or they have no place any more. Optional: without it
-   * each place is retried every `pollMs`. By claims, because whoever wraps a backend wraps its places; and who is in the
-   * way is not told, because for thousands of keys that would be a megabyte a second.
+   * Sends heartbeats for many waiting claims in one operation. Returns, in order, true for each claim that
+   * should retry, because the key may be free or its queue entry is gone. Default: each place is retried
+   * every `pollMs`.
    *
-   * @param nextMs when their next sign of life is due: the places have to outlast it; `pollMs`, or up to `longestPollMs`
+   * Takes claims because backend wrappers also wrap places. Omits holder details, which would cost a megabyte
+   * per second for thousands of keys.
+   *
+   * @param nextMs time until the next heartbeat, which the entries must outlast; from `pollMs` to
+   *   `longestPollMs`
    */
   stay?(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]>;
 
   /**
-   * Frees the key and wakes who comes next. Idempotent: repeated after an unknown outcome it says `released`
-   * again where the backend can remember, else `gone`. `gone` is no error.
+   * Releases the key and wakes the next waiter. Idempotent: a repeat after an unknown outcome returns
+   * `released` if the backend remembers the release, otherwise `gone`, which is not an error.
    *
-   * @param lingerMs keep the key busy for that long still (`minHold`); 0 or absent: free it at once
-   * @param followed true when the next caller of this process waits for the key, and is about to claim it in this same
-   *   turn of the event loop: a backend may make one step of both
+   * @param lingerMs keeps the key busy for this long (`minHold`); 0 or absent frees it immediately
+   * @param followed true if another caller in this process will claim the key in the same event-loop tick;
+   *   the backend may combine both operations
    */
   release(grant: Grant, lingerMs?: number, followed?: boolean): Promise<'released' | 'gone'>;
 
   /**
-   * Keeps so many fences, one after another, for a holder who passes the key on among callers of his own. Any later grant of
-   * that key has one above them. Asked of exclusive locks alone. Optional: without it there are no `turns`.
+   * Reserves `count` consecutive fencing tokens for handoff between callers in one process. Later grants of
+   * the key get greater tokens. Called only for exclusive locks. Required for the `turns` option.
    *
-   * @returns the first of them, above all that were given out before; undefined when the lock is that owner's no more
+   * @returns the first token, greater than all earlier ones; undefined if the owner no longer holds the lock
    */
   reserve?(grant: Grant, count: number): Promise<bigint | undefined>;
 
-  /** The state of a key; null when nobody holds it and nobody waits. */
+  /** Returns the state of a key, or null if it has no holders or waiters. */
   inspect(key: string): Promise<LockSnapshot | null>;
 
   /**
-   * The states of all keys that start with the (prefixed) `prefix`, in no order.
+   * Yields the state of every key that starts with `prefix` (which includes the module's prefix), unordered.
    *
-   * Each step of the iteration has the time of one call, so it asks the server once or twice, however much there is to
-   * look through: a step that has come upon nothing yet yields `undefined`, and the next one looks further.
+   * The call timeout applies to each iteration, so each should send only one or two requests. An iteration
+   * that finds nothing yields `undefined`, and the next continues the scan.
    */
   list(prefix: string): AsyncIterable<LockSnapshot | undefined>;
 
   /**
-   * The keys that `list` would tell of, many in each step and without their states: for whoever keeps an index of very many
-   * at little cost to the server. Some may come more than once. Optional: without it `list` is asked.
+   * Yields the keys of `list` in batches and without their state, for indexing many keys cheaply. May yield
+   * duplicates. Default: `list` is used.
    */
   keys?(prefix: string): AsyncIterable<readonly KeySight[]>;
 
   /**
-   * The states of up to 100 keys, in the same order, with their lines where the server knows them. Optional: without it each is
-   * asked for by `inspect`.
+   * Returns the states of up to 100 keys in order, with their wait queues if available. Default: `inspect` is
+   * called per key.
    */
   inspectAll?(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]>;
 
-  /** Takes the key from whoever holds it, and wakes who comes next. False when nobody held it. */
+  /** Force-releases the key and wakes the next waiter. Returns false if it was not held. */
   evict(key: string): Promise<boolean>;
 
   /**
-   * Every server behind it. Never rejects.
+   * Returns the health of every server. Never rejects.
    *
-   * @param limitMs how long it may take: a server that has not answered by then is down. Default 1,000
+   * @param limitMs timeout after which a server is reported as down. Default 1,000
    */
   nodes(limitMs?: number): Promise<readonly NodeHealth[]>;
 
   /**
-   * How features beside the locks reach the same server; asked for while it runs, and of use until it stops. Optional:
-   * without it there are locks alone.
+   * Gives other features access to the same server. Called while the backend runs, and valid until it stops.
+   * Without it, only locks are supported.
    */
   link?(): ServerLink;
 
-  /** Closes what it opened itself; a client that was handed in stays open. Idempotent. */
+  /** Closes the backend's own connections; a user-supplied client stays open. Idempotent. */
   stop(): Promise<void>;
 }
 
-/** What a server says to a renewal: done; not that owner's any more; or it cannot tell. */
+/** Result of a renewal: `renewed`, `gone` (the owner no longer holds the lock) or `unknown`. */
 export type RenewOutcome = 'renewed' | 'gone' | 'unknown';
 
-/** Tells a grant from a place. */
+/** Distinguishes a {@link Grant} from a {@link Place}. */
 export function isGrant(answer: Grant | Place): answer is Grant {
   return 'fence' in answer;
 }

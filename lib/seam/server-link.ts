@@ -1,103 +1,112 @@
 import type { Clock } from './clock.js';
 
 /**
- * How features beside the locks reach the server that the locks are on: over the same connection, and with steps of their
- * own. Each kind of server has another one, and a feature says which of them it knows.
+ * Lets other features run their own operations over the lock backend's connection. There is one link type per
+ * kind of server; each feature declares which it supports.
  */
 export type ServerLink = MemoryLink | RedisLink | SqlLink<'postgres'> | SqlLink<'mysql'>;
 
-/** A server inside of this process. */
+/** Link to an in-process server. */
 export interface MemoryLink {
   readonly kind: 'memory';
   /** The server's time. */
   readonly clock: Clock;
-  /** What a feature keeps on that server: made by whoever asks first, and the same for all who share the server. */
+  /** Returns a feature's state, created on first use and shared by all users of the server. */
   part<T extends object>(name: string, make: () => T): T;
 }
 
-/** What a server tells this process. */
+/** Listener for server notifications. */
 export interface Mail {
   /**
-   * Once, late, twice or never: a message is a hint, and an answer of the server decides. Two equal ones may arrive as one.
-   * Must not throw.
+   * Receives a notification. Notifications may be late, duplicated or lost, and identical ones may be merged,
+   * so only a server response is authoritative. Must not throw.
    */
   receive(message: string): void;
-  /** Messages may have been lost, as in a reconnection: everybody who waits had better ask. Must not throw. */
+  /** Called when notifications may have been lost, as on a reconnect; waiters should poll. Must not throw. */
   missed(): void;
 }
 
-/** Where messages for one feature in this process go. */
+/** A feature's notification subscription in this process. */
 export interface Letterbox {
-  /** The channel on the server that this process listens to; '' where nobody can tell it anything, and it has to ask. */
+  /** The server channel that this process subscribes to; '' if notifications are unavailable and it must poll. */
   readonly channel: string;
-  /** What has to stand before each message, so that it finds the feature. */
+  /** Prefix that routes a message to the feature. */
   readonly mark: string;
   close(): void;
 }
 
-/** One atomic step on a Redis server. */
+/** One atomic operation on a Redis server. */
 export interface ScriptStep {
-  /** For people, as in `take from "mails"`. */
+  /** Description for error messages, such as `take from "mails"`. */
   readonly what: string;
-  /** In Lua: the same text each time. */
+  /** Lua source; must be constant. */
   readonly script: string;
-  /** All that it touches, or the first of each family that it derives; in a cluster of one slot, by a `{tag}`. */
+  /**
+   * Every key that the script accesses, or the first of each derived family. In a cluster they must share a
+   * slot through a `{tag}`.
+   */
   readonly keys: readonly string[];
   readonly given: readonly string[];
   /**
-   * Whether it counts only when as many replicas have it as the backend was told to wait for (`replicas`); its first key is
-   * there afterwards. Default false.
+   * Requires acknowledgement by the configured number of `replicas`. The first key must exist afterwards.
+   * Default false.
    */
   readonly replicated?: boolean;
-  /** Whether somebody may wait for what it tells: after a silence he hears of it before this process is answered. Default false. */
+  /**
+   * True if the script may notify a waiter. After an idle period, the notification is then delivered before
+   * this process gets its response. Default false.
+   */
   readonly tells?: boolean;
 }
 
-/** A Redis or Valkey server, the primary that Sentinels name, or a cluster. */
+/** Link to a Redis or Valkey server, Sentinel-managed primary or cluster. */
 export interface RedisLink {
   readonly kind: 'redis';
-  /** Letters come by the channel of the locks. */
+  /** Subscribes to notifications on the lock backend's channel. */
   listen(mail: Mail): Letterbox;
-  /** In a cluster the keys of one step have to share a slot, and a message reaches its channel from any node. */
+  /**
+   * True for a cluster, where the keys of an operation must share a slot and any node can publish to a
+   * channel.
+   */
   readonly isDivided: boolean;
   /**
-   * The names of keys that begin and end so: a page of them, or none, in each step, which is one command that looks at some
-   * thousand keys. Some come more than once.
+   * Scans for key names with this prefix and suffix. Each iteration is one command that examines some
+   * thousand keys and yields a possibly empty page. May yield duplicates.
    */
   names(beginning: string, ending: string): AsyncIterable<readonly string[]>;
   /**
-   * What the script answers.
+   * Runs the script and returns its result.
    *
-   * @throws BackendError: `denied` when nothing was done, else `unknown`; also when a client that was handed in has sent it
-   *   twice, so a step that is not to be done twice needs a mark of its own by which the server knows it again
+   * @throws BackendError `denied` if nothing was executed, otherwise `unknown`. That includes a resend by a
+   *   user-supplied client, so a non-idempotent script needs its own request ID for deduplication
    */
   run(step: ScriptStep): Promise<unknown>;
 }
 
-/** One statement on a database, which is a transaction of its own. */
+/** One SQL statement, run in its own transaction. */
 export interface SqlStep {
-  /** For people, as in `take from "mails"`. */
+  /** Description for error messages, such as `take from "mails"`. */
   readonly what: string;
   readonly text: string;
   readonly values: readonly (string | number | boolean | null)[];
-  /** By which a connection prepares it once, if at all: one text has one name. */
+  /** Name of the prepared statement, if prepared. Each statement text has one name. */
   readonly name?: string;
 }
 
 /** A PostgreSQL, MySQL or MariaDB database. */
 export interface SqlLink<K extends 'postgres' | 'mysql' = 'postgres' | 'mysql'> {
   readonly kind: K;
-  /** Letters come by the channel of the locks, where there is one. */
+  /** Subscribes to notifications on the lock backend's channel, if it has one. */
   listen(mail: Mail): Letterbox;
-  /** The full and quoted name of a table or routine beside those of the locks. */
+  /** Returns the qualified, quoted name of a table or routine in the namespace of the lock tables. */
   nameOf(part: string): string;
-  /** Whether tables may be made at the start; else a migration has made them. */
+  /** True if tables may be created at startup; otherwise a migration must have created them. */
   readonly creates: boolean;
   /**
-   * The first column of what it answers, which has to be of texts; on MySQL and MariaDB, of a statement that answers no
-   * rows, how many it has found to change. What ran into another transaction is tried again.
+   * Runs the statement and returns its first column, which must contain strings. On MySQL and MariaDB, a
+   * statement without a result set returns the number of matched rows. Transaction conflicts are retried.
    *
-   * @throws BackendError: `denied` when nothing was done, else `unknown`
+   * @throws BackendError `denied` if nothing was executed, otherwise `unknown`
    */
   ask(step: SqlStep): Promise<readonly string[]>;
 }

@@ -7,21 +7,21 @@ import type { HealthOptions, LockHealth } from '../core/health.js';
 import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../locks/lock.tokens.js';
 
-/** How the health indicator asks the locks. */
+/** Options of the lock health check. */
 export interface LockHealthOptions extends HealthOptions {
-  /** The `name` of the lock service. Default: the one without a name. */
+  /** The `name` of the lock service. Default: the unnamed service. */
   readonly locks?: string;
 }
 
-/** What stands beside `status` in the entry of a lock service. */
+/** Details reported alongside `status` for a lock service. */
 export interface LockHealthDetails {
   /** The name of the backend. */
   readonly backend?: string;
-  /** How long it took to find out, in milliseconds. */
+  /** Duration of the check in milliseconds. */
   readonly latencyMs?: number;
-  /** A sentence, when it is not up. */
+  /** The reason, if the service is not up. */
   readonly message?: string;
-  /** Each server behind the locks. */
+  /** Health of each lock server. */
   readonly nodes?: readonly NodeHealth[];
   /** True when the status is `up` because this Terminus (11) has no `degraded`. */
   readonly degraded?: true;
@@ -31,7 +31,7 @@ export interface LockHealthDetails {
 const KNOWS_DEGRADED = 'degraded' in new HealthIndicatorService().check('locks');
 
 /**
- * Tells Terminus how the servers behind the locks are.
+ * Reports the health of the lock servers to Terminus.
  *
  * @example
  * this.health.check([() => this.locks.isHealthy('locks')])
@@ -41,10 +41,11 @@ export class LockHealthIndicator {
   constructor(private readonly modules: ModuleRef) {}
 
   /**
-   * All servers up: `up`. Locks work but a server is missing: `degraded` with Terminus 12, `up` with
-   * `degraded: true` with Terminus 11. Otherwise `down`. Never rejects, and is never slower than its time-out.
+   * Returns `up` if all servers are up. If locks work but a server is down, returns `degraded` with Terminus
+   * 12, or `up` with `degraded: true` with Terminus 11. Otherwise returns `down`. Never rejects or exceeds
+   * its timeout.
    *
-   * @param key the name of the entry in the answer
+   * @param key the name of the entry in the health response
    */
   async isHealthy<const Key extends string>(
     key: Key,

@@ -79,7 +79,7 @@ export class EtcdBackend implements LockBackend {
   }
 
   async stay(claims: readonly Claim[]): Promise<readonly boolean[]> {
-    return this.step('stay', ({ stakes }) => stakes.stay(claims));
+    return this.step('refresh the wait queue entries', ({ stakes }) => stakes.stay(claims));
   }
 
   release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
@@ -94,7 +94,7 @@ export class EtcdBackend implements LockBackend {
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.step(`look at ${quote(key)}`, ({ overview }) => overview.inspect(key));
+    return this.step(`inspect ${quote(key)}`, ({ overview }) => overview.inspect(key));
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
@@ -108,7 +108,7 @@ export class EtcdBackend implements LockBackend {
   }
 
   async evict(key: string): Promise<boolean> {
-    const owners = await this.step(`take ${quote(key)} away`, ({ overview }) => overview.evict(key));
+    const owners = await this.step(`force-release ${quote(key)}`, ({ overview }) => overview.evict(key));
     for (const owner of owners) this.users.doubt(owner);
     return owners.length > 0;
   }
@@ -129,7 +129,7 @@ export class EtcdBackend implements LockBackend {
   }
 
   private ask(claim: Claim): Promise<Grant | Place> {
-    const what = `claim ${quote(claim.key)}`;
+    const what = `acquire ${quote(claim.key)}`;
     const parting = Parting.of(this.releases.takeFor(claim), this.site?.stakes);
     const answer = this.step(what, async ({ stakes }) => {
       assertPossible(claim);
@@ -154,10 +154,7 @@ export class EtcdBackend implements LockBackend {
   private async step<T>(what: string, work: (site: Site) => Promise<T>): Promise<T> {
     const { site } = this;
     if (!site)
-      throw new BackendError(
-        'The etcd backend is not running: start it before use, and stop it after.',
-        'denied',
-      );
+      throw new BackendError('The etcd backend is not running: call start() before using it.', 'denied');
     try {
       return await work(site);
     } catch (error) {
@@ -169,7 +166,7 @@ export class EtcdBackend implements LockBackend {
     try {
       return await Site.open(this.settings, context, (claim) => this.ask(claim));
     } catch (error) {
-      const { message, cause, certainty } = stepFailed(this.where, 'let us begin', error);
+      const { message, cause, certainty } = stepFailed(this.where, 'accept the connection', error);
       // whatever else is wrong may be put right while the service waits for it
       const isFinal = error instanceof BackendError ? certainty === 'denied' : isAboutSettings(error);
       throw new BackendError(message, isFinal ? 'denied' : 'unknown', { cause });

@@ -4,14 +4,13 @@ import { EtcdFailure, Said } from './client/etcd-failure.js';
 /** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(failure: EtcdFailure, folder: string): string {
   if (failure.says(Said.noSpace))
-    return ', so nobody new gets a lock: compact and defragment etcd, then run `etcdctl alarm disarm`. What is held can be renewed and released';
+    return ', so no new locks are granted: compact and defragment etcd, then run `etcdctl alarm disarm`. Held locks can still be renewed and released';
   if (failure.says(Said.noRight))
-    return `: the user needs to read and write all keys that begin with ${folder}/`;
-  if (failure.says(Said.noUser)) return ': give etcd() a username and password';
-  if (failure.says(Said.wrongPassword)) return ': see username and password of etcd()';
-  if (failure.says(Said.noAuth)) return ' there: leave username and password of etcd() out';
-  if (failure.says(Said.noLeader))
-    return ': the members have lost their majority, or are choosing another leader';
+    return `: grant the user read and write access to the key prefix ${folder}/`;
+  if (failure.says(Said.noUser)) return ': pass a username and password to etcd()';
+  if (failure.says(Said.wrongPassword)) return ': check the username and password passed to etcd()';
+  if (failure.says(Said.noAuth)) return ': remove the username and password from etcd()';
+  if (failure.says(Said.noLeader)) return ': the cluster has lost its quorum or is electing a leader';
   return '';
 }
 

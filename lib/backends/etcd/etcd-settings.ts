@@ -6,11 +6,11 @@ export interface EtcdOptions {
   readonly username?: string;
   readonly password?: string;
   /**
-   * For members that speak TLS. True: with the authorities that Node trusts; or the texts of PEM files: `ca`, and `cert` with
-   * `key` where the members ask for a certificate of ours. Default: true with `https:`.
+   * Enables TLS. `true` uses Node's trusted CAs. An object supplies PEM contents: `ca`, plus `cert` and `key`
+   * for mutual TLS. Default: true for `https:` addresses.
    */
   readonly tls?: boolean | EtcdCertificates;
-  /** What all keys of the locks begin with. Default `interlock`. */
+  /** Prefix of all lock keys in etcd. Default `interlock`. */
   readonly folder?: string;
 }
 
@@ -45,19 +45,19 @@ export function settingsOf(
   for (const name of Object.keys(options))
     if (!OPTIONS.has(name))
       throw new LockConfigurationError(
-        `etcd() has no option ${show(name)}; there are ${[...OPTIONS].join(', ')}.`,
+        `etcd() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
       );
   const [first, ...others] = [target]
     .flat()
     .flatMap((text) => String(text).split(','))
     .map(partsOf);
-  if (!first) throw new LockConfigurationError(`etcd() was given no address: write ${EXAMPLE}.`);
+  if (!first) throw new LockConfigurationError(`etcd() needs an address, such as ${EXAMPLE}.`);
   const all = [first, ...others];
   const path = all.at(-1)?.path ?? '';
   const folder = options.folder ?? (path === '' ? USUAL_FOLDER : path);
   if (!FOLDER.test(folder))
     throw new LockConfigurationError(
-      `etcd() was given the folder ${show(folder)}; write it like interlock or /locks/shop, without a slash at its end.`,
+      `etcd() received the invalid folder ${show(folder)}; use a name such as interlock or /locks/shop, without a trailing slash.`,
     );
   return {
     addresses: [first.address, ...others.map(({ address }) => address)],
@@ -72,7 +72,7 @@ function partsOf(text: string): Parts {
   // not the text itself: there may be a password in it
   if (host === undefined || Number(port) < 1 || Number(port) > 65_535)
     throw new LockConfigurationError(
-      `etcd() cannot read the address ${quote(text.trim().replace(/^.*@/, ''))}: write ${EXAMPLE}.`,
+      `etcd() cannot parse the address ${quote(text.trim().replace(/^.*@/, ''))}; use the form ${EXAMPLE}.`,
     );
   const isSecure = ['https', 'etcds'].includes(scheme);
   return { isSecure, credentials, address: `${host}:${port}`, path: path === '/' ? '' : path };
@@ -83,10 +83,10 @@ function tlsOf(tls: boolean | EtcdCertificates): EtcdCertificates | undefined {
   const wrong = Object.keys(tls).find((name) => !CERTIFICATES.has(name));
   if (wrong !== undefined)
     throw new LockConfigurationError(
-      `tls of etcd() has no ${show(wrong)}; there are ${[...CERTIFICATES].join(', ')}.`,
+      `etcd() has no tls option ${show(wrong)}; valid options: ${[...CERTIFICATES].join(', ')}.`,
     );
   if ((tls.cert === undefined) !== (tls.key === undefined))
-    throw new LockConfigurationError('tls of etcd() needs cert and key together.');
+    throw new LockConfigurationError('etcd() needs tls.cert and tls.key together.');
   return tls;
 }
 
@@ -105,7 +105,7 @@ function decoded(text: string): string {
     return decodeURIComponent(text);
   } catch {
     throw new LockConfigurationError(
-      'etcd() cannot read the user of its URL: write signs like # / ? @ % there by encodeURIComponent().',
+      'etcd() cannot parse the credentials in its URL; escape characters such as # / ? @ % with encodeURIComponent().',
     );
   }
 }

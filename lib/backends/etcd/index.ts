@@ -7,10 +7,10 @@ export type { EtcdCertificates } from './client/etcd-client.js';
 export type { EtcdOptions } from './etcd-settings.js';
 
 /**
- * Locks on etcd, version 3.4 or newer. Needs the packages `@grpc/grpc-js` and `@grpc/proto-loader`.
+ * Creates a backend for etcd 3.4 or newer. Requires `@grpc/grpc-js` and `@grpc/proto-loader`.
  *
- * @param address some or all of the members: a list, or one text with commas
- * @throws LockConfigurationError at once, when the address or an option is wrong
+ * @param address some or all cluster members, as an array or a comma-separated string
+ * @throws LockConfigurationError synchronously, if the address or an option is invalid
  *
  * @example
  * LockModule.forRoot({ backend: etcd('http://etcd1:2379,http://etcd2:2379,http://etcd3:2379') })

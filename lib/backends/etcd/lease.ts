@@ -51,7 +51,7 @@ export class Lease {
     // one that is under way may have been sent too early
     await this.asking;
     if (!this.lastsUntil(untilMs)) await this.ask();
-    if (!this.lastsUntil(untilMs)) throw new EtcdFailure('its lease ran out', true, false);
+    if (!this.lastsUntil(untilMs)) throw new EtcdFailure('its lease expired', true, false);
   }
 
   private ask(): Promise<void> {

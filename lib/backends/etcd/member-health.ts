@@ -7,8 +7,8 @@ import type { Member } from './client/member.js';
 
 const ALARMS: Readonly<Record<string, string>> = {
   NOSPACE:
-    'its database is full (alarm NOSPACE): nobody new gets a lock until it is compacted and defragmented, and `etcdctl alarm disarm` was run',
-  CORRUPT: 'its data differ from those of the others (alarm CORRUPT)',
+    'its database is full (alarm NOSPACE), so no new locks are granted: compact and defragment it, then run `etcdctl alarm disarm`',
+  CORRUPT: 'its data differs from that of the other members (alarm CORRUPT)',
 };
 
 /** How a member is, by its own words. */
@@ -38,7 +38,7 @@ export async function healthOf(
     const told = { node, role, latencyMs, version, ...(isLearner && { spare: true }) };
     // one that is full keeps all of them from writing
     const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === header.memberId);
-    const error = alarm && (ALARMS[alarm.alarm] ?? `it has the alarm ${alarm.alarm}`);
+    const error = alarm && (ALARMS[alarm.alarm] ?? `it has raised the alarm ${alarm.alarm}`);
     return error === undefined ? { ...told, state: 'up' } : { ...told, state: 'down', error };
   } catch (error) {
     const failure = EtcdFailure.of(error);

@@ -55,6 +55,11 @@ export class Parting {
 
   /** Nothing of it was carried out: it is sent alone then. After one of the others it means nothing. */
   end(): void {
-    this.fail(new BackendError('it was not carried out together with the claim behind it', 'denied'));
+    this.fail(
+      new BackendError(
+        'the transaction that combined the release with the next acquisition was not applied',
+        'denied',
+      ),
+    );
   }
 }

@@ -73,7 +73,7 @@ async function assertRecent(client: EtcdClient): Promise<void> {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   if (major > OLDEST[0] || (major === OLDEST[0] && minor >= OLDEST[1])) return;
   throw new BackendError(
-    `The locks need etcd ${OLDEST.join('.')} or newer, and this is ${version}.`,
+    `etcd ${OLDEST.join('.')} or newer is required, but the server runs ${version}.`,
     'denied',
   );
 }

@@ -107,7 +107,7 @@ export class Stake {
     this.waker.reset();
     if (this.state !== 'over') this.last(SILENCE_LIMIT_MS);
     const answer = await this.lookUntilClear();
-    if (!answer) throw new EtcdFailure('the line changes faster than it can be read', false, false);
+    if (!answer) throw new EtcdFailure('the wait queue changes faster than it can be read', false, false);
     return answer;
   }
 

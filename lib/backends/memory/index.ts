@@ -9,24 +9,25 @@ export { MemoryServer } from './memory-server.js';
 
 /** The options of {@link memory}. */
 export interface MemoryOptions {
-  /** The time by which leases expire. Default: the clock of the first service that starts the backend. */
+  /** Clock used for lease expiry. Default: the clock of the first service that starts the backend. */
   readonly clock?: Clock;
-  /** The state to work on, to share it between several backends of one process. Default: a new one. */
+  /** Lock state to share between several backends in one process. Default: a new server. */
   readonly server?: MemoryServer;
   /**
-   * How long a key stays closed after the death of a holder: when its lease runs out, not when it is released.
-   * At most an hour. Default 0.
+   * How long a key stays unavailable after a lease expires. Does not apply after a release. At most one hour.
+   * Default 0.
    */
   readonly lockDelay?: Duration;
 }
 
 /**
- * Locks inside one process, without a server, by the same rules as on one: a first-come line, all three modes,
- * leases that expire, strictly rising fences. The default, for development, tests and single-process applications.
+ * Creates an in-process backend with the semantics of a real server: a FIFO wait queue, all three lock modes,
+ * expiring leases and strictly increasing fencing tokens. This is the default backend, for development, tests
+ * and single-process applications.
  *
- * Services that are given the same instance exclude each other.
+ * Services that share an instance exclude each other.
  *
- * @throws LockConfigurationError when the `lockDelay` is none
+ * @throws LockConfigurationError if `lockDelay` is invalid
  *
  * @example
  * LockModule.forRoot({ backend: memory() })

@@ -26,7 +26,7 @@ export class MemoryBackend implements LockBackend {
   readonly traits: BackendTraits;
   private readonly users = new BackendUsers(
     'memory',
-    'give them one clock, or each its own memory({ server }) on one MemoryServer',
+    'use one clock, or give each service its own memory({ server }) on a shared MemoryServer',
   );
 
   constructor(
@@ -115,7 +115,7 @@ export class MemoryBackend implements LockBackend {
   async nodes(): Promise<readonly NodeHealth[]> {
     const node = { node: 'memory', role: 'embedded' };
     if (this.users.first) return [{ ...node, state: 'up', latencyMs: 0 }];
-    return [{ ...node, state: 'down', error: 'No service has started it, or the last one has stopped it.' }];
+    return [{ ...node, state: 'down', error: 'The memory backend is not running.' }];
   }
 
   link(): MemoryLink {
@@ -156,9 +156,6 @@ export class MemoryBackend implements LockBackend {
   private checkStarted(): BackendContext {
     const { first } = this.users;
     if (first) return first;
-    throw new BackendError(
-      'The memory backend is not running: start it before use, and stop it after.',
-      'denied',
-    );
+    throw new BackendError('The memory backend is not running: call start() before using it.', 'denied');
   }
 }

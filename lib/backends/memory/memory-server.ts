@@ -21,20 +21,20 @@ export interface MemoryClient {
 export type Answer = Holder | { readonly busy: Busy; readonly waiter?: Waiter };
 
 /**
- * A lock server inside the process: all state, and the steps on it. A step is synchronous, hence atomic.
+ * An in-process lock server. Its operations are synchronous and therefore atomic.
  *
- * Share one between several `memory({ server })` to have several independent services, replicas in a test for
- * example, that exclude each other.
+ * Pass one instance to several `memory({ server })` backends to get mutual exclusion between independent
+ * services, such as simulated replicas in a test.
  */
 export class MemoryServer {
   private readonly locks = new Map<string, Lock>();
   private sweeper = this.locks.values();
   private readonly departed = new Departed();
   private readonly clients = new Set<MemoryClient>();
-  /** One counter for all keys: it rises for each of them, and nothing has to be remembered for a free one. */
+  /** One counter for all keys, so tokens increase per key without keeping state for free keys. */
   private lastFence = 0n;
   private clock: Clock | undefined;
-  /** What features beside the locks keep here. */
+  /** State of features other than locks. */
   private readonly parts = new Map<string, object>();
 
   /**
@@ -44,7 +44,7 @@ export class MemoryServer {
     this.clock = options.clock;
   }
 
-  /** How many keys are held or waited for, and how many owners are remembered. */
+  /** Number of keys with holders or waiters (`keys`) and of owner tombstones (`marks`). */
   get size(): { readonly keys: number; readonly marks: number } {
     return { keys: this.locks.size, marks: this.departed.size };
   }

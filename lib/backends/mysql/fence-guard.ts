@@ -1,24 +1,25 @@
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../sql/guarded-lease.js';
 import { mysqlNames } from './mysql-names.js';
 
-/** Where the lease's lock is kept. */
+/** Location of the lease's lock. */
 export interface MysqlGuardSettings extends GuardSettings {
   /** As given to `mysql()`. Default: the database of the connection. */
   readonly schema?: string;
 }
 
 /**
- * A condition for a statement of yours in the database that keeps the locks: it holds as long as the lease does, by the
- * database's own clock. A stale holder's `UPDATE … WHERE … AND <condition>` changes nothing. In a transaction it does
- * more: nobody else gets the lock until the transaction has ended. Renewals wait as well, so end the transaction well
- * within the ttl, and before the release. Let it be one of READ COMMITTED: under REPEATABLE READ the guard of a shared
- * lease, or of permits, keeps others out of this key and its neighbours, and MariaDB from 11.6 on refuses it with error
- * 1020 when the lease was renewed after the transaction had begun to read.
+ * Returns an SQL condition that is true while the lease is valid by the database's clock. Use it in the
+ * database that stores the locks: a stale holder's `UPDATE … WHERE … AND <condition>` changes nothing.
  *
- * It is plain text without placeholders, `?` or `:`, so that any query builder takes it as it is.
+ * In a transaction it also blocks other acquisitions until the transaction ends. Renewals are blocked too, so
+ * end the transaction well within the TTL and before the release. Use READ COMMITTED: under REPEATABLE READ,
+ * guarding a shared or semaphore lease blocks this key and adjacent ones, and MariaDB 11.6 or newer fails
+ * with error 1020 if the lease was renewed after the transaction's first read.
  *
- * @param lease a lease on one key, or its key and fence
- * @throws LockKeyError, LockConfigurationError when the key or a name is none
+ * The string contains no placeholders, `?` or `:`, so any query builder accepts it unchanged.
+ *
+ * @param lease a lease on one key, or its key and fencing token
+ * @throws LockKeyError, LockConfigurationError if the key or a name is invalid
  *
  * @example
  * await connection.execute(`UPDATE orders SET state = 'paid' WHERE id = ? AND ${fenceGuard(lease)}`, [id]);

@@ -33,22 +33,21 @@ export type { GuardedLease } from '../sql/guarded-lease.js';
 const USUAL_POOL = 10;
 
 /**
- * Locks in a MySQL database, version 8.0.29 or newer, or a MariaDB database, version 10.6 or newer. Needs the package
- * `mysql2`, version 3.
+ * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
  *
- * @param url where the database is, as in `mysql://app:secret@localhost/shop`
- * @param options for the client, on top of the URL, and what the locks mean: `schema`, `name`, `create`, `lockDelay`
- * @throws LockConfigurationError at once, when one of the latter is wrong, or the URL is undefined or empty
+ * @param url connection URL, such as `mysql://app:secret@localhost/shop`
+ * @param options additional client options, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
  * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop') })
  */
 export function mysql(url: string, options?: MysqlOptions): LockBackend;
-/** @param options where the database is, and anything else that mysql2 understands */
+/** @param options lock settings and any mysql2 connection options */
 export function mysql(options?: MysqlOptions): LockBackend;
 /**
- * @param pool a pool of the application's own; it stays open when the locks are closed. It needs connections to spare:
- *   leases are lost while their renewals wait for one. Where it may be busy, a URL is the better choice
+ * @param pool an application-owned pool, which stays open at shutdown. It needs spare connections: leases can
+ *   expire while their renewals wait for one. Prefer a URL if the pool may be saturated
  */
 export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
 export function mysql(
@@ -77,20 +76,20 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
 }
 
 /**
- * The SQL that makes the tables and procedures of the locks, for the command line client (`mysql`, `mariadb`); harmless
- * where they are already.
+ * Returns idempotent SQL that creates the lock tables and procedures, for the `mysql` or `mariadb`
+ * command-line client.
  *
  * @param settings `schema` (default: the database of the connection) and `name` (default 'interlock')
- * @throws LockConfigurationError when a name is none
+ * @throws LockConfigurationError if a name is invalid
  */
 export function migration(settings: Pick<MysqlLockSettings, 'schema' | 'name'> = {}): string {
   return scriptOf(migrationStatements(settings));
 }
 
 /**
- * The same as single statements, for a migration that runs in a program.
+ * Returns the SQL of `migration()` as separate statements, for programmatic migrations.
  *
- * @throws LockConfigurationError when a name is none
+ * @throws LockConfigurationError if a name is invalid
  */
 export function migrationStatements(
   settings: Pick<MysqlLockSettings, 'schema' | 'name'> = {},

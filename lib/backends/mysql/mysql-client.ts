@@ -2,21 +2,21 @@ import { BackendError } from '../../seam/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
-/** A statement as mysql2 takes it. */
+/** A mysql2 query. */
 export interface MysqlQuery {
   readonly sql: string;
   readonly values?: unknown[];
   readonly rowsAsArray?: boolean;
 }
 
-/** What is needed of a connection of mysql2 that is on loan from a pool. */
+/** The required subset of a pooled mysql2 connection. */
 export interface MysqlConnection {
   query(query: MysqlQuery & MysqlReading): Promise<readonly [unknown, unknown]>;
   release(): void;
   destroy(): void;
 }
 
-/** How the values of an answer are read. */
+/** Options for decoding result values. */
 export interface MysqlReading {
   readonly typeCast?: true | ((field: unknown, asUsual: () => unknown) => unknown);
   readonly nestTables?: false;
@@ -45,32 +45,32 @@ export interface CorePool {
   readonly _allConnections?: { readonly length: number; get(nth: number): CoreConnection | undefined };
 }
 
-/** A pool of `mysql2/promise`, version 3. Spelled out here, so that the types of this package do not need mysql2. */
+/** A `mysql2/promise` pool, version 3. Declared structurally so that these types do not depend on mysql2. */
 export interface MysqlPool {
   getConnection(): Promise<MysqlConnection>;
   end(): Promise<void>;
 }
 
-/** A pool of `mysql2`, whose promise side is used. */
+/** A callback-style `mysql2` pool, used through its promise wrapper. */
 export interface MysqlCallbackPool {
   promise(): MysqlPool;
 }
 
-/** Where the database is, and what locks in it mean. Anything else that mysql2 understands is passed on to it. */
+/** Connection options and lock settings. Other options are passed to mysql2. */
 export interface MysqlOptions extends MysqlLockSettings {
   /** Default 'localhost'. */
   readonly host?: string;
   /** Default 3306. */
   readonly port?: number;
-  /** Where the tables of the locks are, unless `schema` says otherwise. Default: none. */
+  /** Database of the lock tables, unless `schema` is set. Default: none. */
   readonly database?: string;
   /** Default: none. */
   readonly user?: string;
   /** Default: none. */
   readonly password?: string;
-  /** Options of TLS, or the name of a set of them that mysql2 has. Default: none. */
+  /** TLS options, or the name of a mysql2 SSL profile. Default: none. */
   readonly ssl?: string | object;
-  /** The most connections for the locks of this process. Default 10. */
+  /** Maximum number of lock connections per process. Default 10. */
   readonly connectionLimit?: number;
   readonly [option: string]: unknown;
 }

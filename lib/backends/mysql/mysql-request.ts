@@ -108,7 +108,7 @@ export class MysqlRequest {
 
   private readonly onSilence = (): void => {
     if (this.isSettled) return;
-    const silence = new Error(`no answer within ${ANSWER_LIMIT_MS} ms`);
+    const silence = new Error(`no response within ${ANSWER_LIMIT_MS} ms`);
     this.fail(this.isSent ? silence : new NotSent(silence));
   };
 

@@ -6,7 +6,13 @@ import { poolEnd } from '../sql/pool-end.js';
 import type { SqlLink } from '../../seam/server-link.js';
 import { cannotStart, messageOf, REFUSALS, sqlError } from '../sql/sql-error.js';
 import { QuickSteps, type QuickStep } from '../sql/quick-steps.js';
-import type { SqlRoutine, SqlSession, SqlValue, SqlVerb } from '../sql/sql-session.js';
+import {
+  VERB_LABELS,
+  type SqlRoutine,
+  type SqlSession,
+  type SqlValue,
+  type SqlVerb,
+} from '../sql/sql-session.js';
 import { within } from '../time-limit.js';
 import { unreadableUrl } from '../unreadable-url.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
@@ -146,7 +152,7 @@ export class MysqlSession implements SqlSession {
 
   step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
     const values = inOneDocument(given);
-    return this.persist(`${verb} ${what}`, () => {
+    return this.persist(`${VERB_LABELS[verb]} ${what}`, () => {
       if (verb === 'list' || verb === 'look') return this.list(verb, given);
       if (verb === 'keys') return this.keys(given);
       if (verb === 'reserve') return this.reserve(given as readonly (string | number)[]);

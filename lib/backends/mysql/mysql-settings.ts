@@ -2,9 +2,9 @@ import { lockDelayMsOf } from '../lock-settings.js';
 import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
 import { mysqlNames, type MysqlNames } from './mysql-names.js';
 
-/** What locks in a MySQL or MariaDB database mean, and where they are kept. */
+/** Lock settings for MySQL and MariaDB. */
 export interface MysqlLockSettings extends SqlLockSettings {
-  /** The database of the tables; it has to exist. Default: that of the connection. */
+  /** Database of the lock tables; must exist. Default: the database of the connection. */
   readonly schema?: string;
 }
 

@@ -1,4 +1,5 @@
 import { BackendError } from '../../seam/backend-error.js';
+import { REMEDIES, type RemedyCode } from '../remedies.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, type MysqlConnection } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
@@ -22,8 +23,8 @@ export async function checkDatabase(
   server: string,
   { names, create }: ResolvedMysqlSettings,
 ): Promise<string> {
-  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied'): never => {
-    throw new BackendError(`${server} cannot be used: ${why}.`, certainty);
+  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
+    throw new BackendError(`${server} cannot be used: ${why}.`, certainty, { code });
   };
   const [version = '', readOnly, schema] = await rowOf(
     connection,
@@ -31,20 +32,21 @@ export async function checkDatabase(
   );
   const kind = /mariadb/i.test(String(version)) ? 'MariaDB' : 'MySQL';
   if (isOlder(String(version), OLDEST[kind]))
-    refuse(`its version is ${String(version)}, and the locks need ${kind} ${OLDEST[kind].join('.')}`);
+    refuse(`its version is ${String(version)}, but ${kind} ${OLDEST[kind].join('.')} or newer is required`);
   // in a fail-over it may become the primary in a moment
-  if (isReadOnly(readOnly))
-    refuse('it takes no writes, as a replica does: connect to the primary', 'unknown');
+  if (isReadOnly(readOnly)) refuse('it is read-only, possibly a replica: connect to the primary', 'unknown');
   const where = names.schema ?? (schema as string | null);
   if (where === null) throw noSchema(server);
   if (await isStatementLogged(connection))
     refuse(
-      `it logs statements for its replicas (binlog_format = STATEMENT), which read committed transactions do not stand: set it to MIXED or ROW`,
+      'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
     );
   const isMade = await isComplete(connection, names, where);
   if (!isMade && !create)
     refuse(
-      `the tables of the locks are missing in the database "${where}": run the migration, or let them be made by \`create: true\``,
+      `the lock tables are missing in the database "${where}": ${REMEDIES.SQL_TABLES_MISSING}`,
+      'denied',
+      'SQL_TABLES_MISSING',
     );
   if (!isMade) await make(connection, migrationOf(names), `${where}.${names.name}`);
   const due = await dueChanges(connection, names, where);
@@ -52,8 +54,8 @@ export async function checkDatabase(
   if (due.length > 0 && !create) refuse(asked);
   await changeTables(connection, due).catch((error: unknown) => {
     const refusal = refusalOf(error);
-    if (refusal === 'busyRow') refuse(`${asked} (somebody uses them for long)`, 'unknown');
-    if (refusal === 'permission') refuse(`${asked} (this user may not do it)`);
+    if (refusal === 'busyRow') refuse(`${asked} (a long-running transaction is using them)`, 'unknown');
+    if (refusal === 'permission') refuse(`${asked} (this user lacks the privilege to alter them)`);
     throw error;
   });
   await tryRights(connection, names);
@@ -72,8 +74,9 @@ async function isStatementLogged(connection: Asked): Promise<boolean> {
 
 function noSchema(server: string): BackendError {
   return new BackendError(
-    `${server} cannot be used: no database was named: put it into the URL, or give \`schema\`.`,
+    `${server} cannot be used: no database is selected: ${REMEDIES.SQL_DATABASE_REQUIRED}.`,
     'denied',
+    { code: 'SQL_DATABASE_REQUIRED' },
   );
 }
 

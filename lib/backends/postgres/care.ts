@@ -20,7 +20,7 @@ SELECT format('process %s (%s) has a transaction open', pid, concat_ws(', ', use
        greatest(age(backend_xid), age(backend_xmin)) AS age, xact_start AS since, format('SELECT pg_terminate_backend(%s)', pid) AS remedy
   FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker'
 UNION ALL
-SELECT format('the replication slot "%s" %s', slot_name, CASE WHEN active THEN 'follows slowly' ELSE 'is not used' END),
+SELECT format('the replication slot "%s" %s', slot_name, CASE WHEN active THEN 'is lagging' ELSE 'is not used' END),
        age(xmin), NULL, format('SELECT pg_drop_replication_slot(%L), unless a replica needs it', slot_name) FROM pg_replication_slots
 UNION ALL
 SELECT format('%s has prepared the transaction "%s" and not ended it', owner, gid), age(transaction), prepared,
@@ -37,7 +37,7 @@ export function warningsAt(url: string, where: Where): Promise<readonly string[]
     if (oldest) {
       const [who = '', age = '', since, remedy = ''] = oldest;
       warnings.push(
-        `${who}${since ? ` since ${since}` : ''}: the server keeps all versions of rows of the last ${age} transactions for it, which slows locks down; end it: ${remedy}`,
+        `${who}${since ? ` since ${since}` : ''}: this makes the server retain old row versions of the last ${age} transactions, which slows locks down; end it: ${remedy}`,
       );
     }
     const [[hidden = '0'] = []] = await rowsOf(
@@ -46,11 +46,11 @@ export function warningsAt(url: string, where: Where): Promise<readonly string[]
     );
     if (hidden !== '0')
       warnings.push(
-        `${hidden} connections of others could not be looked at, which may keep old versions of rows: GRANT pg_read_all_stats TO this user`,
+        `${hidden} connections of other users could not be inspected and may retain old row versions: GRANT pg_read_all_stats TO this user`,
       );
     if ((await changesOf(client, where)).length > 0)
       warnings.push(
-        'the tables are from an older release, and slower than they could be: run what `nestjs-interlock sql postgres --url …` prints',
+        'the tables use the slower layout of an older release: run the output of `nestjs-interlock sql postgres --url …`',
       );
     return warnings;
   });

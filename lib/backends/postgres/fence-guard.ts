@@ -1,24 +1,25 @@
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../sql/guarded-lease.js';
 import { postgresNames } from './postgres-names.js';
 
-/** Where the lease's lock is kept. */
+/** Location of the lease's lock. */
 export interface PostgresGuardSettings extends GuardSettings {
   /** As given to `postgres()`. Default 'public'. */
   readonly schema?: string;
 }
 
 /**
- * A condition for a statement of yours in the database that keeps the locks: it holds as long as the lease does, by the
- * database's own clock. A stale holder's `UPDATE … WHERE … AND <condition>` changes nothing. In a transaction it does
- * more: nobody else gets the lock until the transaction has ended, so what it reads under the guard is not changed by
- * the next holder meanwhile. Renewals wait as well, so end the transaction well within the ttl, and before the release.
- * Under a stricter level than READ COMMITTED it fails with a serialization error when the lease was renewed after the
- * transaction had begun.
+ * Returns an SQL condition that is true while the lease is valid by the database's clock. Use it in the
+ * database that stores the locks: a stale holder's `UPDATE … WHERE … AND <condition>` changes nothing.
  *
- * It is plain text without placeholders, `?` or `:`, so that any query builder takes it as it is.
+ * In a transaction it also blocks other acquisitions until the transaction ends, so the next holder cannot
+ * change data read under the guard. Renewals are blocked too, so end the transaction well within the TTL and
+ * before the release. At isolation levels above READ COMMITTED, it fails with a serialization error if the
+ * lease was renewed after the transaction began.
  *
- * @param lease a lease on one key, or its key and fence
- * @throws LockKeyError, LockConfigurationError when the key or a name is none
+ * The string contains no placeholders, `?` or `:`, so any query builder accepts it unchanged.
+ *
+ * @param lease a lease on one key, or its key and fencing token
+ * @throws LockKeyError, LockConfigurationError if the key or a name is invalid
  *
  * @example
  * await client.query(`UPDATE orders SET state = 'paid' WHERE id = $1 AND ${fenceGuard(lease)}`, [id]);

@@ -30,21 +30,21 @@ export type { GuardedLease } from '../sql/guarded-lease.js';
 const USUAL_POOL = 10;
 
 /**
- * Locks in a PostgreSQL database, version 12 or newer. Needs the package `pg`, version 8.
+ * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
- * @param url where the database is; with no argument at all: as pg finds it, by `PGHOST` and its like
- * @param options for the client, on top of the URL, and what the locks mean: `schema`, `name`, `create`, `lockDelay`
- * @throws LockConfigurationError at once, when one of the latter is wrong, or the URL is undefined or empty
+ * @param url connection URL; without arguments, pg reads `PGHOST` and related variables
+ * @param options additional client options, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
  * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop') })
  */
 export function postgres(url: string, options?: PostgresOptions): LockBackend;
-/** @param options where the database is, and anything else that pg understands */
+/** @param options lock settings and any pg connection options */
 export function postgres(options?: PostgresOptions): LockBackend;
 /**
- * @param pool a pool of the application's own; it stays open when the locks are closed. While it has no connection free,
- *   the locks open up to two like it
+ * @param pool an application-owned pool, which stays open at shutdown. While it is exhausted, the backend
+ *   opens up to two extra connections with the same options
  */
 export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
 export function postgres(
@@ -69,11 +69,11 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
 }
 
 /**
- * The SQL that makes the tables and functions of the locks, for a migration of yours; harmless where they are already.
- * Any number of processes may run it at once, each in one transaction or as one query.
+ * Returns idempotent SQL that creates the lock tables and functions. Processes may run it concurrently, each
+ * in one transaction or as one query.
  *
  * @param settings `schema` (default 'public') and `name` (default 'interlock')
- * @throws LockConfigurationError when a name is none
+ * @throws LockConfigurationError if a name is invalid
  */
 export function migration(settings: Pick<PostgresLockSettings, 'schema' | 'name'> = {}): string {
   return `${migrationOf(postgresNames(settings.schema, settings.name))}\n`;

@@ -3,7 +3,7 @@ import { BackendError } from '../../seam/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
-/** A statement as pg takes it. */
+/** A pg query. */
 export interface PostgresQuery {
   readonly text: string;
   readonly name?: string;
@@ -12,16 +12,16 @@ export interface PostgresQuery {
   readonly query_timeout?: number;
 }
 
-/** What is needed of a connection of pg. */
+/** The required subset of a pg connection. */
 export interface PostgresConnection {
-  /** The server's process for it; null where it is not known. */
+  /** ID of the server process; null if unknown. */
   readonly processID?: number | null;
   query(query: PostgresQuery | string): Promise<{ readonly rows: unknown[] }>;
   on(event: 'error', listener: (error: Error) => void): unknown;
   off(event: 'error', listener: (error: Error) => void): unknown;
 }
 
-/** A connection that is on loan from a pool. */
+/** A connection checked out from a pool. */
 export interface PostgresPoolClient extends PostgresConnection {
   /** @param broken true when it must not be used again */
   release(broken?: boolean): void;
@@ -37,9 +37,7 @@ export interface PostgresClient extends PostgresConnection {
   on(event: 'notification', listener: (message: { readonly payload?: string | undefined }) => void): unknown;
 }
 
-/**
- * A `Pool` of pg, version 8. Spelled out here, so that the types of this package do not need pg to be installed.
- */
+/** A pg `Pool`, version 8. Declared structurally so that these types do not depend on pg. */
 export interface PostgresPool {
   readonly options: object;
   connect(): Promise<PostgresPoolClient>;
@@ -49,9 +47,9 @@ export interface PostgresPool {
   off(event: 'error', listener: (error: Error) => void): unknown;
 }
 
-/** Where the database is, and what locks in it mean. Anything else that pg understands is passed on to it. */
+/** Connection options and lock settings. Other options are passed to pg. */
 export interface PostgresOptions extends PostgresLockSettings {
-  /** Default, as of all that say where and who: what pg finds in the environment, else 'localhost'. */
+  /** Like the other connection options, defaults to pg's environment variable; otherwise 'localhost'. */
   readonly host?: string;
   /** Default 5432. */
   readonly port?: number;
@@ -59,11 +57,11 @@ export interface PostgresOptions extends PostgresLockSettings {
   readonly database?: string;
   /** Default: the user that this process runs as. */
   readonly user?: string;
-  /** A function is asked for each new connection. Default: none. */
+  /** A function is called for each new connection. Default: none. */
   readonly password?: string | (() => string | Promise<string>);
   /** True, or options of Node's `tls.connect`. Default false. */
   readonly ssl?: boolean | object;
-  /** The most connections for the locks of this process, besides one that listens. Default 10. */
+  /** Maximum number of lock connections per process, excluding the LISTEN connection. Default 10. */
   readonly max?: number;
   readonly [option: string]: unknown;
 }

@@ -6,7 +6,7 @@ import type { BackendContext, NodeHealth } from '../../seam/lock-backend.js';
 import type { SqlLink } from '../../seam/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS, sqlError } from '../sql/sql-error.js';
 import { QuickSteps } from '../sql/quick-steps.js';
-import type { SqlSession, SqlValue, SqlVerb } from '../sql/sql-session.js';
+import { VERB_LABELS, type SqlSession, type SqlValue, type SqlVerb } from '../sql/sql-session.js';
 import { within } from '../time-limit.js';
 import { unreadableUrl } from '../unreadable-url.js';
 import { ANSWER_LIMIT_MS, PostgresConnections, type PostgresTarget } from './connections.js';
@@ -114,7 +114,7 @@ export class PostgresSession implements SqlSession {
     const take = (): Promise<readonly string[]> => this.quick?.take(verb, given, call) ?? call();
     const key = CHANGED_KEY[verb];
     const look = key === undefined ? undefined : this.rows.step(String(given[key]));
-    return this.persist(`${verb} ${what}`, look ? () => look.then(take) : take);
+    return this.persist(`${VERB_LABELS[verb]} ${what}`, look ? () => look.then(take) : take);
   }
 
   /** Whoever ran into another transaction has done nothing, and tries again. */
@@ -231,9 +231,9 @@ export class PostgresSession implements SqlSession {
 
   private tellOfPolling(pooled: boolean): void {
     const why = pooled
-      ? 'a pooler is in between, which hands each transaction to another connection (`listen` leads past it)'
-      : 'the pool that was handed in does not say how to make one';
-    const message = `Nothing can listen to ${this.server}, so waiting falls back to polling: ${why}.`;
+      ? 'the connection goes through a transaction pooler (set `listen` to a direct URL)'
+      : 'the supplied pool does not expose its connection options (set `listen` to a direct URL)';
+    const message = `Cannot LISTEN on ${this.server}, so waiting falls back to polling: ${why}.`;
     this.context.report(new BackendError(message, 'denied'));
   }
 

@@ -3,13 +3,13 @@ import { LockConfigurationError, show } from '../../seam/errors.js';
 import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
 
-/** What locks in a PostgreSQL database mean, and where they are kept. */
+/** Lock settings for PostgreSQL. */
 export interface PostgresLockSettings extends SqlLockSettings {
-  /** The schema of the tables; it has to exist. Default 'public'. */
+  /** Schema of the lock tables; must exist. Default 'public'. */
   readonly schema?: string;
   /**
-   * A URL that leads past a pooler, for the one connection that listens. Default: as all the others; through a pooler that
-   * hands on each transaction nobody can listen, and waiters ask.
+   * Direct URL for the LISTEN connection, bypassing a pooler. Default: the same as other connections. LISTEN
+   * does not work through a transaction pooler, so waiters then poll.
    */
   readonly listen?: string;
 }
@@ -34,6 +34,6 @@ export function lockSettingsOf(given: PostgresLockSettings = {}): ResolvedPostgr
 function addressOf({ listen }: PostgresLockSettings): string | undefined {
   if (listen === undefined || (typeof listen === 'string' && listen.trim() !== '')) return listen;
   throw new LockConfigurationError(
-    `listen is ${show(listen)}; give the URL of the database itself, as in 'postgres://app@db.internal/shop', or leave it out.`,
+    `listen is ${show(listen)}; use a direct database URL, such as 'postgres://app@db.internal/shop', or omit it.`,
   );
 }

@@ -120,7 +120,7 @@ export class PostgresSubscription {
 
   private report(reason: unknown): void {
     this.reported = true;
-    const message = `The connection that listens to ${this.server} is down, and is tried again; waiting falls back to polling until then: ${messageOf(reason)}`;
+    const message = `The LISTEN connection to ${this.server} is down, reconnecting; waiting falls back to polling until then: ${messageOf(reason)}`;
     this.context.report(new BackendError(message, 'unknown'));
   }
 }

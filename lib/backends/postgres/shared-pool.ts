@@ -36,7 +36,7 @@ export class SharedPool {
     const spare = await this.connectSpare(patienceMs);
     if (spare) return spare;
     return this.connectShared(patienceMs).catch((error: unknown) => {
-      throw new Error(`no connection of the pool was free (${messageOf(error)})`, { cause: error });
+      throw new Error(`the pool had no free connection (${messageOf(error)})`, { cause: error });
     });
   }
 

@@ -1,4 +1,5 @@
 import { BackendError } from '../../seam/backend-error.js';
+import { REMEDIES, type RemedyCode } from '../remedies.js';
 import { messageOf } from '../sql/sql-error.js';
 import { migrationOf, waitForOthers } from './migration.js';
 import type { PostgresConnection } from './postgres-client.js';
@@ -36,12 +37,13 @@ export async function checkDatabase(
   { names, create }: ResolvedPostgresSettings,
 ): Promise<PostgresWorld> {
   const facts = await factsOf(connection, names);
-  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied'): never => {
-    throw new BackendError(`${server} cannot be used: ${why}.`, certainty);
+  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
+    throw new BackendError(`${server} cannot be used: ${why}.`, certainty, { code });
   };
-  if (facts.version < OLDEST) refuse(`its version is ${facts.version}, and the locks need PostgreSQL 12`);
+  if (facts.version < OLDEST)
+    refuse(`its version is ${facts.version}, but PostgreSQL 12 or newer is required`);
   // in a fail-over it may become the primary in a moment
-  if (facts.recovering) refuse('it is a replica, which takes no writes: connect to the primary', 'unknown');
+  if (facts.recovering) refuse('it is a read-only replica: connect to the primary', 'unknown');
   if (facts.readOnly)
     refuse(
       'its transactions are read-only: set default_transaction_read_only to off for this user',
@@ -49,11 +51,13 @@ export async function checkDatabase(
     );
   if (facts.isolation !== 'read committed')
     refuse(
-      `its default_transaction_isolation is ${facts.isolation}, by which a step that waited would not see the one before it: give postgres() a URL, or a pool with "read committed"`,
+      `its default_transaction_isolation is ${facts.isolation}, so a blocked statement would not see the preceding commit: pass postgres() a URL, or a pool with "read committed"`,
     );
   if (!facts.complete && !create)
     refuse(
-      `the tables of the locks are missing in the schema "${names.schema}": run the migration, or let them be made by \`create: true\``,
+      `the lock tables are missing in the schema "${names.schema}": ${REMEDIES.SQL_TABLES_MISSING}`,
+      'denied',
+      'SQL_TABLES_MISSING',
     );
   const isNeeded = facts.due.some((change) => change.isNeeded);
   try {
@@ -61,7 +65,7 @@ export async function checkDatabase(
     else if (create && facts.due.some(({ isOurs }) => isOurs)) await change(connection, names, isNeeded);
   } catch (error) {
     if (!isBusy(error)) throw error;
-    refuse(`its tables have to be changed for this release, and ${messageOf(error)}`, 'unknown');
+    refuse(`its tables must be altered for this release, but ${messageOf(error)}`, 'unknown');
   }
   const left = isNeeded ? (await factsOf(connection, names)).due : [];
   const lack = left.find((change) => change.isNeeded);

@@ -21,21 +21,21 @@ export type { RedlockNode, RedlockOptions } from './quorum/quorum-settings.js';
 export { redlock } from './quorum/redlock.js';
 
 /**
- * Locks on a Redis or Valkey server, version 6.2 or newer. Needs the package `ioredis`, 5 or 6, or a client of `redis`, 5.1
+ * Creates a backend for Redis or Valkey 6.2 or newer. Requires `ioredis` 5 or 6, or a client from `redis` 5.1
  * or newer.
  *
- * @param url where the server is; with no argument at all: `redis://localhost:6379`
- * @param options for the client, on top of the URL, and what the locks mean: `lockDelay`, `replicas`
- * @throws LockConfigurationError at once, when one of the latter is wrong, the URL is undefined, empty or would not count in
- *   full, or a client is given that is of neither package
+ * @param url server URL; without arguments, `redis://localhost:6379`
+ * @param options additional client options, and the lock settings `lockDelay`, `replicas`
+ * @throws LockConfigurationError synchronously, if a lock setting is invalid, the client is unsupported, or
+ *   the URL is undefined, empty or would be partly ignored
  *
  * @example
  * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
  */
 export function redis(url: string, options?: RedisOptions): LockBackend;
-/** @param options where the server is, and anything else that ioredis understands */
+/** @param options lock settings and any ioredis connection options */
 export function redis(options?: RedisOptions): LockBackend;
-/** @param client a client of the application's own; it stays open when the locks are closed */
+/** @param client an application-owned client, which stays open at shutdown */
 export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
 export function redis(
   ...given: [target?: string | RedisOptions | GivenClient, more?: RedisOptions | RedisLockSettings]
@@ -51,7 +51,7 @@ export function redis(
   const url = typeof target === 'string' ? wholeUrl(target) : undefined;
   if (url !== undefined && options.cluster) {
     throw new LockConfigurationError(
-      'redis() was given a URL and a cluster; give the addresses of the cluster alone, as in redis({ cluster: [url] }).',
+      'redis() received both a URL and `cluster`; pass only the cluster addresses, as in redis({ cluster: [url] }).',
     );
   }
   return new RedisBackend({ url, options: withoutLockSettings(options) }, lockSettingsOf(options));

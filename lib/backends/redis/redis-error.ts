@@ -1,4 +1,5 @@
 import { BackendError } from '../../seam/backend-error.js';
+import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
 import { closedClient } from '../closed-client.js';
 
 /**
@@ -9,29 +10,35 @@ const REFUSALS = new Map(
   Object.entries({
     ASK: 'the key is being moved to another node of the cluster',
     BUSY: 'it is busy with a long script',
-    CLUSTERDOWN: 'the cluster is down, or nobody serves the slot of the key',
+    CLUSTERDOWN: 'the cluster is down, or no node serves the slot of the key',
     CROSSSLOT:
-      'it is a cluster behind one address, which the start could not see: allow the user the keys ~{#* as well',
+      "it is a cluster behind a single address, which the startup check could not detect: add the key pattern ~{#* to the user's ACL",
     DENIED: 'it is in protected mode',
     LOADING: 'it is still loading its data',
     MASTERDOWN: 'it is a replica that lost its primary',
-    MISCONF: 'it stopped taking writes because it cannot save to disk',
-    MOVED: 'it is a node of a cluster: give redis({ cluster: [address] })',
-    NOAUTH: 'it wants a password: give one to redis()',
+    MISCONF: 'it rejects writes because it cannot save to disk',
+    MOVED: `it is a cluster node: ${REMEDIES.REDIS_IS_CLUSTER}`,
+    NOAUTH: `it requires a password: ${REMEDIES.REDIS_PASSWORD_REQUIRED}`,
     NOPERM: "the user's ACL does not allow it",
-    NOREPLICAS: 'too few of its replicas are in reach',
-    NOSCRIPT: 'it does not keep the scripts that it is given',
-    NOPROTO: 'it does not speak the protocol of the client',
-    OOM: 'it is out of memory: raise maxmemory, or remove something',
-    READONLY: 'it is a replica, which takes no writes: connect to the primary',
+    NOREPLICAS: 'too few of its replicas are reachable',
+    NOSCRIPT: 'it does not cache loaded scripts',
+    NOPROTO: 'it does not support the protocol version of the client',
+    OOM: 'it is out of memory: raise maxmemory, or delete data',
+    READONLY: 'it is a read-only replica: connect to the primary',
     TRYAGAIN: 'the keys of the lock are being moved to another node of the cluster',
     WRONGPASS: 'the user name or the password is wrong',
-    WRONGTYPE: 'something that is not a lock lies under the key: give the locks a prefix of their own',
+    WRONGTYPE: 'the key holds data that is not a lock: use a dedicated prefix for locks',
   }),
 );
 
+/** Error codes for the server replies that have a specific one. */
+const ERROR_CODES = new Map<string | undefined, RemedyCode>([
+  ['MOVED', 'REDIS_IS_CLUSTER'],
+  ['NOAUTH', 'REDIS_PASSWORD_REQUIRED'],
+]);
+
 const LISTENS_ALONE =
-  'the client that was handed in listens to channels, and can do nothing else: hand in another one, or the address';
+  'the supplied client is in subscriber mode and cannot run other commands: pass another client, or the address';
 
 /**
  * The word by which the server says what is wrong. A cluster's client puts its own words before it when it gives up,
@@ -55,7 +62,7 @@ function saidBy(message: string): string | undefined {
 /** The remedy for a refusal; undefined when it is none. */
 function refusalOf(message: string): string | undefined {
   if (/^ERR max number of clients .*reached/.test(message))
-    return 'it has as many connections as it allows: raise maxclients';
+    return 'it has reached its connection limit: raise maxclients';
   // with RESP2
   if (message.endsWith(' are allowed in this context')) return LISTENS_ALONE;
   const code = codeOf(message);
@@ -97,10 +104,7 @@ export class NotSent extends Error {
 
 /** The backend has not started, or has stopped. */
 export function notRunning(): BackendError {
-  return new BackendError(
-    'The Redis backend is not running: start it before use, and stop it after.',
-    'denied',
-  );
+  return new BackendError('The Redis backend is not running: call start() before using it.', 'denied');
 }
 
 /** What a client says in place of writing: first ioredis, then redis. */
@@ -119,7 +123,7 @@ export function redisError(what: string, address: string, cause: unknown, isRepe
   const refusal = refusalOf(message);
   if (cause instanceof NotSent && cause.status === 'end')
     return closedClient(`Redis at ${address}`, what, cause);
-  const options = { cause, said: saidBy(message) };
+  const options = { cause, code: ERROR_CODES.get(codeOf(message)), said: saidBy(message) };
   if (cause instanceof NotSent || (!isRepeated && NOT_WRITTEN.test(message))) {
     return new BackendError(`Redis at ${address} did not ${what}: ${message}.`, 'denied', options);
   }
@@ -131,46 +135,50 @@ export function redisError(what: string, address: string, cause: unknown, isRepe
     );
   }
   return new BackendError(
-    `Redis at ${address} may or may not have done it (${what}): ${reasonOf(cause)}`,
+    `Redis at ${address} did not confirm the request (${what}), so its outcome is unknown: ${reasonOf(cause)}`,
     'unknown',
     options,
   );
 }
 
-const NO_TLS = 'it does not seem to speak TLS on this port: give a redis:// address, without `tls`';
+const NO_TLS = `it does not seem to support TLS on this port: ${REMEDIES.REDIS_TLS_UNSUPPORTED}`;
 
 /** What the first contact fails with when somebody else is behind the address, and what to do about it. */
-const MISTAKES: readonly (readonly [RegExp, string])[] = [
+const MISTAKES: readonly (readonly [RegExp, string, RemedyCode?])[] = [
   [
     /unknown command .?sentinel/i,
-    'it is no Sentinel: give redis() its address without `sentinels`, or the addresses of the Sentinels',
+    `it is not a Sentinel: ${REMEDIES.REDIS_NOT_SENTINEL}, or use the addresses of the Sentinels`,
+    'REDIS_NOT_SENTINEL',
   ],
   [
     /invalid reply: null|No such master with that name/,
-    'the Sentinels know no primary of that name: correct `name`',
+    `the Sentinels monitor no primary with that name: ${REMEDIES.REDIS_PRIMARY_UNKNOWN}`,
+    'REDIS_PRIMARY_UNKNOWN',
   ],
   [
     /cluster support disabled|unknown command .?cluster/i,
-    'it is no node of a cluster: give redis() its address without `cluster`',
+    `it is not a cluster node: ${REMEDIES.REDIS_NOT_CLUSTER}`,
+    'REDIS_NOT_CLUSTER',
   ],
   [/subscriber mode/, LISTENS_ALONE],
   [
     /certificate has expired|certificate is not yet valid/i,
-    'its certificate counts at another time: renew it, or set the clock of this machine',
+    'its certificate has expired or is not yet valid: renew it, or correct the clock of this machine',
   ],
   [
     /does not match certificate/,
-    'its certificate is for another host: give redis() the name of the host as the certificate has it',
+    'its certificate is for another host: connect with the host name in the certificate',
   ],
-  [/wrong version number|packet length too long|EPROTO/i, NO_TLS],
+  [/wrong version number|packet length too long|EPROTO/i, NO_TLS, 'REDIS_TLS_UNSUPPORTED'],
   [
     /self[- ]signed certificate|unable to (verify|get)|certificate|ERR_TLS/i,
-    'its certificate is not trusted: give the authority that issued it in `tls: { ca }`',
+    `its certificate is not trusted: ${REMEDIES.REDIS_TLS_UNTRUSTED}`,
+    'REDIS_TLS_UNTRUSTED',
   ],
 ];
 
 /** A server without TLS takes the beginning of a handshake for a command that is not complete, and waits for the rest. */
-const SILENT = /no answer within|ETIMEDOUT|socket disconnected before secure TLS/;
+const SILENT = /no response within|ETIMEDOUT|socket disconnected before secure TLS/;
 
 /**
  * Why a connection could not be made; `unknown` when it may be possible in a moment.
@@ -180,13 +188,19 @@ const SILENT = /no answer within|ETIMEDOUT|socket disconnected before secure TLS
 export function cannotStart(address: string, cause: unknown, secure = false): BackendError {
   const detail = messageOf(cause);
   // Its cause is left out: ioredis attaches the command that failed, and with it the password.
-  const remedy =
-    refusalOf(detail) ??
-    MISTAKES.find(([pattern]) => pattern.test(detail))?.[1] ??
-    (secure && SILENT.test(detail) ? NO_TLS : undefined);
+  const { remedy, code } = diagnose(detail, secure);
   const message = remedy
     ? `Redis at ${address} cannot be used: ${remedy} (${detail}).`
-    : `Redis at ${address} cannot be reached (${detail}): start it, or correct the address given to redis().`;
+    : `Redis at ${address} cannot be reached (${detail}): start it, or correct ${addressOption('redis')}.`;
   const mayPass = remedy === undefined || PASSING.has(codeOf(detail) ?? '');
-  return new BackendError(message, mayPass ? 'unknown' : 'denied', { said: saidBy(detail) });
+  return new BackendError(message, mayPass ? 'unknown' : 'denied', { code, said: saidBy(detail) });
+}
+
+function diagnose(detail: string, secure: boolean): { remedy?: string; code: string | undefined } {
+  const refusal = refusalOf(detail);
+  if (refusal !== undefined) return { remedy: refusal, code: ERROR_CODES.get(codeOf(detail)) };
+  const mistake = MISTAKES.find(([pattern]) => pattern.test(detail));
+  if (mistake) return { remedy: mistake[1], code: mistake[2] };
+  if (secure && SILENT.test(detail)) return { remedy: NO_TLS, code: 'REDIS_TLS_UNSUPPORTED' };
+  return { code: 'BACKEND_UNREACHABLE' };
 }

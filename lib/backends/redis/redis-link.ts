@@ -44,7 +44,7 @@ export function linkBy(connection: RedisConnection, replication?: Replication): 
         read: (reply, repeated) => {
           if (!repeated()) return reply;
           throw new BackendError(
-            `Redis may have done it twice (${what}): the client sent it again, and the first answer was lost`,
+            `Redis may have executed the request twice (${what}): the first response was lost and the client resent it`,
             'unknown',
           );
         },

@@ -2,16 +2,16 @@ import { durationMs, type Duration } from '../../seam/duration.js';
 import { LockConfigurationError, show } from '../../seam/errors.js';
 import { lockDelayMsOf, without } from '../lock-settings.js';
 
-/** What the locks on a server mean, and cost. */
+/** Lock settings for Redis. */
 export interface RedisLockSettings {
   /**
-   * How long a key stays closed after the death of a holder, for resources that cannot check a fence: when its lease
-   * runs out, not when it is released. At most an hour. Default 0.
+   * How long a key stays unavailable after a lease expires, for resources that cannot check a fencing token.
+   * Does not apply after a release. At most one hour. Default 0.
    */
   readonly lockDelay?: Duration;
-  /** So many replicas have to acknowledge a grant, and each renewal, before it counts. Default 0. */
+  /** Number of Redis replicas that must acknowledge each grant and renewal. Default 0. */
   readonly replicas?: number;
-  /** How long the replicas are waited for; at most a fifth of the ttl. Default '500ms'. */
+  /** Timeout for replica acknowledgements; at most a fifth of the TTL. Default '500ms'. */
   readonly replicaTimeout?: Duration;
 }
 
@@ -48,6 +48,6 @@ function replicasOf(replicas: unknown): number {
   )
     return replicas;
   throw new LockConfigurationError(
-    `replicas is ${show(replicas)}; give a whole number of replicas that have to acknowledge a grant, or 0.`,
+    `replicas is ${show(replicas)}; use an integer: the number of replicas that must acknowledge a grant, or 0.`,
   );
 }

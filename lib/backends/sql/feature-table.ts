@@ -39,9 +39,9 @@ export async function provideTable(link: SqlLink, table: FeatureTable): Promise<
   await provide(link, {
     what: `the table ${name}`,
     definition: tableText(name, table, link.kind),
-    look: () => ask(`look into the table ${name}`, `SELECT '' FROM ${name} WHERE FALSE`),
+    look: () => ask(`read the table ${name}`, `SELECT '' FROM ${name} WHERE FALSE`),
   });
-  const what = `write into the table ${name}`;
+  const what = `write to the table ${name}`;
   await ask(what, `INSERT INTO ${name} SELECT * FROM ${name} WHERE FALSE`);
   await ask(what, `DELETE FROM ${name} WHERE FALSE`);
   return name;
@@ -60,9 +60,10 @@ export async function provide(link: SqlLink, { what, definition, look }: Provide
     if (!link.creates)
       throw new BackendError(`${error.message} If it is missing, run this: ${definition}`, 'denied', {
         cause: error,
+        code: error.code,
       });
     // of several who make it at the same time only one may succeed
-    const obstacle = await link.ask({ what: `make ${what}`, text: definition, values: [] }).then(
+    const obstacle = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(
       () => error,
       (reason: unknown) => reason,
     );

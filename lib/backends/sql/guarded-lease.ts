@@ -1,21 +1,21 @@
 import { LockConfigurationError, LockKeyError, quote, show } from '../../seam/errors.js';
 import { canonicalKey, checkPrefix } from '../../seam/key.js';
 
-/** What a guard has to know of a lease. */
+/** The lease properties that `fenceGuard` needs. */
 export interface GuardedLease {
-  /** As it was asked for, without the prefix. */
+  /** The key as requested, without the prefix. */
   readonly key: string;
-  /** That of the lease. */
+  /** The lease's fencing token. */
   readonly fence: bigint;
-  /** That of the lease; without it the settings have to name the prefix of the module. */
+  /** The lease's `serverKey`. If omitted, the settings must supply the module's prefix. */
   readonly serverKey?: string;
-  /** That of the lease. */
+  /** Whether the lease uses local handoff (the `turns` option). */
   readonly hasTurns?: boolean;
 }
 
-/** Where the lease's lock is kept. With a wrong one of these the condition never holds. */
+/** Location of the lease's lock. If a value is wrong, the condition is never true. */
 export interface GuardSettings {
-  /** That of the module. Default: what the lease knows, else 'interlock'. */
+  /** The module's prefix. Default: taken from the lease, otherwise 'interlock'. */
   readonly prefix?: string;
   /** As given to the backend. Default 'interlock'. */
   readonly name?: string;
@@ -28,10 +28,10 @@ const SERVER_KEY = /^[\w.:/@~-]{1,512}$/;
 export function serverKeyOf({ key, serverKey, hasTurns }: GuardedLease, { prefix }: GuardSettings): string {
   if (hasTurns)
     throw new LockConfigurationError(
-      `The lock ${quote(key)} has turns, so the database may not know its holder by the fence. Take it with \`turns: 0\` where a statement is guarded.`,
+      `The lock ${quote(key)} uses \`turns\`, so the database may not know the holder's fencing token. Acquire it with \`turns: 0\` to guard a statement.`,
     );
   if (prefix !== undefined || serverKey === undefined)
     return canonicalKey(checkPrefix(prefix ?? 'interlock'), key);
   if (SERVER_KEY.test(serverKey)) return serverKey;
-  throw new LockKeyError(`serverKey is ${show(serverKey)}; give that of the lease, or leave it out.`);
+  throw new LockKeyError(`serverKey is ${show(serverKey)}; pass lease.serverKey, or omit it.`);
 }

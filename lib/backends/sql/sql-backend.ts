@@ -304,7 +304,7 @@ export class SqlBackend implements LockBackend {
   private get opened(): SqlSession {
     if (this.session) return this.session;
     throw new BackendError(
-      `The ${this.traits.name} backend is not running: start it before use, and stop it after.`,
+      `The ${this.traits.name} backend is not running: call start() before using it.`,
       'denied',
     );
   }

@@ -1,29 +1,35 @@
 import { BackendError } from '../../seam/backend-error.js';
+import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
 import { closedClient } from '../closed-client.js';
 
 /** Why a database did not do it, and what to do about that. */
 export const REFUSALS = {
-  busyRow: 'somebody has the row of the lock locked: end that transaction',
+  busyRow: 'another transaction has locked the row of the lock: end that transaction',
   cancelled: 'the statement was cancelled, or took longer than the statement_timeout',
-  conflict: 'it ran into another transaction, again and again',
-  connections: 'it has as many connections as it allows: raise its limit, or make the pools smaller',
+  conflict: 'it repeatedly conflicted with another transaction',
+  connections: 'it has reached its connection limit: raise the limit, or reduce the pool sizes',
   database: 'there is no such database',
   full: 'it has no space or memory left',
   isolation:
-    'another isolation level than READ COMMITTED is the default: give the locks a connection of their own, by a URL',
-  old: 'it is too old',
+    'the default isolation level is not READ COMMITTED: pass a URL so that the locks use their own connections',
+  old: 'its version is too old',
   password: 'the user name or the password is wrong',
-  permission: 'the user is not allowed to',
-  pooler: 'a pooler in between lost the prepared statement',
-  readOnly: 'it takes no writes, as a replica does: connect to the primary',
-  schema: 'there is no such schema: create it, or name another one in `schema`',
+  permission: 'the user lacks a required privilege',
+  pooler: 'a connection pooler lost the prepared statement',
+  readOnly: 'it is read-only, possibly a replica: connect to the primary',
+  schema: `there is no such schema: create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`,
   starting: 'it is starting up or shutting down',
-  tables: 'the tables of the locks are missing: start once with `create: true`, or run the migration',
+  tables: `the lock tables are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   transaction:
-    'the connection came out of the pool with a transaction open, and was closed: end each one before its connection is given back',
+    'a pooled connection had a transaction open and was closed: commit or roll back before returning a connection to the pool',
 } as const;
 
 export type Refusal = keyof typeof REFUSALS;
+
+const ERROR_CODES: Partial<Record<Refusal | 'other', RemedyCode>> = {
+  schema: 'SQL_SCHEMA_MISSING',
+  tables: 'SQL_TABLES_MISSING',
+};
 
 /** Nothing was sent, because there is no connection to send it over. */
 export class NotSent extends Error {
@@ -61,7 +67,7 @@ export function sqlError(
 ): BackendError {
   const message = messageOf(cause);
   if (cause instanceof NotSent && ENDED.test(message)) return closedClient(server, what, cause);
-  const options = { cause, said: saidBy(cause) };
+  const options = { cause, code: refusal && ERROR_CODES[refusal], said: saidBy(cause) };
   if (refusal !== undefined && refusal !== 'other')
     return new BackendError(
       `${server} did not ${what}: ${REFUSALS[refusal]} (${message}).`,
@@ -70,7 +76,11 @@ export function sqlError(
     );
   if (refusal === 'other' || cause instanceof NotSent)
     return new BackendError(`${server} did not ${what}: ${message}.`, 'denied', options);
-  return new BackendError(`${server} may or may not have done it (${what}): ${message}`, 'unknown', options);
+  return new BackendError(
+    `${server} did not confirm the request (${what}), so its outcome is unknown: ${message}`,
+    'unknown',
+    options,
+  );
 }
 
 /** The words of the server, when it was the server that spoke. */
@@ -94,8 +104,9 @@ export function cannotStart(
   const detail = messageOf(cause);
   const message =
     refusal === undefined
-      ? `${server} cannot be reached (${detail}): start it, or correct the address given to ${call}().`
+      ? `${server} cannot be reached (${detail}): start it, or correct ${addressOption(call)}.`
       : `${server} cannot be used: ${refusal === 'other' ? detail : `${REFUSALS[refusal]} (${detail})`}.`;
   const certainty = refusal === undefined || refusal === 'starting' ? 'unknown' : 'denied';
-  return new BackendError(message, certainty, { said: saidBy(cause) });
+  const code = refusal === undefined ? 'BACKEND_UNREACHABLE' : ERROR_CODES[refusal];
+  return new BackendError(message, certainty, { code, said: saidBy(cause) });
 }

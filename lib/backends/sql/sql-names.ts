@@ -18,7 +18,8 @@ export const DEFAULT_NAME = 'interlock';
 export function checkName(name: unknown): string {
   if (typeof name === 'string' && NAME.test(name)) return name;
   throw new LockConfigurationError(
-    `name is ${show(name)}; give 1 to 40 small letters, digits or _, not a digit first: the names of the tables begin with it.`,
+    `name is ${show(name)}; use 1 to 40 lowercase letters, digits or _, not starting with a digit: it is the prefix of the table names.`,
+    { code: 'SQL_NAME_INVALID' },
   );
 }
 
@@ -26,6 +27,7 @@ export function checkName(name: unknown): string {
 export function checkSchema(schema: unknown): string {
   if (typeof schema === 'string' && SCHEMA.test(schema)) return schema;
   throw new LockConfigurationError(
-    `schema is ${show(schema)}; give the name of one: 1 to 63 letters, digits or any of _ -, not a digit first.`,
+    `schema is ${show(schema)}; use 1 to 63 letters, digits, _ or -, not starting with a digit.`,
+    { code: 'SQL_NAME_INVALID' },
   );
 }

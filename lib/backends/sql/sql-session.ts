@@ -20,6 +20,23 @@ export type SqlVerb =
   | 'sweep'
   | 'turn';
 
+/** Describes each operation in error messages, before its key. */
+export const VERB_LABELS: Readonly<Record<SqlVerb, string>> = {
+  abandon: 'abandon',
+  claim: 'acquire',
+  evict: 'evict',
+  keys: 'list',
+  list: 'list',
+  look: 'inspect',
+  pass: 'hand off',
+  release: 'release',
+  renew: 'renew',
+  reserve: 'reserve fencing tokens for',
+  stay: 'refresh the wait queue entry for',
+  sweep: 'sweep',
+  turn: 'poll',
+};
+
 /** Those that are routines of the database. */
 export type SqlRoutine = Exclude<SqlVerb, 'keys' | 'list' | 'look' | 'reserve'>;
 

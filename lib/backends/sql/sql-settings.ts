@@ -2,18 +2,18 @@ import type { Duration } from '../../seam/duration.js';
 import { LockConfigurationError, show } from '../../seam/errors.js';
 import { without } from '../lock-settings.js';
 
-/** What locks in a database mean, and where they are kept. */
+/** Lock settings shared by the SQL backends. */
 export interface SqlLockSettings {
-  /** What the names of the tables begin with. Default 'interlock'. */
+  /** Prefix of the table names. Default 'interlock'. */
   readonly name?: string;
   /**
-   * Whether missing tables are made at the start; any number of processes may do so at once. When false, run the
-   * migration before. Default true.
+   * Creates missing tables at startup; safe when processes start concurrently. If false, run the migration
+   * first. Default true.
    */
   readonly create?: boolean;
   /**
-   * How long a key stays closed after the death of a holder, for resources that cannot check a fence: when its lease
-   * runs out, not when it is released. At most an hour. Default 0.
+   * How long a key stays unavailable after a lease expires, for resources that cannot check a fencing token.
+   * Does not apply after a release. At most one hour. Default 0.
    */
   readonly lockDelay?: Duration;
 }
@@ -23,9 +23,7 @@ const OURS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDela
 /** @throws LockConfigurationError */
 export function createOf({ create = true }: SqlLockSettings): boolean {
   if (typeof create === 'boolean') return create;
-  throw new LockConfigurationError(
-    `create is ${show(create)}; give true to have missing tables made, or false.`,
-  );
+  throw new LockConfigurationError(`create is ${show(create)}; use true to create missing tables, or false.`);
 }
 
 /** What is left of the options for the client. */

@@ -6,10 +6,10 @@ import { EXAMPLE, settingsOf, type ZookeeperOptions } from './zookeeper-settings
 export type { ZookeeperOptions } from './zookeeper-settings.js';
 
 /**
- * Locks on ZooKeeper, version 3.5 or newer. Needs no other package.
+ * Creates a backend for ZooKeeper 3.5 or newer. Requires no other package.
  *
- * @param address the servers, and behind a slash below which node the locks are
- * @throws LockConfigurationError at once, when the address or an option is wrong
+ * @param address comma-separated servers, optionally followed by a chroot path
+ * @throws LockConfigurationError synchronously, if the address or an option is invalid
  *
  * @example
  * LockModule.forRoot({ backend: zookeeper('zk1:2181,zk2:2181,zk3:2181/app') })

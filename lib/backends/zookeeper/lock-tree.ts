@@ -270,7 +270,7 @@ export class JoinedUnseen extends Error {
     readonly created: Created,
     cause: unknown,
   ) {
-    super('the line could not be read', { cause });
+    super('the wait queue could not be read', { cause });
   }
 }
 

@@ -69,13 +69,13 @@ async function ask(host: Host, way: Way, limitMs: number, clock: Clock): Promise
 
 function read(answer: string): ServerWords {
   const mode = /^Mode: ([\w-]+)/m.exec(answer)?.[1];
-  if (mode === 'read-only') throw new Error('it has lost the majority, and only reads');
+  if (mode === 'read-only') throw new Error('it is read-only because it has lost its quorum');
   if (mode !== undefined) {
     const connections = Number(/^Connections: (\d+)/m.exec(answer)?.[1]) - 1;
     return { mode, version: /^Zookeeper version: ([\d.]+)/m.exec(answer)?.[1], connections };
   }
   if (answer.includes('not currently serving'))
-    throw new Error('it does not serve: it has no quorum, or is starting');
+    throw new Error('it is not serving requests: it has no quorum, or is starting');
   if (answer.includes('whitelist')) throw new NotAllowed();
-  throw new Error('it closed the connection: it may have as many as it allows (maxClientCnxns)');
+  throw new Error('it closed the connection: it may have reached its connection limit (maxClientCnxns)');
 }

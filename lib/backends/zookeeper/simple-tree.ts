@@ -50,7 +50,7 @@ export class SimpleTree extends LockTree {
       const own = made?.stat.ephemeralOwner === session.id ? made : (await this.read(key, name))?.node;
       if (own) return { path: this.pathOf(key, name), stat: own.stat };
     }
-    throw new ZookeeperSilence('its node was removed meanwhile', true);
+    throw new ZookeeperSilence('its node was deleted concurrently', true);
   }
 
   private async openGate(key: string): Promise<void> {
@@ -64,6 +64,6 @@ export class SimpleTree extends LockTree {
 class Taken extends Error {
   /** @param names the children of the key, a moment later */
   constructor(readonly names: readonly string[]) {
-    super('the key is taken');
+    super('the key is already held');
   }
 }

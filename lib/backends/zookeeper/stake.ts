@@ -194,7 +194,7 @@ export class Stake {
     const { claim, host, node } = this;
     const sentAtMs = host.clock.now();
     const name = await node.replace('lasting', claim.ttlMs);
-    if (name === undefined) throw new ZookeeperSilence('its node was removed meanwhile', true);
+    if (name === undefined) throw new ZookeeperSilence('its node was deleted concurrently', true);
     return { claim, fence: node.fence, sentAtMs };
   }
 
@@ -220,7 +220,7 @@ export class Stake {
       const answer = line && (await this.judge(line, sinceMs));
       if (answer) return answer;
     }
-    throw new ZookeeperSilence('the line changes faster than it can be read', true);
+    throw new ZookeeperSilence('the wait queue changes faster than it can be read', true);
   }
 
   /**

@@ -36,7 +36,7 @@ const SEQUENTIAL: BackendTraits = {
 const SIMPLE: BackendTraits = {
   ...SEQUENTIAL,
   modes: ['exclusive'],
-  whyNoOthers: 'The simple recipe has one node for each key; the usual one has the other modes.',
+  whyNoOthers: 'The simple recipe uses one node per key; use the sequential recipe for other modes.',
   wakeUp: 'notify',
 };
 
@@ -107,7 +107,7 @@ export class ZookeeperBackend implements LockBackend {
   }
 
   async stay(claims: readonly Claim[]): Promise<readonly boolean[]> {
-    return this.step('stay', async (visits) =>
+    return this.step('refresh the wait queue entries', async (visits) =>
       claims.map((claim) => visits.of(claim)?.stakes.find(claim)?.stay() ?? true),
     );
   }
@@ -128,7 +128,7 @@ export class ZookeeperBackend implements LockBackend {
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.step(`look at ${quote(key)}`, async (visits) => (await visits.some()).overview.inspect(key));
+    return this.step(`inspect ${quote(key)}`, async (visits) => (await visits.some()).overview.inspect(key));
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
@@ -144,7 +144,7 @@ export class ZookeeperBackend implements LockBackend {
 
   async evict(key: string): Promise<boolean> {
     const evict = async (visits: Visits): Promise<string[]> => (await visits.some()).overview.evict(key);
-    const owners = await this.step(`take ${quote(key)} away`, evict);
+    const owners = await this.step(`force-release ${quote(key)}`, evict);
     for (const owner of owners) this.users.doubt(owner);
     return owners.length > 0;
   }
@@ -169,12 +169,12 @@ export class ZookeeperBackend implements LockBackend {
 
   /** One step of a claim, by whatever session there is for it now. */
   private ask(claim: Claim): Promise<Grant | Place> {
-    const what = `claim ${quote(claim.key)}`;
+    const what = `acquire ${quote(claim.key)}`;
     return this.step(what, async (visits) => {
       assertPossible(claim);
       const { modes, whyNoOthers = '' } = this.traits;
       if (!modes.includes(claim.mode))
-        throw new BackendError(`There are no ${claim.mode} locks here. ${whyNoOthers}`, 'denied');
+        throw new BackendError(`This backend does not support ${claim.mode} locks. ${whyNoOthers}`, 'denied');
       const { stakes } = visits.of(claim) ?? (await visits.for(claim.ttlMs));
       if (departed.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
       const stake = stakes.of(claim);
@@ -189,10 +189,7 @@ export class ZookeeperBackend implements LockBackend {
   private async step<T>(what: string, work: (visits: Visits) => Promise<T>): Promise<T> {
     const { visits } = this;
     if (!visits)
-      throw new BackendError(
-        'The ZooKeeper backend is not running: start it before use, and stop it after.',
-        'denied',
-      );
+      throw new BackendError('The ZooKeeper backend is not running: call start() before using it.', 'denied');
     try {
       return await work(visits);
     } catch (error) {
@@ -207,7 +204,7 @@ export class ZookeeperBackend implements LockBackend {
       return visits;
     } catch (error) {
       void visits.stop();
-      const { message, cause } = stepFailed(this.where, 'begin a session', error);
+      const { message, cause } = stepFailed(this.where, 'open a session', error);
       // whatever else is wrong may be put right while the service waits for it
       const isAboutSettings = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
         isRefusal(error, code),

@@ -10,12 +10,12 @@ import {
 /** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(error: unknown, folder: string): string {
   if (isRefusal(error, Code.noAuth))
-    return `: give zookeeper() the username and password that made ${folder}, or rights to it`;
+    return `: pass zookeeper() the username and password that created ${folder}, or grant this user access to it`;
   if (isRefusal(error, Code.noNode))
-    return `: ${folder} is made when an application starts; see that the address has its path`;
-  if (isRefusal(error, Code.authFailed)) return ': see username and password of zookeeper()';
+    return `: ${folder} is created when an application starts; check the path in the address`;
+  if (isRefusal(error, Code.authFailed)) return ': check the username and password passed to zookeeper()';
   if (isRefusal(error, Code.sessionExpired))
-    return ': it was not heard of for longer than its time-out, and with it went what this process held or waited for';
+    return ': no heartbeat arrived within the session timeout, so this process lost its locks and wait queue entries';
   return '';
 }
 

@@ -5,17 +5,17 @@ import { nameOf } from './client/session.js';
 
 /** The options of `zookeeper()`. */
 export interface ZookeeperOptions {
-  /** For the digest scheme. Then nobody else can read or change the nodes that the locks make. */
+  /** User for digest authentication. Other users then cannot read or change the lock nodes. */
   readonly username?: string;
   readonly password?: string;
-  /** True, or what `tls.connect` takes, for servers with a `secureClientPort`. */
+  /** True or `tls.connect` options, for servers with a `secureClientPort`. */
   readonly tls?: boolean | ConnectionOptions;
   /**
-   * `sequential` (default): who waits stands in a line, and each release wakes the next one. `simple`: one node that all wait
-   * for, so each release wakes all of them; exclusive locks alone, in no order.
+   * `sequential` (default): a FIFO wait queue, in which each release wakes the next waiter. `simple`: one
+   * node per key, so each release wakes all waiters; exclusive locks only, without fairness.
    */
   readonly recipe?: Recipe;
-  /** False: the start fails when the node of the locks is missing, in place of making it. Default true. */
+  /** Creates the root node of the locks if it is missing. If false, startup fails instead. Default true. */
   readonly create?: boolean;
 }
 
@@ -44,21 +44,17 @@ export function settingsOf(address: string, options: ZookeeperOptions = {}): Res
   for (const name of Object.keys(options))
     if (!OPTIONS.has(name))
       throw new LockConfigurationError(
-        `zookeeper() has no option ${show(name)}; there are ${[...OPTIONS].join(', ')}.`,
+        `zookeeper() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
       );
   const [, credentials, hosts = '', chroot = ''] = ADDRESS.exec(address.trim()) ?? [];
   if (hosts === '')
-    throw new LockConfigurationError(
-      `zookeeper() was given an address that cannot be read: write ${EXAMPLE}.`,
-    );
+    throw new LockConfigurationError(`zookeeper() cannot parse its address; use the form ${EXAMPLE}.`);
   const { tls = false, recipe = 'sequential', create = true } = options;
   if (!['sequential', 'simple'].includes(recipe))
-    throw new LockConfigurationError(
-      `zookeeper() has no recipe ${show(recipe)}; there are sequential, simple.`,
-    );
+    throw new LockConfigurationError(`zookeeper() has no recipe ${show(recipe)}; use sequential or simple.`);
   if (typeof create !== 'boolean')
     throw new LockConfigurationError(
-      `create is ${show(create)}; give true to have a missing node made, or false.`,
+      `create is ${show(create)}; use true to create a missing node, or false.`,
     );
   return {
     hosts: hostsOf(hosts),
@@ -76,7 +72,7 @@ function hostsOf(text: string): Host[] {
     const [, ipv6, name = ipv6, port = USUAL_PORT] = HOST.exec(part.trim()) ?? [];
     if (name === undefined || Number(port) < 1 || Number(port) > 65_535)
       throw new LockConfigurationError(
-        `zookeeper() cannot read the server ${quote(part)}; write ${EXAMPLE}.`,
+        `zookeeper() cannot parse the server ${quote(part)}; use the form ${EXAMPLE}.`,
       );
     const host = { host: name, port: Number(port) };
     hosts.set(nameOf(host), host);
@@ -92,7 +88,7 @@ function folderOf(chroot: string): string {
   const isPossible = (part: string): boolean => !['', '.', '..'].includes(part) && !FORBIDDEN.test(part);
   if (path.split('/').slice(1).every(isPossible)) return path;
   throw new LockConfigurationError(
-    `zookeeper() was given the path ${quote(chroot)}, which no node can have; write it like /app/locks, without . and .. and empty parts.`,
+    `zookeeper() received the invalid path ${quote(chroot)}; use a path such as /app/locks, without ".", ".." or empty segments.`,
   );
 }
 
@@ -103,7 +99,7 @@ function loginOf(credentials: string | undefined, options: ZookeeperOptions): Lo
   if (username === '' && password === '') return undefined;
   if (username === '' || username.includes(':') || password === '')
     throw new LockConfigurationError(
-      'zookeeper() needs a username, which has no colon, together with a password.',
+      'zookeeper() needs username and password together, and the username must not contain a colon.',
     );
   return { scheme: 'digest', secret: `${username}:${password}` };
 }
@@ -113,7 +109,7 @@ function decoded(text: string): string {
     return decodeURIComponent(text);
   } catch {
     throw new LockConfigurationError(
-      'zookeeper() cannot read the user of its URL: write signs like # / ? @ % there by encodeURIComponent().',
+      'zookeeper() cannot parse the credentials in its URL; escape characters such as # / ? @ % with encodeURIComponent().',
     );
   }
 }

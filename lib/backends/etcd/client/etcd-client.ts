@@ -11,7 +11,7 @@ export interface Login {
   readonly password: string;
 }
 
-/** The texts of PEM files. */
+/** PEM-encoded certificates and key. */
 export interface EtcdCertificates {
   readonly ca?: string | Buffer;
   readonly cert?: string | Buffer;

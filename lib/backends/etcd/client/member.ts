@@ -83,7 +83,7 @@ export class Member {
         const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
         stream.on('data', (answer: object) => settle(undefined, answer));
         stream.on('error', settle);
-        stream.on('end', () => settle(new Error('the server gave no answer')));
+        stream.on('end', () => settle(new Error('the server sent no response')));
         stream.write(request);
         stream.end();
         call = stream;
@@ -139,12 +139,12 @@ export class Member {
     const limitMs = this.hasOthers && this.hasAnswered ? SHORT_SILENCE_MS : SILENCE_MS;
     // whoever stood still has not read what was said meanwhile, so that time does not count
     if (nowMs - dueAtMs > LATE_MS) this.heardAtMs = nowMs - Math.max(0, silentMs);
-    else if (silentMs >= limitMs && this.isProbed) return this.close('the server does not answer');
+    else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)
       if (nowMs - call.sentAtMs > CALL_LIMIT_MS)
-        call.fail(new EtcdFailure(`no answer within ${CALL_LIMIT_MS} ms`, false, true));
+        call.fail(new EtcdFailure(`no response within ${CALL_LIMIT_MS} ms`, false, true));
       else if (this.terms.isOutlived(call.sentAtMs, dueAtMs))
-        call.fail(new EtcdFailure('the leader changed meanwhile', false, false));
+        call.fail(new EtcdFailure('the leader changed during the request', false, false));
     if (silentMs < limitMs / 3) this.isProbed = false;
     else if (!this.isProbed) this.probe();
     this.listen();

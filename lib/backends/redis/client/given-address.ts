@@ -5,7 +5,7 @@ import type { RedisAddress, RedisOptions } from './redis-client.js';
 const FOREIGN = ['url', 'uri', 'socket', 'database'];
 
 const ONE_DATABASE =
-  'a cluster has the database 0 alone: leave the number out, and tell applications apart by the prefix of the locks.';
+  'a cluster only has database 0: omit the number, and use the lock prefix to separate applications.';
 
 /**
  * In a form of which ioredis drops nothing: it would make a path of `valkey://`, an address without TLS of `REDISS://`, and
@@ -19,7 +19,7 @@ export function wholeUrl(url: string, inCluster = false): string {
   // behind an @ it is the rest of a password, of which the URL's reader tells
   if (!/^\d*\/?$|@/.test(database)) {
     throw new LockConfigurationError(
-      'The URL given to redis() ends in something that is no number of a database: write redis://host:6379/2, and a Unix socket as { path }.',
+      'The URL passed to redis() ends in an invalid database number: use the form redis://host:6379/2, or { path } for a Unix socket.',
     );
   }
   if (inCluster && Number(database.replace('/', '')))
@@ -33,13 +33,13 @@ export function wholeOptions(given?: object): RedisOptions {
   const foreign = FOREIGN.find((name) => options[name] !== undefined);
   if (foreign) {
     throw new LockConfigurationError(
-      `redis() does not know the option ${foreign}: give redis(url, options), or host, port and db.`,
+      `redis() has no option ${foreign}: use redis(url, options), or host, port and db.`,
     );
   }
   const { cluster, db, redisOptions } = options;
   // the client would choose it all the same, and end the process by an unhandled rejection
   if (Number.isNaN(Number(db ?? 0)))
-    throw new LockConfigurationError(`db is ${show(db)}; give redis() the number of a database, or none.`);
+    throw new LockConfigurationError(`db is ${show(db)}; pass a database number to redis(), or omit it.`);
   if (!cluster) return options;
   if (db || (redisOptions as RedisOptions | undefined)?.db)
     throw new LockConfigurationError(`redis(): ${ONE_DATABASE}`);

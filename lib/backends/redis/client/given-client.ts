@@ -24,12 +24,12 @@ export function assertRecent(given: GivenClient): void {
   // without their addresses we hear of a new primary seconds too late
   if (isNodeRedisSentinel(given) && !('duplicate' in given)) {
     throw new LockConfigurationError(
-      'redis() takes what `createSentinel` makes from version 6 of redis on: update it, or give redis({ sentinels, name }).',
+      'redis() supports `createSentinel` clients from redis 6 onwards: upgrade the package, or use redis({ sentinels, name }).',
     );
   }
   if (isNodeRedisCluster(given) && !given._slots) {
     throw new LockConfigurationError(
-      'redis() takes what `createCluster` makes from version 5.1 of redis on: update it, or give redis({ cluster: [address] }).',
+      'redis() supports `createCluster` clients from redis 5.1 onwards: upgrade the package, or use redis({ cluster: [address] }).',
     );
   }
 }

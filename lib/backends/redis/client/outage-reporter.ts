@@ -18,7 +18,7 @@ export class OutageReporter {
     client.on('error', (error: Error) => {
       if (reported) return;
       reported = true;
-      const message = `${what} to Redis at ${this.address} is down, and is tried again: ${error.message}`;
+      const message = `${what} to Redis at ${this.address} is down, reconnecting: ${error.message}`;
       // Its cause is left out: ioredis attaches the command that failed, and with it the password.
       this.context.report(new BackendError(message, 'unknown', { node: this.address }));
     });

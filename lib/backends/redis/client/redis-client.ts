@@ -1,7 +1,7 @@
 import { LockConfigurationError } from '../../../seam/errors.js';
 import type { RedisLockSettings } from '../redis-settings.js';
 
-/** What is needed of any client of ioredis, version 5 or 6, of one server or of a cluster. */
+/** The required subset of an ioredis 5 or 6 client, standalone or cluster. */
 interface Commands {
   readonly status: string;
   readonly options: object;
@@ -15,10 +15,10 @@ interface Commands {
   off(event: 'error', listener: (error: Error) => void): unknown;
 }
 
-/** A `Redis` of ioredis: one connection, to one server or to the primary that Sentinels name. */
+/** An ioredis `Redis`: one connection to a standalone server or a Sentinel-managed primary. */
 export interface RedisNode extends Commands {
   readonly isCluster: boolean;
-  /** The connection's socket; another one after each reconnection. */
+  /** The connection's socket, replaced on each reconnect. */
   readonly stream?: {
     readonly remoteAddress?: string | undefined;
     readonly remotePort?: number | undefined;
@@ -29,11 +29,11 @@ export interface RedisNode extends Commands {
     uncork(): void;
     destroy(error: Error): void;
   };
-  /** What was agreed upon with the server; version 5 speaks RESP2 only, and says nothing of a protocol. */
+  /** Negotiated connection state. Version 5 supports only RESP2 and reports no protocol. */
   readonly condition?: object | null;
   duplicate(override?: object): RedisNode;
   call(command: string, ...given: string[]): Promise<unknown>;
-  /** The client's own class of commands, which is another one for each version. */
+  /** Accepts the client's own command class, which differs between versions. */
   sendCommand(command: never): unknown;
   script(subcommand: 'LOAD', source: string): Promise<unknown>;
   info(): Promise<string>;
@@ -56,13 +56,13 @@ export interface RedisNode extends Commands {
   off(event: 'messageBuffer', listener: (channel: Buffer, message: Buffer) => void): unknown;
 }
 
-/** A `Cluster` of ioredis: a connection for each node that is used. */
+/** An ioredis `Cluster`: one connection per node in use. */
 export interface RedisCluster extends Commands {
   readonly isCluster: boolean;
   /** The addresses of the servers of each slot, the primary first. */
   readonly slots: readonly (readonly string[])[];
   nodes(role?: 'all' | 'master' | 'slave'): RedisNode[];
-  /** Asks a node who serves what, and tells by 'refresh'; not even rejects when none of them answers. */
+  /** Reloads the slot map and emits 'refresh'. Does not fail if no node responds. */
   refreshSlotsCache(): void;
   on(event: 'ready' | 'close' | 'end' | 'refresh', listener: () => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
@@ -72,16 +72,13 @@ export interface RedisCluster extends Commands {
   off(event: '+node', listener: (node: RedisNode) => void): unknown;
 }
 
-/**
- * A client of ioredis, version 5 or 6. Spelled out here, so that the types of this package do not need ioredis to be
- * installed.
- */
+/** An ioredis 5 or 6 client. Declared structurally so that these types do not depend on ioredis. */
 export type RedisClient = RedisNode | RedisCluster;
 
-/** Where a server of a cluster is: its address, or a URL. */
+/** Address or URL of a cluster node. */
 export type RedisAddress = string | { readonly host?: string; readonly port?: number };
 
-/** Where the server is, and what locks on it mean. Anything else that ioredis understands is passed on to it. */
+/** Connection options and lock settings. Other options are passed to ioredis. */
 export interface RedisOptions extends RedisLockSettings {
   /** Default 'localhost'. */
   readonly host?: string;
@@ -89,26 +86,26 @@ export interface RedisOptions extends RedisLockSettings {
   readonly port?: number;
   /** A Unix socket, in place of host and port. */
   readonly path?: string;
-  /** Of an ACL user. Default: the server's default user. */
+  /** ACL user name. Default: the server's default user. */
   readonly username?: string;
   /** Default: none. */
   readonly password?: string;
-  /** The number of the database; a cluster has 0 alone. Default 0. */
+  /** Database number; a cluster only has 0. Default 0. */
   readonly db?: number;
   /** Options of Node's `tls.connect`; `{}` turns TLS on. Default: none, unless the URL is `rediss://`. */
   readonly tls?: object;
-  /** Put before every key by the client, and so before the module's own prefix. */
+  /** Prepended to every key by the client, before the module's `prefix`. */
   readonly keyPrefix?: string;
-  /** Where the Sentinels are, in place of host and port. */
+  /** Sentinel addresses, instead of host and port. */
   readonly sentinels?: readonly { readonly host?: string; readonly port?: number }[];
-  /** What the Sentinels call the primary. */
+  /** Name of the primary in the Sentinel configuration. */
   readonly name?: string;
   /**
-   * Some nodes of a cluster, in place of host and port; the others are found through them. What concerns the connection
-   * to each node (`username`, `password`, `tls`, …) goes into `redisOptions`; credentials in a URL count for all nodes.
+   * Cluster seed nodes, instead of host and port; the other nodes are discovered. Per-node options
+   * (`username`, `password`, `tls`, …) go in `redisOptions`. Credentials in a URL apply to all nodes.
    */
   readonly cluster?: readonly RedisAddress[];
-  /** For the connection to each node of a cluster. */
+  /** Connection options for each cluster node. */
   readonly redisOptions?: object;
   readonly [option: string]: unknown;
 }
@@ -150,9 +147,9 @@ export function assertNoClient(target: unknown): void {
   if (!('connect' in target && typeof target.connect === 'function')) return;
   const what =
     'totalClients' in target
-      ? 'a pool, and the steps of a lock must not overtake each other; give it one client of `createClient`'
-      : 'a client that it does not know; give it a Redis or Cluster of ioredis, or what `createClient`, `createCluster` or `createSentinel` of redis make';
-  throw new LockConfigurationError(`redis() was given ${what}, or the address of the server.`);
+      ? 'a pool, which could reorder lock commands; pass a single client from `createClient`'
+      : 'an unsupported client; pass an ioredis Redis or Cluster, a node-redis client from `createClient`, `createCluster` or `createSentinel`';
+  throw new LockConfigurationError(`redis() received ${what}, or the server address.`);
 }
 
 export function isCluster(client: RedisClient): client is RedisCluster {

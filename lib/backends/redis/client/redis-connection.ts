@@ -237,7 +237,7 @@ export class RedisConnection {
   private async connect(): Promise<void> {
     const { client } = this;
     if (client.status === 'ready') return;
-    if (client.status === 'end') throw new Error('the client that was handed in is closed');
+    if (client.status === 'end') throw new Error('the supplied client is closed');
     let why: unknown;
     // what a Sentinel says comes first, and tells more than that none of them was of any help
     const note = (error: unknown): void => {

@@ -15,16 +15,11 @@ export function settingsWarnings(client: RedisClient): Error[] {
   const warnings: Error[] = [];
   if (options.maxRetriesPerRequest === null) {
     warnings.push(
-      risk(
-        'maxRetriesPerRequest: null',
-        'it sends again, however late, what was in flight when the connection broke',
-      ),
+      risk('maxRetriesPerRequest: null', 'it resends in-flight commands after a reconnect, however late'),
     );
   }
   if (typeof options.commandTimeout === 'number') {
-    warnings.push(
-      risk('commandTimeout', 'a command that timed out is still sent again when the connection is back'),
-    );
+    warnings.push(risk('commandTimeout', 'it resends timed-out commands after a reconnect'));
   }
   return warnings;
 }
@@ -40,7 +35,7 @@ function connectionOptions(client: RedisClient): KnownOptions | undefined {
 
 function risk(setting: string, why: string): Error {
   return new Error(
-    `The client that was given to redis() has the setting ${setting}: ${why}, and so a lock can be taken for nobody until its ttl is over. ` +
-      'Set autoResendUnfulfilledCommands: false, or give redis() the address instead of the client.',
+    `The client passed to redis() has the setting ${setting}: ${why}, which can leave an orphaned lock until its TTL expires. ` +
+      'Set autoResendUnfulfilledCommands: false, or pass redis() the address instead of the client.',
   );
 }

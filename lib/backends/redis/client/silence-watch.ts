@@ -51,7 +51,7 @@ export class SilenceWatch {
       const seen = { stream, read: stream.bytesRead, written: stream.bytesWritten, silentLooks: 0 };
       this.sights.set(connection, seen);
     } else if (isAwaited(connection, sight) && ++sight.silentLooks === MOST_SILENT_LOOKS) {
-      stream.destroy(new Error('the server has not answered for five seconds'));
+      stream.destroy(new Error('the server has not responded for five seconds'));
     }
   }
 }

@@ -121,7 +121,7 @@ export class Claims {
     const isSplit = result.kind === 'split' && !kept?.isAtOdds;
     poll.answers.forEach((vote, nth) => giveBack(vote, nth, isSplit));
     if (result.kind === 'gone') throw abandoned(claim);
-    if (!kept || !isRefused) throw noQuorum(`claim ${claim.key}`, poll, sayVote);
+    if (!kept || !isRefused) throw noQuorum(`acquire ${claim.key}`, poll, sayVote);
     return result.kind === 'split' ? kept.keepAfterSplit() : kept.keep(result.busy satisfies Busy);
   };
 
@@ -177,7 +177,7 @@ export class Claims {
       if (written === true) return fence;
       if (written === false) {
         this.withdrawAll(attempt);
-        throw noQuorum(`write the fence of ${attempt.claim.key}`, poll, (answer) =>
+        throw noQuorum(`write the fencing token of ${attempt.claim.key}`, poll, (answer) =>
           sayWritten(answer, wanted),
         );
       }
@@ -185,7 +185,7 @@ export class Claims {
     }
     this.withdrawAll(attempt);
     throw new BackendError(
-      `Could not claim ${attempt.claim.key}: the nodes remember ever higher fences; see whether their clocks jump.`,
+      `Could not acquire ${attempt.claim.key}: the nodes keep reporting higher fencing tokens; check their clocks for jumps.`,
       'denied',
     );
   }
@@ -202,7 +202,7 @@ export class Claims {
 
 function tooLate({ key, ttlMs }: Claim, tookMs: number): BackendError {
   return new BackendError(
-    `Could not claim ${key}: the votes took ${Math.round(tookMs)} ms, and its ttl is ${ttlMs} ms; they were given back.`,
+    `Could not acquire ${key}: voting took ${Math.round(tookMs)} ms, too long for its TTL of ${ttlMs} ms, so the votes were released. Increase \`ttl\`.`,
     'denied',
   );
 }
@@ -210,7 +210,7 @@ function tooLate({ key, ttlMs }: Claim, tookMs: number): BackendError {
 function sayVote(vote: Vote): string {
   if (vote.kind === 'yes') return 'voted for it';
   if (vote.kind === 'gone') return 'refused it, because it was abandoned';
-  return isOwner(vote.holder) ? `voted for ${vote.holder}` : 'keeps the key for somebody else';
+  return isOwner(vote.holder) ? `voted for ${vote.holder}` : 'reserves the key for another client';
 }
 
 function sayWritten(answer: number, wanted: number): string {

@@ -63,5 +63,5 @@ export class Endings {
 }
 
 function sayEnded(wasHis: boolean): string {
-  return wasHis ? 'did it' : 'had nothing to do';
+  return wasHis ? 'succeeded' : 'had nothing to do';
 }

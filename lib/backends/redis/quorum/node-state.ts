@@ -16,6 +16,6 @@ export async function stateOf(
   if (missing) return { ...missing, node };
   const waitS = Math.ceil(seat.tenure.waitMs / 1000);
   if (waitS === 0) return { ...first, node };
-  const error = `it may have forgotten votes when it was started, so it gives none for another ${waitS} s`;
+  const error = `it may have lost votes in a restart, so it does not vote for another ${waitS} s`;
   return { ...first, node, state: 'down', error };
 }

@@ -65,7 +65,7 @@ export class QuorumBackend implements LockBackend {
       name: 'redlock',
       modes: ['exclusive'],
       whyNoOthers:
-        'Nodes that vote by themselves can tell who has a majority, but not how many holders there are.',
+        'Independent nodes can establish a majority for one holder, but cannot count several holders.',
       fence: plan.isFenced ? 'clocked' : 'none',
       wakeUp: 'notify',
       pollMs: POLL_MS,
@@ -170,20 +170,17 @@ export class QuorumBackend implements LockBackend {
   /** A node that was restarted waits for the longest lock; one that nobody renews tells how long that is itself. */
   private assertPossible({ key, mode, ttlMs, firm }: Claim, longestTtlMs: number): void {
     const refuse = (why: string): never => {
-      throw new BackendError(`No lock on "${key}": ${why}`, 'denied', { isFinal: true });
+      throw new BackendError(`Cannot lock "${key}": ${why}`, 'denied', { isFinal: true });
     };
-    if (mode !== 'exclusive') refuse(`redlock() has no ${mode} locks. ${this.traits.whyNoOthers}`);
+    if (mode !== 'exclusive') refuse(`redlock() does not support ${mode} locks. ${this.traits.whyNoOthers}`);
     if (ttlMs <= longestTtlMs || firm) return;
     refuse(
-      `its ttl of ${ttlMs} ms is longer than ${longestTtlMs} ms, for which a restarted node gives no vote; give redlock() a maxTtl that covers it, the same in all processes.`,
+      `its ttl of ${ttlMs} ms is longer than ${longestTtlMs} ms, the time for which a restarted node does not vote; raise maxTtl of redlock() to the same value in all processes.`,
     );
   }
 
   private get opened(): Running {
     if (this.running) return this.running;
-    throw new BackendError(
-      'The redlock backend is not running: start it before use, and stop it after.',
-      'denied',
-    );
+    throw new BackendError('The redlock backend is not running: call start() before using it.', 'denied');
   }
 }

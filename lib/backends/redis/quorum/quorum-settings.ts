@@ -10,23 +10,26 @@ import {
 import type { RedisTarget } from '../client/redis-connection.js';
 import { lockSettingsOf, withoutLockSettings, type ResolvedLockSettings } from '../redis-settings.js';
 
-/** One of the nodes: a URL, options as for `redis()`, or a client of the application's own. */
+/** A Redlock node: a URL, `redis()` options, or an application-owned client. */
 export type RedlockNode = string | RedisOptions | RedisClient;
 
-/** What `redlock()` is given. */
+/** The options of `redlock()`. */
 export interface RedlockOptions {
-  /** Three or more masters that know nothing of each other; best an odd number. */
+  /** Three or more independent primaries, preferably an odd number. */
   readonly nodes: readonly RedlockNode[];
   /**
-   * The longest ttl of any lock. A node that was restarted gives no vote for so long, because it may have forgotten one.
-   * Default: the `ttl` of the module.
+   * Maximum TTL of any lock. A restarted node does not vote for this long, because it may have lost votes.
+   * Default: the module's `ttl`.
    */
   readonly maxTtl?: Duration;
-  /** True when each node has every write on its disk before it answers (`appendfsync always`): then it votes at once. Default false. */
+  /**
+   * Set if every node syncs each write before responding (`appendfsync always`); restarted nodes then vote
+   * immediately. Default false.
+   */
   readonly durable?: boolean;
-  /** False: nodes write no fences, which may repeat or fall then. Default true. */
+  /** If false, nodes do not store fencing tokens, so tokens may repeat or decrease. Default true. */
   readonly fenced?: boolean;
-  /** How long one node may take to answer before the others decide without it. Default '250ms'. */
+  /** Per-node response timeout, after which the other nodes decide. Default '250ms'. */
   readonly nodeTimeout?: Duration;
 }
 
@@ -50,21 +53,21 @@ const MAX_TTL = { minMs: 100, maxMs: 86_400_000 };
 const NODE_TIMEOUT = { minMs: 5, maxMs: 10_000 };
 const FEWEST = 3;
 
-/** @throws LockConfigurationError that says which option is wrong, and how */
+/** @throws LockConfigurationError if an option is invalid */
 export function redlockOf(given: RedlockOptions): ResolvedRedlock {
   if (typeof given !== 'object' || given === null || !Array.isArray(given.nodes))
     throw new LockConfigurationError(
-      `redlock() was given ${show(given)}; give it its nodes: redlock({ nodes: [url, url, url] }).`,
+      `redlock() received ${show(given)}; pass its nodes: redlock({ nodes: [url, url, url] }).`,
     );
   const unknown = Object.keys(given).find((name) => !NAMES.has(name));
   if (unknown !== undefined)
     throw new LockConfigurationError(
-      `redlock() does not know the option ${unknown}; it has ${[...NAMES].join(', ')}.`,
+      `redlock() has no option ${unknown}; valid options: ${[...NAMES].join(', ')}.`,
     );
   const { nodes, maxTtl, durable = false, fenced = true, nodeTimeout = 250 } = given;
   if (nodes.length < FEWEST)
     throw new LockConfigurationError(
-      `redlock() was given ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}, of which none may fail; give three or more, or one to redis().`,
+      `redlock() received ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}, too few to tolerate a failure; pass three or more, or use redis() with one.`,
     );
   return {
     nodes: nodes.map(planOf),
@@ -81,19 +84,19 @@ function planOf(node: RedlockNode, nth: number): NodePlan {
   const isText = typeof node === 'string' && node.trim() !== '';
   if (!isText && (typeof node !== 'object' || node === null))
     throw new LockConfigurationError(
-      `Node ${nth + 1} of redlock() is ${show(node)}; see that the setting it comes from is there, and give a URL, options or a client.`,
+      `Node ${nth + 1} of redlock() is ${show(node)}; check that the setting is defined, and pass a URL, options or a client.`,
     );
   if (isText) return { target: { url: wholeUrl(node) }, settings: lockSettingsOf() };
   const options = wholeOptions(node as RedisOptions);
   const settings = lockSettingsOf(options);
   if (settings.lockDelayMs > 0)
     throw new LockConfigurationError(
-      'A node of redlock() has a lockDelay, which a quorum cannot keep; leave it out.',
+      'A node of redlock() has a lockDelay, which a quorum cannot enforce; remove it.',
     );
   return { target: { options: withoutLockSettings(options) }, settings };
 }
 
 function flag(name: string, value: unknown): boolean {
   if (typeof value === 'boolean') return value;
-  throw new LockConfigurationError(`${name} is ${show(value)}; give redlock() true or false.`);
+  throw new LockConfigurationError(`${name} is ${show(value)}; pass true or false to redlock().`);
 }

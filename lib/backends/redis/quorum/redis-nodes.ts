@@ -99,6 +99,7 @@ class Opening implements OpenNodes {
     throw new BackendError(
       `${reached} of ${voters.length} nodes can be used, and ${panel.majority} are needed. ${troubles.map(({ message }) => message).join(' ')}`,
       mayPass ? 'unknown' : 'denied',
+      { code: 'BACKEND_NO_QUORUM' },
     );
   }
 
@@ -107,14 +108,14 @@ class Opening implements OpenNodes {
     const { length } = this.voters;
     if (length % 2 === 0)
       this.report(
-        `redlock() has ${length} nodes, which get over the loss of ${length / 2 - 1}, as ${length - 1} do; give it an odd number.`,
+        `redlock() has ${length} nodes, which tolerate the loss of ${length / 2 - 1}, the same as ${length - 1} nodes; use an odd number.`,
       );
     const waitMs = this.voters.map(({ seated }) => seated?.tenure.waitMs ?? 0).sort((a, b) => a - b)[
       this.panel.majority - 1
     ];
     if (waitMs)
       this.report(
-        `Too few nodes of redlock() have been up for ${this.longestTtlMs} ms, so there are no locks until ${new Date(Date.now() + waitMs).toISOString()}: one that was restarted may have forgotten some. Where all of them keep each write on disk, \`durable: true\` spares the wait.`,
+        `Too few nodes of redlock() have been up for ${this.longestTtlMs} ms, so no locks are granted until ${new Date(Date.now() + waitMs).toISOString()}: a restarted node may have lost its votes. If every node syncs each write to disk, set \`durable: true\` to skip the wait.`,
       );
   }
 
@@ -175,7 +176,7 @@ class Opening implements OpenNodes {
     for (const { seated, name: other } of this.voters) {
       if (!seated || ![...runIds].some((runId) => runId !== '' && seated.tenure.runIds.has(runId))) continue;
       this.twin = new BackendError(
-        `The nodes ${other} and ${name} of redlock() are one and the same server, which would have two votes; give each server once.`,
+        `The nodes ${other} and ${name} of redlock() are the same server, which would vote twice; list each server once.`,
         'denied',
       );
       throw this.twin;
@@ -185,7 +186,7 @@ class Opening implements OpenNodes {
   private warnOfFailover({ client, servers }: RedisConnection, isReplicated: boolean): void {
     if (isReplicated || !canFailOver(client)) return;
     this.report(
-      `A fail-over behind the node ${servers.address} of redlock() can lose its votes, so it gives none for ${this.longestTtlMs} ms after one, nor after this start; give that node \`replicas: 1\`, or a single server.`,
+      `A failover of the redlock() node ${servers.address} can lose its votes, so it does not vote for ${this.longestTtlMs} ms after a failover or after this startup; set \`replicas: 1\` for that node, or use a standalone server.`,
     );
   }
 

@@ -92,7 +92,7 @@ export class RedisVoter implements Voter {
     if (!seat || seat.acks || seat.tenure.obstacle(key, ttlMs))
       return { released: this.release(released, 0, nextFence), vote: this.vote(attempt, ticket) };
     const given = [...this.wishOf(attempt), ticket ?? '-', released.owner, String(nextFence), this.fenceMs];
-    const both = this.run('hand on', key, passScript, given, (reply) => {
+    const both = this.run('hand off', key, passScript, given, (reply) => {
       const [isHis, answer] = readPassing(reply);
       return { isHis, vote: this.hearVote(attempt, answer) };
     });
@@ -125,7 +125,7 @@ export class RedisVoter implements Voter {
   }
 
   writeFence({ key, owner }: Claim, fence: number): Promise<number> {
-    return this.run('write the fence of', key, fenceScript, [owner, String(fence), FENCE_MS], Number);
+    return this.run('write the fencing token of', key, fenceScript, [owner, String(fence), FENCE_MS], Number);
   }
 
   withdraw({ claim, round }: Try, ticket: string | undefined, isSplit = false): void {

@@ -4,10 +4,10 @@ import { redlockOf, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';
 
 /**
- * Locks on several masters of Redis or Valkey that know nothing of each other, for those who cannot accept that the fail-over
- * of one server loses a lock. Exclusive locks only. Needs the package `ioredis`, 5 or 6.
+ * Creates a Redlock backend on independent Redis or Valkey primaries, so that the failover of one server
+ * cannot lose a lock. Exclusive locks only. Requires `ioredis` 5 or 6.
  *
- * @throws LockConfigurationError at once, when there are fewer than three nodes or an option is wrong
+ * @throws LockConfigurationError synchronously, if there are fewer than three nodes or an option is invalid
  *
  * @example
  * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })

@@ -18,9 +18,9 @@ export class Survey {
       ({ isOver }) => isOver || undefined,
     );
     const sights = poll.answers.filter((sight) => sight !== undefined);
-    if (sights.length < majority) throw noQuorum(`look at ${key}`, poll, saySight);
+    if (sights.length < majority) throw noQuorum(`inspect ${key}`, poll, saySight);
     const holder = this.holderIn(sights);
-    if (holder === undefined) throw noQuorum(`tell who holds ${key}`, poll, saySight);
+    if (holder === undefined) throw noQuorum(`determine the holder of ${key}`, poll, saySight);
     const waiting = nthLargest(
       sights.map((sight) => sight.waiting),
       majority,
@@ -100,5 +100,5 @@ function nthLargest(numbers: readonly number[], nth: number): number {
 }
 
 function saySight({ holder }: Sight): string {
-  return holder === undefined ? 'nobody has its vote' : `voted for ${holder}`;
+  return holder === undefined ? 'has not voted' : `voted for ${holder}`;
 }

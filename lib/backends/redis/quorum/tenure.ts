@@ -60,7 +60,7 @@ export class Tenure {
     const sinceMs = this.sinceMs.get(stream);
     if (sinceMs === undefined) {
       this.look(node).catch(() => undefined);
-      return new BackendError('it is being asked since when it has been up', 'denied');
+      return new BackendError('its uptime is being checked', 'denied');
     }
     const nowMs = this.clock.now();
     const leftMs = this.leftMs(sinceMs, ttlMs, nowMs);
@@ -69,7 +69,7 @@ export class Tenure {
       return undefined;
     }
     return new BackendError(
-      `it may have forgotten votes when it was started, so it gives none for another ${Math.ceil(leftMs / 1000)} s`,
+      `it may have lost votes in a restart, so it does not vote for another ${Math.ceil(leftMs / 1000)} s`,
       'denied',
     );
   }

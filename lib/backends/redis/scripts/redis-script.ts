@@ -15,7 +15,7 @@ const pieces = new Map<string, string>([
 function assemble(source: string): string {
   return source.replace(/^include\('([a-z-]+)'\)$/gm, (_line, name: string) => {
     const piece = pieces.get(name);
-    if (piece === undefined) throw new Error(`there is no piece "${name}"`);
+    if (piece === undefined) throw new Error(`unknown script fragment "${name}"`);
     return assemble(piece);
   });
 }

@@ -227,7 +227,7 @@ export class ClusterServers implements RedisServers {
       others.map(async ({ ip, name, port, role, failed }) => {
         const host = (byName && name) || ip;
         const address = `${host}:${port}`;
-        const error = new Error('the cluster says that it has failed');
+        const error = new Error('the cluster reports a failed state');
         if (failed) return asMember(isDown(address, error), role);
         const leftMs = Math.max(1, untilMs - clock.now());
         return asMember(await this.healthOf(any, address, leftMs, { host, port }), role);
@@ -253,7 +253,7 @@ export class ClusterServers implements RedisServers {
     const name = this.clientPrefix + lockName('any');
     if (slotOf(name) === slotOf(`${name}:held`)) return;
     throw new BackendError(
-      `The keyPrefix "${this.clientPrefix}" of the Cluster client scatters the keys of one lock over several slots: take the braces out of it.`,
+      `The keyPrefix "${this.clientPrefix}" of the Cluster client spreads the keys of one lock over several slots: remove its braces.`,
       'denied',
     );
   }

@@ -29,7 +29,7 @@ export async function takesTogether(
     // whoever may not touch this lock, or is told to come again, learns nothing by it
     if (codeOf(message) !== 'ERR') return true;
     throw new BackendError(
-      `Redis at ${address} cannot be used: its scripts may not touch the keys of a lock (${message}); give the locks a database of Redis or Valkey itself.`,
+      `Redis at ${address} cannot be used: its scripts cannot access the keys of a lock (${message}); use a standard Redis or Valkey database.`,
       'denied',
     );
   }

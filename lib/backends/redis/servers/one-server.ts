@@ -66,7 +66,7 @@ export class OneServer implements RedisServers {
     this.fences = new SlotFences(keyPrefixOf(client));
     if (await takesTogether(client, address, this.fences.nameFor(SAMPLE))) return warnings;
     throw new BackendError(
-      `Redis at ${address} cannot be used: it is a cluster that does not keep the keys of one lock together; give a database that is not clustered.`,
+      `Redis at ${address} cannot be used: it is a cluster that does not keep the keys of one lock together; use a non-clustered database.`,
       'denied',
     );
   }
@@ -130,7 +130,7 @@ export class OneServer implements RedisServers {
         ? await healthOf(client, address, context.clock, limitMs)
         : await this.whyNotConnected(limitMs);
     if (health.state === 'down' || health.role === 'primary') return health;
-    return isDown(address, new Error(`it is a ${health.role}, which takes no writes`), health.role);
+    return isDown(address, new Error(`it is a ${health.role}, which rejects writes`), health.role);
   }
 
   /** Our own connection only knows that there is none; a new one is told why. */
@@ -138,11 +138,7 @@ export class OneServer implements RedisServers {
     const { client, address, context } = this;
     const health = await healthByVisit(client.duplicate(VISIT), address, context.clock, limitMs);
     if (health.state === 'down') return health;
-    return isDown(
-      address,
-      new Error('it answers, but our connection is still being made again'),
-      health.role,
-    );
+    return isDown(address, new Error('it responds, but this process is still reconnecting'), health.role);
   }
 }
 

@@ -1,4 +1,5 @@
 import { BackendError } from '../../../seam/backend-error.js';
+import { REMEDIES, type RemedyCode } from '../../remedies.js';
 
 export type RedisMode = 'standalone' | 'cluster';
 
@@ -66,20 +67,16 @@ function isBefore(version: string, since: readonly number[]): boolean {
  * may be able to in a moment.
  */
 export function assertUsable(info: RedisServerInfo, address: string, expected: RedisMode): void {
-  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied'): never => {
-    throw new BackendError(`Redis at ${address} cannot be used: ${why}.`, certainty);
+  const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
+    throw new BackendError(`Redis at ${address} cannot be used: ${why}.`, certainty, { code });
   };
   if (info.mode === 'sentinel')
-    refuse(
-      'it is a Sentinel; give redis({ sentinels: [address], name }), where name is what it calls the primary',
-    );
+    refuse(`it is a Sentinel; ${REMEDIES.REDIS_IS_SENTINEL}`, 'denied', 'REDIS_IS_SENTINEL');
   if (info.mode === 'cluster' && expected === 'standalone')
-    refuse('it is a node of a cluster; give redis({ cluster: [address] }), or a Cluster client');
-  if (isBefore(info.version, OLDEST))
-    refuse(`it is version ${info.version}, and 6.2 is the oldest that has the commands needed`);
+    refuse(`it is a cluster node; ${REMEDIES.REDIS_IS_CLUSTER}`, 'denied', 'REDIS_IS_CLUSTER');
+  if (isBefore(info.version, OLDEST)) refuse(`its version is ${info.version}, but 6.2 or newer is required`);
   // it may be about to be promoted
-  if (info.role === 'replica')
-    refuse('it is a replica, which takes no writes; give the address of the primary', 'unknown');
+  if (info.role === 'replica') refuse('it is a read-only replica: connect to the primary', 'unknown');
 }
 
 /** Rejects, in a sentence, a cluster that leaves locks without a server. */
@@ -102,12 +99,12 @@ export function warningsOf(info: RedisServerInfo, address: string): Error[] {
   const warnings: string[] = [];
   if (evictionPolicy !== undefined)
     warnings.push(
-      `Redis at ${address} may throw locks away when its memory is full (maxmemory-policy ${evictionPolicy}); ` +
-        'a lock that was thrown away is granted again. Use noeviction, or a server of its own for the locks.',
+      `Redis at ${address} may evict locks when its memory is full (maxmemory-policy ${evictionPolicy}); ` +
+        'an evicted lock can be granted to a second holder. Use noeviction, or a dedicated server for locks.',
     );
   if (needsReplicas && isBefore(version, HOLDS_SCRIPTS_BACK))
     warnings.push(
-      `Redis at ${address} grants locks without its replicas, too: min-replicas-to-write is for scripts from version 6.2.7 on, and it is ${version}.`,
+      `Redis at ${address} grants locks even without its replicas: min-replicas-to-write applies to scripts only from version 6.2.7, and the server runs ${version}. Upgrade it.`,
     );
   return warnings.map((warning) => new Error(warning));
 }

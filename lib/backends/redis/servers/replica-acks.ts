@@ -31,7 +31,10 @@ export class ReplicaAcks {
   async confirm({ what, node, stream, limitMs, isHere }: Confirmation): Promise<void> {
     const address = addressOf(node);
     const fail = (why: string): never => {
-      throw new BackendError(`Redis at ${address} ${what}, but ${why}, so it does not count.`, 'unknown');
+      throw new BackendError(
+        `Redis at ${address} ${what}, but ${why}, so the write is unconfirmed.`,
+        'unknown',
+      );
     };
     // over another connection it may be another server that we ask, one that never heard of it
     if (node.status !== 'ready' || node.stream !== stream)
@@ -40,12 +43,12 @@ export class ReplicaAcks {
     if (!wait) this.waits.set(node, (wait = new SharedWait(node, this.needed)));
     const [acknowledged, here] = await Promise.all([
       wait.join(limitMs).catch((error: unknown) => {
-        throw redisError(`let replicas acknowledge that it ${what}`, address, error);
+        throw redisError(`wait for replicas to acknowledge that it ${what}`, address, error);
       }),
       isHere?.().catch((error: unknown) => fail(`it could not be looked up (${messageOf(error)})`)) ?? true,
     ]);
     if (node.stream !== stream) fail('the connection broke before a replica acknowledged it');
-    if (!here) fail('it is on another server by now');
+    if (!here) fail('the key has moved to another server');
     if (acknowledged < this.needed)
       fail(`${acknowledged} of ${this.needed} replicas acknowledged it within ${limitMs} ms`);
   }
@@ -89,7 +92,7 @@ export async function assertReplicated(node: RedisNode, needed: number): Promise
   const connected = [...(await node.info()).matchAll(/^slave\d+:.*\bstate=online\b/gm)].length;
   if (connected >= needed) return;
   throw new BackendError(
-    `Redis at ${address} has ${connected} replica(s) in reach, and \`replicas: ${needed}\` asks for ${needed} to acknowledge each grant, so no lock could be had. Add replicas, or lower the setting.`,
+    `Redis at ${address} has ${connected} connected replica(s), but \`replicas: ${needed}\` requires ${needed} to acknowledge each grant, so no lock can be acquired. Add replicas, or lower the setting.`,
     'denied',
   );
 }

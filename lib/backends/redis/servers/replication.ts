@@ -81,7 +81,7 @@ export class ReplicatedStep {
   async confirmStep(what: string, name: string): Promise<void> {
     const isThere = async (node: RedisNode, full: string): Promise<boolean> =>
       Number(await node.call('EXISTS', full)) === 1;
-    await this.acks.confirm(this.written(`did it (${what})`, name, this.timeoutMs, isThere));
+    await this.acks.confirm(this.written(`executed the request (${what})`, name, this.timeoutMs, isThere));
   }
 
   private confirmation(what: string, claim: Claim): Confirmation {
@@ -100,7 +100,7 @@ export class ReplicatedStep {
     const { client, servers } = this.connection;
     if (!node) {
       throw new BackendError(
-        `Redis at ${servers.address} ${what}, but by which of its servers is not known, so it does not count.`,
+        `Redis at ${servers.address} ${what}, but the responding server is unknown, so the write is unconfirmed.`,
         'unknown',
       );
     }

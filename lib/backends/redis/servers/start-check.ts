@@ -34,7 +34,7 @@ async function checkDatabase(node: RedisNode, address: string): Promise<void> {
   if (database === 0) return;
   await node.call('select', String(database)).catch((error: unknown) => {
     throw new BackendError(
-      `Redis at ${address} cannot be used: it has no database ${database} for us (${messageOf(error)}); give the number of one that it has.`,
+      `Redis at ${address} cannot be used: database ${database} cannot be selected (${messageOf(error)}); use the number of an existing database.`,
       'denied',
     );
   });
@@ -58,7 +58,7 @@ async function checkPermissions(node: RedisNode, address: string): Promise<reado
     );
   }
   if (refused.length === 0) return [];
-  const message = `Redis at ${address} does not let us publish to channels "interlock:*", so waiting falls back to polling: allow PUBLISH and &interlock:* in the user's ACL.`;
+  const message = `Redis at ${address} denies publishing to channels "interlock:*", so waiting falls back to polling: allow PUBLISH and &interlock:* in the user's ACL.`;
   return [new BackendError(message, 'denied')];
 }
 
@@ -67,10 +67,10 @@ async function checkClock(node: RedisNode, address: string): Promise<readonly Er
   const [seconds, micros] = (await node.call('TIME')) as [string, string];
   const aheadMs = Number(seconds) * 1000 + Number(micros) / 1000 - Date.now();
   if (Math.abs(aheadMs) < CLOCK_GRAIN_MS) return [];
-  const difference = `${Math.round(Math.abs(aheadMs) / 1000)} s ${aheadMs > 0 ? 'ahead of' : 'behind'} ours`;
+  const difference = `${Math.round(Math.abs(aheadMs) / 1000)} s ${aheadMs > 0 ? 'ahead of' : 'behind'} the local clock`;
   return [
     new Error(
-      `The clock of Redis at ${address} is ${difference}. No lock depends on that, but one of the two is wrong.`,
+      `The clock of Redis at ${address} is ${difference}. Locks are not affected, but one of the two clocks is wrong.`,
     ),
   ];
 }

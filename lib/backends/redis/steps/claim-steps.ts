@@ -73,7 +73,7 @@ export class ClaimSteps {
     const { key, owner } = grant.claim;
     const step = this.replication?.of(key);
     const first = await this.connection.run({
-      verb: 'reserve fences',
+      verb: 'reserve fencing tokens for',
       key,
       script: reserveScript,
       keys: this.lockAndFence.of(key),
@@ -114,7 +114,7 @@ export class ClaimSteps {
     const keptMs = format.keptMsOf(ttlMs);
     if (keptMs !== undefined) given.push(keptMs);
     return connection.run({
-      verb: 'claim',
+      verb: 'acquire',
       key,
       script: claimScript,
       keys: this.lockAndFence.of(key),
@@ -163,7 +163,7 @@ export class ClaimSteps {
     let tellReleased!: (reply: unknown, isRepeated: boolean) => void;
     let isReleased = false;
     const answer = connection.run<Grant | Place>({
-      verb: 'hand on',
+      verb: 'hand off',
       key,
       script: passScript,
       keys: this.lockAndFence.of(key),
@@ -209,9 +209,12 @@ function releaseOutcome(reply: unknown, key: string, isRepeated: boolean): 'rele
   if (told >= 1) return 'released';
   if (told === 0 && !isRepeated) return 'gone';
   const why = isRepeated
-    ? 'the client sent it twice, and the first answer was lost'
-    : `the server answered ${String(reply)}`;
-  throw new BackendError(`Redis may or may not have done it (release ${key}): ${why}`, 'unknown');
+    ? 'the client sent it twice, and the first response was lost'
+    : `the server returned ${String(reply)}`;
+  throw new BackendError(
+    `Redis did not confirm the request (release ${key}), so its outcome is unknown: ${why}`,
+    'unknown',
+  );
 }
 
 /** Whether it is a new fence by the server's time. */

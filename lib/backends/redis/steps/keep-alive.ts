@@ -87,7 +87,7 @@ export class KeepAlive {
     const places = claims.map((claim) => this.format.placeOf(claim));
     const sentAtMs = connection.clock.now();
     return connection.run({
-      verb: 'keep the place in the line of',
+      verb: 'refresh the wait queue entry for',
       key: nameOf(claims.map(({ key }) => key)),
       script: stayScript,
       keys: new StepKeys(names),

@@ -36,7 +36,7 @@ export class RedisHints extends Hints implements Listener {
   }
 
   deaf(reason: unknown): void {
-    const message = `Redis does not let us listen to channels "interlock:*", so waiting falls back to polling (${messageOf(reason)}).`;
+    const message = `Redis denies subscribing to channels "interlock:*", so waiting falls back to polling (${messageOf(reason)}).`;
     this.context.report(new BackendError(message, 'denied', { cause: reason }));
   }
 }

@@ -93,7 +93,7 @@ export class ServerSubscription implements Subscription {
     const { line, listener } = this;
     try {
       // the server behind the same address may be another one by now, which does not speak RESP3
-      if (this.shared && !speaksResp3(line)) throw new Error('the server does not speak RESP3 any more');
+      if (this.shared && !speaksResp3(line)) throw new Error('the server no longer supports RESP3');
       await line.subscribe(listener.channel);
     } catch (error) {
       // when the connection broke meanwhile, the next one brings us here again

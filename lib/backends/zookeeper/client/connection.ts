@@ -183,7 +183,8 @@ export class Connection {
     this.awaitedBytes = 4;
     while (rest.length >= 4 && !this.end) {
       const length = rest.readInt32BE(0);
-      if (length < 0 || length > LONGEST_MESSAGE) return this.close(new Error('it does not speak ZooKeeper'));
+      if (length < 0 || length > LONGEST_MESSAGE)
+        return this.close(new Error('it does not use the ZooKeeper protocol'));
       this.awaitedBytes = 4 + length;
       if (rest.length < this.awaitedBytes) break;
       const message = rest.subarray(4, 4 + length);
@@ -192,7 +193,7 @@ export class Connection {
       try {
         this.read(new JuteReader(message));
       } catch (error) {
-        return this.close(new Error('its answer cannot be read', { cause: error }));
+        return this.close(new Error('its response cannot be parsed', { cause: error }));
       }
     }
     this.pieces = rest.length > 0 ? [rest] : [];
@@ -216,7 +217,7 @@ export class Connection {
         try {
           pending?.answer(message);
         } catch (error) {
-          pending?.fail(new ZookeeperSilence('its answer cannot be read', true, error));
+          pending?.fail(new ZookeeperSilence('its response cannot be parsed', true, error));
           throw error;
         }
       if (code === Code.sessionMoved) this.close(new ZookeeperRefusal(code));
@@ -242,7 +243,7 @@ export class Connection {
       const askedAtMs = Math.min(oldest?.sentAtMs ?? Infinity, this.pingedAtMs ?? Infinity);
       // since a late look, what was here already has been read
       if ((!isLate || this.wasLate) && nowMs - askedAtMs > timeoutMs / 3)
-        return this.close(new Error(`it was silent for ${Math.round(nowMs - askedAtMs)} ms`));
+        return this.close(new Error(`it was unresponsive for ${Math.round(nowMs - askedAtMs)} ms`));
       this.wasLate = isLate;
       if (nowMs - this.lastSentMs >= pingMs - everyMs && this.pingedAtMs === undefined) {
         this.pingedAtMs = nowMs;
@@ -285,18 +286,18 @@ function greet(
     };
     const hungUp = (): Error =>
       tls && !isConnected
-        ? new Error('it closes connections that begin with TLS: give the port that is its secureClientPort')
+        ? new Error('it closes TLS connections: connect to its secureClientPort')
         : new TurnedAway();
     const onClose = (): void => fail(hungUp());
     const timer = clock.setTimer(
-      () => fail(new Error(isConnected ? 'it is silent' : 'it cannot be reached')),
+      () => fail(new Error(isConnected ? 'it is unresponsive' : 'it cannot be reached')),
       limitMs,
     );
     const onData = (chunk: Buffer): void => {
       received = Buffer.concat([received, chunk]);
       const length = received.length < 4 ? Infinity : received.readInt32BE(0);
       if (length !== Infinity && (length < 36 || length > 37))
-        return fail(new Error('it does not speak ZooKeeper, or only by TLS'));
+        return fail(new Error('it does not use the ZooKeeper protocol, or requires TLS'));
       // nothing else is sent before the next request
       if (received.length < 4 + length) return;
       const reply = new JuteReader(received.subarray(4));
@@ -319,6 +320,6 @@ function greet(
 /** A server that closes without a word has no quorum, or enough connections. */
 export class TurnedAway extends Error {
   constructor() {
-    super('it turns clients away: it has no quorum, or as many connections as it allows (maxClientCnxns)');
+    super('it rejects connections: it has no quorum, or has reached its connection limit (maxClientCnxns)');
   }
 }

@@ -80,7 +80,7 @@ export class JuteReader {
   bytes(): Buffer {
     const length = Math.max(0, this.int());
     this.at += length;
-    if (this.at > this.buffer.length) throw new RangeError('the message ends too early');
+    if (this.at > this.buffer.length) throw new RangeError('the message is truncated');
     return this.buffer.subarray(this.at - length, this.at);
   }
 

@@ -13,21 +13,21 @@ export const Code = {
 
 const WORDS: ReadonlyMap<number, string> = new Map([
   [-2, 'the other operations of the transaction were not carried out'],
-  [-5, 'it could not read the request'],
-  [Code.unimplemented, 'it does not know that operation'],
-  [-7, 'it took too long'],
+  [-5, 'it could not parse the request'],
+  [Code.unimplemented, 'it does not support that operation'],
+  [-7, 'the operation timed out'],
   [-8, 'the request is invalid'],
   [Code.noNode, 'there is no such node'],
-  [Code.noAuth, 'the user has no right to do that'],
-  [-103, 'the node has another version'],
-  [-108, 'a node of a session can have no children'],
-  [Code.nodeExists, 'there is such a node already'],
+  [Code.noAuth, 'permission denied'],
+  [-103, 'the node version does not match'],
+  [-108, 'an ephemeral node cannot have children'],
+  [Code.nodeExists, 'the node already exists'],
   [Code.notEmpty, 'the node has children'],
   [Code.sessionExpired, 'the session has expired'],
-  [-114, 'the access list is invalid'],
+  [-114, 'the ACL is invalid'],
   [Code.authFailed, 'it does not accept the credentials'],
   [Code.sessionMoved, 'the session has moved to another server'],
-  [Code.notReadOnly, 'it only reads, because it has lost the majority'],
+  [Code.notReadOnly, 'it is read-only because it has lost its quorum'],
   [-125, 'a quota is exceeded'],
   [-127, 'it is overloaded'],
 ]);
@@ -37,7 +37,7 @@ export class ZookeeperRefusal extends Error {
   override readonly name = 'ZookeeperRefusal';
 
   constructor(readonly code: number) {
-    super(WORDS.get(code) ?? `it answered with error ${code}`);
+    super(WORDS.get(code) ?? `it returned error ${code}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * A client of the package `redis` (node-redis), version 5.1 or newer, made by `createClient`, `createCluster` or
- * `createSentinel`. Spelled out here, so that the types of this package do not need `redis` to be installed.
+ * A `redis` (node-redis) client, version 5.1 or newer, from `createClient`, `createCluster` or
+ * `createSentinel`. Declared structurally so that these types do not depend on `redis`.
  */
 export interface NodeRedisClient {
   readonly isOpen: boolean;

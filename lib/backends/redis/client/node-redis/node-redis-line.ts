@@ -84,7 +84,7 @@ export class NodeRedisLine extends EventEmitter implements RedisNode {
     if (client.isOpen) return client.isReady ? 'ready' : this.isReached ? 'connect' : 'connecting';
     // one that is being closed still waits for its last answers
     if (this.hasEnded || client.isReady) return 'end';
-    return this.wasOpen ? 'given up by its reconnectStrategy' : 'wait';
+    return this.wasOpen ? 'its reconnectStrategy stopped reconnecting' : 'wait';
   }
 
   async connect(): Promise<void> {

@@ -3,8 +3,9 @@ import { cannotStart as noRedis } from '../backends/redis/redis-error.js';
 import { assertUsable, parseInfo } from '../backends/redis/servers/redis-server-info.js';
 import { cannotStart as noDatabase, REFUSALS, type Refusal } from '../backends/sql/sql-error.js';
 import { unreadableUrl } from '../backends/unreadable-url.js';
-import { errorMessage } from '../seam/errors.js';
-import { inOwnWords } from './own-words.js';
+import { BackendError } from '../seam/backend-error.js';
+import { errorMessage, LockUnavailableError } from '../seam/errors.js';
+import { withHints } from './error-hints.js';
 
 /** Calls and options of a program, which nobody has typed at a terminal. */
 const OF_PROGRAMS = /\b(redis|postgres|mysql)\(|`(create|schema|name|tls|cluster|sentinels)\b/;
@@ -39,18 +40,45 @@ const sqlErrors = (Object.keys(REFUSALS) as Refusal[]).map((refusal) =>
 const unreadable = unreadableUrl('redis', 'redis://user:password@host:6379', { code: 'ERR_INVALID_URL' });
 
 describe('the errors of backends at a terminal', () => {
-  it.each([...redisErrors, ...otherRedis, ...sqlErrors, unreadable].map(errorMessage))(
+  it.each([...redisErrors, ...otherRedis, ...sqlErrors, unreadable])(
     'advise what can be typed there: %s',
-    (message) => {
-      expect(inOwnWords(new Error(message))).not.toMatch(OF_PROGRAMS);
+    (cause) => {
+      const message = errorMessage(cause);
+      const wrapped = new LockUnavailableError(message, { cause });
+      const summary = new BackendError(`${message} ${message}`, 'denied', { code: 'BACKEND_NO_QUORUM' });
+      for (const error of [cause, wrapped, summary, message])
+        expect(withHints(error)).not.toMatch(OF_PROGRAMS);
     },
   );
+
+  it('carry the code of their cause', () => {
+    expect([...redisErrors, ...otherRedis, unreadable]).toMatchObject(
+      [
+        'BACKEND_UNREACHABLE',
+        'REDIS_PASSWORD_REQUIRED',
+        'REDIS_IS_CLUSTER',
+        'REDIS_NOT_SENTINEL',
+        'REDIS_PRIMARY_UNKNOWN',
+        'REDIS_NOT_CLUSTER',
+        'REDIS_TLS_UNSUPPORTED',
+        'REDIS_TLS_UNTRUSTED',
+        'REDIS_IS_SENTINEL',
+        'REDIS_IS_CLUSTER',
+        'BACKEND_URL_INVALID',
+      ].map((code) => ({ code })),
+    );
+  });
+
+  it('are unchanged when their code has no hint', () => {
+    const message = errorMessage(redisErrors[0]);
+    expect(withHints(new BackendError(message, 'denied'))).toBe(message);
+  });
 
   it('are put into other words, and not only for the test', () => {
     expect([...redisErrors, ...otherRedis].every((error) => OF_PROGRAMS.test(errorMessage(error)))).toBe(
       true,
     );
-    expect(inOwnWords(redisErrors[0])).toBe(
+    expect(withHints(redisErrors[0])).toBe(
       'Redis at h:1 cannot be reached (connect ECONNREFUSED): start it, or correct --url.',
     );
   });

@@ -1,0 +1,21 @@
+/** Remedies that refer to the programmatic API, by error code. The CLI replaces them with its own. */
+export const REMEDIES = {
+  REDIS_IS_CLUSTER: 'use redis({ cluster: [address] })',
+  REDIS_IS_SENTINEL: 'use redis({ sentinels: [address], name }) with the name of the primary',
+  REDIS_NOT_CLUSTER: 'pass its address to redis() without `cluster`',
+  REDIS_NOT_SENTINEL: 'pass its address to redis() without `sentinels`',
+  REDIS_PASSWORD_REQUIRED: 'pass one to redis()',
+  REDIS_PRIMARY_UNKNOWN: 'correct `name`',
+  REDIS_TLS_UNSUPPORTED: 'use a redis:// address, without `tls`',
+  REDIS_TLS_UNTRUSTED: 'pass the issuing CA in `tls: { ca }`',
+  SQL_DATABASE_REQUIRED: 'add one to the URL, or set `schema`',
+  SQL_SCHEMA_MISSING: 'select another with `schema`',
+  SQL_TABLES_MISSING: 'run the migration, or start once with `create: true`',
+} as const;
+
+export type RemedyCode = keyof typeof REMEDIES;
+
+/** Names the address argument of a backend factory in a message. */
+export function addressOption(factory: string): string {
+  return `the address given to ${factory}()`;
+}

@@ -1,0 +1,59 @@
+import { addressOption, REMEDIES, type RemedyCode } from '../backends/remedies.js';
+import { BackendError } from '../seam/backend-error.js';
+import { errorMessage, LockError } from '../seam/errors.js';
+
+type Hint = (message: string) => string;
+
+const CLI_REMEDIES: Readonly<Record<RemedyCode, string>> = {
+  REDIS_IS_CLUSTER: 'use redis+cluster://host:port',
+  REDIS_IS_SENTINEL: 'use redis+sentinel://host:port/NAME with the name of the primary',
+  REDIS_NOT_CLUSTER: 'use redis://host:port',
+  REDIS_NOT_SENTINEL: 'use redis://host:port',
+  REDIS_PASSWORD_REQUIRED: 'use redis://user:password@host:port',
+  REDIS_PRIMARY_UNKNOWN: 'correct the NAME after the addresses',
+  REDIS_TLS_UNSUPPORTED: 'use redis:// instead of rediss://',
+  REDIS_TLS_UNTRUSTED: 'set NODE_EXTRA_CA_CERTS to the issuing CA',
+  SQL_DATABASE_REQUIRED: 'add one to the URL',
+  SQL_SCHEMA_MISSING: 'select another with --schema',
+  SQL_TABLES_MISSING:
+    'create them with the output of `nestjs-interlock sql DATABASE`, or locate them with --schema and --name',
+};
+
+const urlHint: Hint = (message) =>
+  ['redis', 'postgres', 'mysql'].reduce(
+    (text, factory) => text.replaceAll(addressOption(factory), '--url'),
+    message,
+  );
+
+const BACKEND_HINTS = new Map<string, Hint>([
+  ['BACKEND_UNREACHABLE', urlHint],
+  ['BACKEND_URL_INVALID', urlHint],
+  ...(Object.keys(REMEDIES) as RemedyCode[]).map((code): [string, Hint] => [
+    code,
+    (message) => message.replaceAll(REMEDIES[code], CLI_REMEDIES[code]),
+  ]),
+]);
+
+/** For text that quotes backend errors without their codes: health reports and quorum summaries. */
+const allBackendHints: Hint = (message) =>
+  [...BACKEND_HINTS.values()].reduce((text, hint) => hint(text), message);
+
+/** For messages that start with the name of an option that is also a flag. */
+const flagHint: Hint = (message) => `--${message}`;
+
+const HINTS: ReadonlyMap<string, Hint> = new Map([
+  ...BACKEND_HINTS,
+  ['BACKEND_NO_QUORUM', allBackendHints],
+  ['LOCK_PREFIX_INVALID', flagHint],
+  ['SQL_NAME_INVALID', flagHint],
+]);
+
+/** Returns the message of an error or health report, with remedies in terms of commands and flags. */
+export function withHints(error: unknown): string {
+  if (typeof error === 'string') return allBackendHints(error);
+  let message = errorMessage(error);
+  // The core wraps backend errors and quotes their messages.
+  for (let link = error; link instanceof LockError || link instanceof BackendError; link = link.cause)
+    message = HINTS.get(link.code)?.(message) ?? message;
+  return message.replace('JobService.list', '`jobs`').replace('JobService.runs', '`runs`');
+}
