@@ -240,14 +240,14 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     expect(JSON.parse(some!.output)).toHaveLength(1);
     expect(none).toMatchObject({
       code: 0,
-      output: 'Nothing that begins with "nothing" is held or waited for under the prefix "shop".\n',
+      output: 'No locks starting with "nothing" have holders or waiters under the prefix "shop".\n',
     });
     await waiter.stop();
     await holder.forceRelease('seat:12');
     await holder.forceRelease('report:today');
     expect(await call('ls')).toMatchObject({
       code: 0,
-      output: 'Nothing is held, and nobody waits, under the prefix "shop".\n',
+      output: 'No locks have holders or waiters under the prefix "shop".\n',
     });
   });
 
@@ -263,7 +263,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     expect([people!.code, programs!.code, free]).toEqual([
       0,
       0,
-      { code: 1, output: 'Nobody holds "seat:13", and nobody waits for it.\n', notes: '' },
+      { code: 1, output: '"seat:13" has no holders or waiters.\n', notes: '' },
     ]);
   });
 
@@ -278,7 +278,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     );
     for (const { code, output, notes } of refusals) {
       expect([code, output]).toEqual([1, 'Nothing was released.\n']);
-      expect(notes).toMatch(/web-1~.*\nTake it away\?.*\[y\/N\]/s);
+      expect(notes).toMatch(/web-1~.*\nForce-release this lock\?.*\[y\/N\]/s);
     }
     expect(await ownerOf('seat:12')).toMatch(/^web-1~/);
     expect(await start('release seat:12', { input: 'y\n' }).end).toMatchObject({
@@ -303,8 +303,8 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     expect(people).toMatchObject({ code: 0, notes: '' });
     expect(people.output).toMatch(/^✔ connected to \w+/m);
     expect(people.output).toMatch(/^✔ .*127\.0\.0\.1:\d+.* {2}primary {2}\d+/m);
-    expect(people.output).toMatch(/^✔ took a lock and gave it back, fence \d+/m);
-    expect(people.output).toMatch(/^✔ handed a lock on to one who waited/m);
+    expect(people.output).toMatch(/^✔ acquired and released a lock, fencing token \d+/m);
+    expect(people.output).toMatch(/^✔ handed a lock to a waiter/m);
     const { well, findings } = JSON.parse(programs.output) as {
       well: boolean;
       findings: { result: string }[];
@@ -366,10 +366,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
     expect(found).toMatchObject({ code: 0, output: expect.stringMatching(/^seat:12 +exclusive +web-1/m) });
     for (const command of ['ls', 'doctor', 'ls']) {
       const { code, output, notes } = await runHere([command, '--url', url, '--name', 'elsewhere']);
-      expect([code, output + notes]).toEqual([
-        1,
-        expect.stringMatching(/the tables of the locks are missing/),
-      ]);
+      expect([code, output + notes]).toEqual([1, expect.stringMatching(/the lock tables are missing/)]);
     }
     await holder.stop();
   });
@@ -420,7 +417,7 @@ describe('the doctor of PostgreSQL', () => {
     await pass();
     expect(await warnings()).toEqual([
       expect.stringMatching(
-        /^! process \d+ \(postgres, report\) has a transaction open since \d{4}-.*: the server keeps .*; end it: SELECT pg_terminate_backend\(\d+\)$/,
+        /^! process \d+ \(postgres, report\) has a transaction open since \d{4}-.*: this makes the server retain .*; end it: SELECT pg_terminate_backend\(\d+\)$/,
       ),
     ]);
     await reader.end();
@@ -442,22 +439,28 @@ describe('the doctor of PostgreSQL', () => {
 
 describe('the command line', () => {
   it.each<[string, RegExp]>([
-    ['', /^Say what to do\./],
-    ['steal k', /^There is no command "steal"; there are ls, inspect, release, watch, jobs, .*, sql\./],
+    ['', /^Missing command\./],
+    ['steal k', /^Unknown command "steal"; valid commands: ls, inspect, release, watch, jobs, .*, sql\./],
     ['inspect --url redis://localhost', /^inspect needs a KEY\./],
     ['inspect a b --url redis://localhost', /^inspect takes one KEY, not several\./],
-    ['doctor k --url redis://localhost', /^doctor takes nothing but options\./],
-    ['ls', /^Say where the locks are: --url redis:\/\/localhost:6379, or the variable INTERLOCK_URL\./],
-    ['ls --url consul://secret@localhost', /^No locks are at "consul:"; there are redis, /],
-    ['ls --url memory:', /^Locks in the memory of a process can be seen in that process alone\./],
-    ['ls --url redis+sentinel://localhost:26379', /^Write what the Sentinels call the primary/],
-    ['ls s*t --url redis://localhost', /^ls takes what keys begin with, .* and no pattern like "s\*t"\./],
-    ['ls --prefix a:b --url redis://localhost', /^--prefix is "a:b"; give 1 to 64 letters/],
-    ['ls --name No --url postgres://localhost/db', /^--name is "No"; give 1 to 40 small letters/],
+    ['doctor k --url redis://localhost', /^doctor takes no arguments\./],
+    ['ls', /^Missing server URL: pass --url redis:\/\/localhost:6379, or set INTERLOCK_URL\./],
+    ['ls --url consul://secret@localhost', /^Unsupported URL scheme "consul:"; supported schemes: redis, /],
+    ['ls --url memory:', /^In-memory locks are only visible inside their own process\./],
+    ['ls --url redis+sentinel://localhost:26379', /^The URL has no primary name/],
+    ['ls s*t --url redis://localhost', /^ls takes a key prefix, .* not a pattern like "s\*t"\./],
+    ['ls --prefix a:b --url redis://localhost', /^--prefix is "a:b"; use 1 to 64 letters/],
+    ['ls --name No --url postgres://localhost/db', /^--name is "No"; use 1 to 40 lowercase letters/],
     ['watch --interval soon --url redis://localhost', /^--interval is "soon"/],
-    ['ls --schema a --url redis://localhost', /^--schema is for databases; on Redis the --prefix says/],
-    ['ls --name a --url zookeeper://localhost', /^--name is for databases; on ZooKeeper the --prefix says/],
-    ['sql oracle', /^There is SQL for postgres.*, not for "oracle"\./],
+    [
+      'ls --schema a --url redis://localhost',
+      /^--schema applies only to SQL databases; on Redis, use --prefix to select/,
+    ],
+    [
+      'ls --name a --url zookeeper://localhost',
+      /^--name applies only to SQL databases; on ZooKeeper, use --prefix to select/,
+    ],
+    ['sql oracle', /^SQL is available for postgres.*, not for "oracle"\./],
   ])('explains what is wrong with %j', async (args, message) => {
     const { code, output, notes } = await runHere(args === '' ? [] : args.split(' '));
     expect(notes).toMatch(message);

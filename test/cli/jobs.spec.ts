@@ -70,13 +70,13 @@ describe('the command line', () => {
   });
 
   it('pauses and resumes a job, and asks for a run that may be cancelled', async () => {
-    expect((await run('pause', JOB)).output).toBe(`No replica begins a run of ${JOB} from here on.\n`);
+    expect((await run('pause', JOB)).output).toBe(`Paused ${JOB}; no new runs will start.\n`);
     expect((await run('jobs')).output).toMatch(/ paused by cli:\d+ /);
     const [, id = ''] = /seconds: (\S+)\n$/.exec((await run('trigger', JOB)).output) ?? [];
     expect((await ledger.read(JOB)).order(id)).toMatchObject({ cause: 'manual' });
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
-    expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has ended.\n' });
-    expect((await run('resume', JOB)).output).toBe(`${JOB} runs again from its next tick on.\n`);
+    expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has already ended.\n' });
+    expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
   });
 
   it('says in a sentence that nobody has a job, and what is no run', async () => {

@@ -29,7 +29,7 @@ it('the command line lists, shows and releases what is held on ZooKeeper, and ex
   for (const command of ['ls', 'doctor'])
     expect(await callAt('ap', command)).toMatchObject({
       code: 1,
-      said: expect.stringMatching(/no such node: \/ap\/interlock is made when an application starts/),
+      said: expect.stringMatching(/no such node: \/ap\/interlock is created when an application starts/),
     });
   expect(await server.paths('/ap')).toEqual([]);
 });

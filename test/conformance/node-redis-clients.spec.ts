@@ -122,7 +122,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     const before = listenersOf(mine);
     expect(await failureOf(trial.connect(redis(mine)))).toMatchObject({
       certainty: 'unknown',
-      message: expect.stringContaining(`127.0.0.1:${port} cannot be reached (no answer within 5000 ms)`),
+      message: expect.stringContaining(`127.0.0.1:${port} cannot be reached (no response within 5000 ms)`),
     });
     expect(listenersOf(mine)).toEqual(before);
     mine.destroy();
@@ -183,7 +183,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     mine.destroy();
     expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({
       certainty: 'denied',
-      message: expect.stringContaining('the application has closed the client that it gave to the locks'),
+      message: expect.stringContaining('the application has closed the client that the locks use'),
     });
   });
 
@@ -195,7 +195,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     await until(() => !mine.isOpen, 'the end');
     expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({
       certainty: 'denied',
-      message: expect.stringContaining('there is no connection (given up by its reconnectStrategy)'),
+      message: expect.stringContaining('there is no connection (its reconnectStrategy stopped reconnecting)'),
     });
   });
 
@@ -204,14 +204,14 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     await mine.subscribe('news', () => undefined);
     expect(await failureOf(trial.connect(redis(mine)))).toMatchObject({
       certainty: 'denied',
-      message: expect.stringContaining('the client that was handed in listens to channels'),
+      message: expect.stringContaining('the supplied client is in subscriber mode'),
     });
   });
 
   it('do not include a pool, over which steps could overtake each other', () => {
     const pool = createClientPool({ url: trial.server.url });
     expect(() => redis(pool)).toThrow(
-      'redis() was given a pool, and the steps of a lock must not overtake each other; give it one client of `createClient`, or the address of the server.',
+      'redis() received a pool, which could reorder lock commands; pass a single client from `createClient`, or the server address.',
     );
   });
 
@@ -220,7 +220,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     const give = () => redis(sentinel);
     // beside Nest 11 it is version 5
     if (NEST_MAJOR > 11) expect(give).not.toThrow();
-    else expect(give).toThrow('redis() takes what `createSentinel` makes from version 6 of redis on');
+    else expect(give).toThrow('redis() supports `createSentinel` clients from redis 6 onwards');
   });
 
   async function connections(): Promise<number> {

@@ -116,7 +116,7 @@ describe('the clients that locks on Redis work with', () => {
     await until(() => isSubscribing, 'the subscription');
     await clock.advance(5_000);
     wire.audible();
-    expect((await failed).message).toContain('no answer within 5000 ms');
+    expect((await failed).message).toContain('no response within 5000 ms');
     await mine.ping();
     expect(count()).toEqual(before);
     expect(clock.pendingTimers).toBe(0);
@@ -167,7 +167,7 @@ describe('the clients that locks on Redis work with', () => {
       await clock.advance(5_000);
       expect(await failed).toMatchObject({
         certainty: 'unknown',
-        message: expect.stringContaining('no answer within 5000 ms'),
+        message: expect.stringContaining('no response within 5000 ms'),
       });
       expect(listeners(mine)).toEqual(listeners(untouched));
       expect(clock.pendingTimers).toBe(0);
@@ -297,7 +297,7 @@ describe('the clients that locks on Redis work with', () => {
     trial.server.freeze();
     try {
       const [node] = await backend.nodes();
-      expect(node).toMatchObject({ state: 'down', role: 'unknown', error: 'no answer within 1000 ms' });
+      expect(node).toMatchObject({ state: 'down', role: 'unknown', error: 'no response within 1000 ms' });
     } finally {
       trial.server.thaw();
     }

@@ -10,7 +10,7 @@ describeLocks('redlock', {
   close: () => quorum.stop(),
   create: () => quorum.backend({ maxTtl: '30s' }),
   processes: () => ['redlock', quorum.urls.join()],
-  otherModes: { absent: 'Nodes that vote by themselves can tell who has a majority' },
+  otherModes: { absent: 'Independent nodes can establish a majority for one holder' },
   turns: { absent: 'it gives out no fences in advance' },
   killNotifications: () => quorum.killNotifications(),
 });

@@ -22,7 +22,7 @@ describe.each<[string, Make]>([
     const given = () => make(missing as never);
     expect(given).toThrow(LockConfigurationError);
     expect(given).toThrow(
-      `${name}() was given ${shown} for its address: see that the setting it comes from is there, and give a URL like '${name}://`,
+      `${name}() received ${shown} as its address; check that the setting is defined, and pass a URL such as '${name}://`,
     );
     expect(() => make()).not.toThrow();
   });
@@ -32,7 +32,7 @@ describe.each<[string, Make]>([
     const error = await failureOf(locks.start());
     expect((error as Error).message).toMatch(
       new RegExp(
-        `^The lock backend "${name}" did not start: The URL given to ${name}\\(\\) cannot be read: write it like ${name}://user:password@host:\\d+`,
+        `^The lock backend "${name}" did not start: Cannot parse the address given to ${name}\\(\\): use the form ${name}://user:password@host:\\d+`,
       ),
     );
     expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/cret/);
@@ -43,7 +43,7 @@ describe.each<[string, Make]>([
 it('nor does a cluster tell the address of a node that cannot be read', async () => {
   const locks = new LockService(redis({ cluster: ['redis://:se#cret@localhost:1'] }));
   const error = await failureOf(locks.start());
-  expect((error as Error).message).toContain('The URL given to redis() cannot be read');
+  expect((error as Error).message).toContain('Cannot parse the address given to redis()');
   expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/cret/);
   await locks.stop();
 });

@@ -138,7 +138,7 @@ describe('a client of the application itself that is closed', () => {
       await closeDuringRequest(name, 'onModuleDestroy');
       expect(warnings).toEqual([
         expect.stringMatching(
-          /^The release of "seat" was not confirmed: .+ the application has closed the client that it gave to the locks\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of 30000 ms at the latest\.$/,
+          /^The release of "seat" was not confirmed: .+ the application has closed the client that the locks use\. Close it in onApplicationShutdown, not before\. The key is free within its ttl of 30000 ms at the latest\.$/,
         ),
       ]);
     },

@@ -89,7 +89,7 @@ describe('forRoot', () => {
     [
       'a prefix with a colon',
       { prefix: 'a:b' },
-      'prefix is "a:b"; give 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).',
+      'prefix is "a:b"; use 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).',
     ],
     [
       'an identity with a space',

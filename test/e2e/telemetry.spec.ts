@@ -490,7 +490,7 @@ describe('the module', () => {
 
   it.each([
     [{ meters: true }, /no option "meters" of telemetry/],
-    [{ spans: 'yes' }, /spans is "yes"; give true or false/],
+    [{ spans: 'yes' }, /spans is "yes"; use true or false/],
   ])('refuses %j', (options, message) => {
     expect(() => LockTelemetryModule.forRoot(options as LockTelemetryOptions)).toThrow(message);
   });

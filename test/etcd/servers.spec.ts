@@ -26,11 +26,11 @@ function granted(answer: Grant | Place): Grant {
 
 describe('what is given to etcd()', () => {
   it.each([
-    ['', /was given ""/],
-    ['http://etcd1:2379,,etcd2', /cannot read the address ""/],
-    ['etcd1:99999', /cannot read the address "etcd1:99999"/],
-    ['redis://localhost:6379', /cannot read the address/],
-    ['http://etcd1:2379/a//b', /was given the folder "\/a\/\/b"/],
+    ['', /received ""/],
+    ['http://etcd1:2379,,etcd2', /cannot parse the address ""/],
+    ['etcd1:99999', /cannot parse the address "etcd1:99999"/],
+    ['redis://localhost:6379', /cannot parse the address/],
+    ['http://etcd1:2379/a//b', /received the invalid folder "\/a\/\/b"/],
   ])('%j is refused in a sentence', (address, message) => {
     expect(() => etcd(address)).toThrow(message);
     expect(() => etcd(address)).toThrow(LockConfigurationError);
@@ -38,16 +38,16 @@ describe('what is given to etcd()', () => {
 
   it.each([
     [{ username: 'locks' }, /username and password together/],
-    [{ timeout: 5 }, /no option "timeout"; there are username, password, tls, folder/],
-    [{ tls: { cert: 'x' } }, /cert and key together/],
-    [{ tls: { pfx: 'x' } }, /has no "pfx"; there are ca, cert, key/],
-    [{ folder: 'a/' }, /without a slash at its end/],
+    [{ timeout: 5 }, /no option "timeout"; valid options: username, password, tls, folder/],
+    [{ tls: { cert: 'x' } }, /tls\.cert and tls\.key together/],
+    [{ tls: { pfx: 'x' } }, /has no tls option "pfx"; valid options: ca, cert, key/],
+    [{ folder: 'a/' }, /without a trailing slash/],
   ])('the options %j are refused in a sentence', (options, message) => {
     expect(() => etcd('localhost', options as EtcdOptions)).toThrow(message);
   });
 
   it('an address that is undefined is not taken for the usual one', () => {
-    expect(() => etcd(undefined as unknown as string)).toThrow(/was given undefined for its address/);
+    expect(() => etcd(undefined as unknown as string)).toThrow(/received undefined as its address/);
   });
 });
 
@@ -56,7 +56,7 @@ describe('one member', () => {
     const port = await freePort();
     const { message, certainty } = await startFailure(etcd(`http://127.0.0.1:${port}`));
     expect(message).toMatch(
-      `etcd at 127.0.0.1:${port} did not let us begin: no connection: connect ECONNREFUSED`,
+      `etcd at 127.0.0.1:${port} did not accept the connection: no connection: connect ECONNREFUSED`,
     );
     expect(certainty).toBe('unknown');
   });
@@ -72,7 +72,7 @@ describe('one member', () => {
     const failure = await failureOf(backend.claim(trial.claim({ key: 'trial:other' })));
     expect(failure).toMatchObject({
       certainty: 'denied',
-      message: expect.stringMatching(/database space exceeded, so nobody new gets a lock: .*alarm disarm/),
+      message: expect.stringMatching(/database space exceeded, so no new locks are granted: .*alarm disarm/),
     });
     expect(await backend.nodes()).toMatchObject([{ state: 'down', error: expect.stringMatching(/NOSPACE/) }]);
     expect(await backend.release(grant)).toBe('released');
@@ -93,13 +93,13 @@ describe('one member', () => {
     const nobody = await startFailure(etcd(server.url));
     expect(nobody).toMatchObject({
       certainty: 'denied',
-      message: expect.stringMatching(/give etcd\(\) a username/),
+      message: expect.stringMatching(/pass a username and password to etcd\(\)/),
     });
     const wrong = await startFailure(etcd(server.url, { username: 'locks', password: 'wrong' }));
-    expect(wrong.message).toMatch(/see username and password of etcd\(\)/);
+    expect(wrong.message).toMatch(/check the username and password passed to etcd\(\)/);
     expect(wrong.message).not.toContain('wrong');
     const other = await startFailure(etcd(server.url, { username: 'other', password: 'other' }));
-    expect(other.message).toMatch(/the user needs to read and write all keys that begin with interlock\//);
+    expect(other.message).toMatch(/grant the user read and write access to the key prefix interlock\//);
     const url = `etcd://locks:pass%20word@127.0.0.1:${server.port}`;
     const settings = { prefix: 'login', ttl: '2s' } as const;
     const [holder, waiter] = [new Locks(etcd(url), settings), new Locks(etcd(url), settings)];
@@ -173,7 +173,7 @@ describe('three members', () => {
     const claim = trial.claim({ key: 'passed-on' });
     expect(await failureOf(backend.claim(claim))).toMatchObject({
       certainty: 'unknown',
-      message: expect.stringContaining('the leader changed meanwhile'),
+      message: expect.stringContaining('the leader changed during the request'),
     });
     await backend.release(granted(await backend.claim(claim)));
     await leader.thaw();

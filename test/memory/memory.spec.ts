@@ -160,7 +160,7 @@ describe('the line', () => {
 
   it('denies a request for more permits than there are, which would block the line for ever', async () => {
     await expect(backend.claim(claimOf({ mode: 'permits', take: 3, of: 2 }))).rejects.toThrow(
-      'Nobody can take 3 of 2 permits of "key"; take at most 2.',
+      'Cannot acquire 3 of 2 permits of "key"; request at most 2.',
     );
     expect(server.size.keys).toBe(0);
   });
@@ -198,7 +198,7 @@ describe('one instance for several services', () => {
 
   it('refuses a second service with another clock', async () => {
     await expect(backend.start(new NotingContext(new ManualClock(5_000)))).rejects.toThrow(
-      'One memory() backend was given to two services whose clocks differ; give them one clock, or each its own memory({ server }) on one MemoryServer.',
+      'One memory() backend is shared by two services with different clocks; use one clock, or give each service its own memory({ server }) on a shared MemoryServer.',
     );
   });
 });
@@ -220,7 +220,7 @@ describe('misuse', () => {
     await expect(memory().claim(claimOf())).rejects.toMatchObject({
       name: 'BackendError',
       certainty: 'denied',
-      message: 'The memory backend is not running: start it before use, and stop it after.',
+      message: 'The memory backend is not running: call start() before using it.',
     });
   });
 });

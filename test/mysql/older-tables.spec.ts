@@ -47,7 +47,9 @@ describe.each(MYSQL_WORLDS)('tables in $name that an older release made', ({ sta
     await dropColumn();
     await read();
     const { message, certainty } = await failureOf(trial.connect());
-    expect(message).toMatch(/from an older release and lack a column: .* \(somebody uses them for long\)/);
+    expect(message).toMatch(
+      /from an older release and lack a column: .* \(a long-running transaction is using them\)/,
+    );
     expect(certainty).toBe('unknown');
     await reader?.query('COMMIT');
     await trial.connect();

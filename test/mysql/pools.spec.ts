@@ -132,11 +132,9 @@ describe('the pools that locks in MariaDB work with', () => {
 
   it('are what locks need, and nothing else that mysql2 makes', async () => {
     const one = await createConnection({ uri: trial.server.url });
-    expect(() => mysql(one as never)).toThrow(
-      'mysql() was given a single connection, and the locks need a pool',
-    );
+    expect(() => mysql(one as never)).toThrow('mysql() received a single connection, but locks need a pool');
     await one.end();
-    expect(() => mysql(createPoolCluster() as never)).toThrow('mysql() was given a PoolCluster');
+    expect(() => mysql(createPoolCluster() as never)).toThrow('mysql() received a PoolCluster');
   });
 
   it('[49] of size one do not deadlock: nobody keeps a connection while waiting or holding', async () => {
@@ -310,7 +308,9 @@ describe('the pools that locks in MariaDB work with', () => {
     const before = await connection();
     await trial.server.query('SET GLOBAL read_only = 1');
     try {
-      expect((await failureOf(backend.claim(trial.claim()))).message).toContain('it takes no writes');
+      expect((await failureOf(backend.claim(trial.claim()))).message).toContain(
+        'it is read-only, possibly a replica',
+      );
     } finally {
       await trial.server.query('SET GLOBAL read_only = 0');
     }
@@ -362,7 +362,7 @@ describe('the pools that locks in MariaDB work with', () => {
     expect(await backend.renew([grant, other])).toEqual(['unknown', 'renewed']);
     const { message, certainty } = await failureOf(backend.claim(trial.claim({ queue: true })));
     expect(certainty).toBe('denied');
-    expect(message).toContain('somebody has the row of the lock locked: end that transaction (');
+    expect(message).toContain('another transaction has locked the row of the lock: end that transaction (');
     await connection.query('ROLLBACK');
     connection.release();
     expect(await backend.renew([grant])).toEqual(['renewed']);

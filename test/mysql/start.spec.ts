@@ -35,7 +35,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
   const refusal = async (backend: LockBackend): Promise<string> => {
     const { message, certainty } = await failureOf(trial.connect(backend));
     // who cannot be reached may be there in a moment
-    expect(certainty).toBe(/cannot be reached|takes no writes/.test(message) ? 'unknown' : 'denied');
+    expect(certainty).toBe(/cannot be reached|it is read-only/.test(message) ? 'unknown' : 'denied');
     return message;
   };
 
@@ -56,12 +56,12 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
 
   it('fails in a sentence when there is no such database, when none is named, or the user has no right to it', async () => {
     expect(await refusal(mysql(trial.server.urlOf('root', 'none')))).toContain('there is no such database (');
-    expect(await refusal(mysql(trial.server.urlOf('root', '')))).toContain('no database was named');
+    expect(await refusal(mysql(trial.server.urlOf('root', '')))).toContain('no database is selected');
     expect(await refusal(mysql(trial.server.urlOf(`${ANN}:right`)))).toContain(
-      'the user is not allowed to (',
+      'the user lacks a required privilege (',
     );
     expect(await refusal(mysql(trial.server.urlOf(`${BOB}:right`)))).toContain(
-      'the user is not allowed to (',
+      'the user lacks a required privilege (',
     );
   });
 
@@ -69,7 +69,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     await trial.connect();
     await trial.server.query(`GRANT SELECT, INSERT, UPDATE, EXECUTE ON *.* TO ${BOB}`);
     expect(await refusal(mysql(trial.server.urlOf(`${BOB}:right`)))).toMatch(
-      /the user is not allowed to \(.*DELETE command denied/,
+      /the user lacks a required privilege \(.*DELETE command denied/,
     );
   });
 
@@ -78,7 +78,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     await trial.server.query('SET GLOBAL read_only = 1');
     try {
       expect(await refusal(mysql(trial.server.url))).toContain(
-        'cannot be used: it takes no writes, as a replica does: connect to the primary.',
+        'cannot be used: it is read-only, possibly a replica: connect to the primary.',
       );
     } finally {
       await trial.server.query('SET GLOBAL read_only = 0');
@@ -100,7 +100,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
       }
     }
     try {
-      expect(await refusal(mysql(trial.server.url))).toContain('it has as many connections as it allows');
+      expect(await refusal(mysql(trial.server.url))).toContain('it has reached its connection limit');
     } finally {
       for (const one of taken) one.release();
       // over a connection that there is
@@ -154,7 +154,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
 
   it('[3] refuses settings that are wrong, before anything is sent', () => {
     expect(() => mysql({ schema: 'a`; DROP' })).toThrow(LockConfigurationError);
-    expect(() => mysql({ name: 'Locks' })).toThrow('name is "Locks"; give 1 to 40 small letters');
+    expect(() => mysql({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
     expect(() => migration({ schema: '' })).toThrow('schema is ""');
   });
 });
@@ -169,7 +169,7 @@ describe('starting on a MariaDB server that writes a log for its replicas', () =
   it('fails in a sentence when that is one of statements, and not when it is one of rows or mixed', async () => {
     const { message, certainty } = await failureOf(trial.connect());
     expect(certainty).toBe('denied');
-    expect(message).toContain('it logs statements for its replicas (binlog_format = STATEMENT)');
+    expect(message).toContain('it uses statement-based logging (binlog_format = STATEMENT)');
     for (const format of ['MIXED', 'ROW']) {
       await trial.server.query(`SET GLOBAL binlog_format = ${format}`);
       const { backend } = await trial.connect();

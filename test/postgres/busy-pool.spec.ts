@@ -168,8 +168,8 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     });
     await locks.start();
     await locks.using('held', () => exhaust(mine));
-    await expect(locks.acquire('free')).rejects.toThrow('no connection of the pool was free');
-    expect(failures).toEqual([expect.stringContaining('no connection of the pool was free')]);
+    await expect(locks.acquire('free')).rejects.toThrow('the pool had no free connection');
+    expect(failures).toEqual([expect.stringContaining('the pool had no free connection')]);
     for (const client of loans.splice(0)) client.release();
     await locks.stop();
   });

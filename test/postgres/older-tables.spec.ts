@@ -69,7 +69,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     await read();
     const { message, certainty } = await failureOf(trial.connect());
     expect(message).toMatch(
-      /cannot be used: its tables have to be changed for this release, and somebody uses "public"."interlock_holder" for long/,
+      /cannot be used: its tables must be altered for this release, but somebody uses "public"."interlock_holder" for long/,
     );
     expect(certainty).toBe('unknown');
     await reader.query('ROLLBACK');

@@ -50,7 +50,7 @@ describe('[49] behind a pooler that hands each transaction to another connection
   it('locks work, and it is told once that waiting falls back to polling', async () => {
     const { backend, reports } = await trial.connect(postgres(bouncer.url));
     expect(reports.map(String)).toEqual([
-      `BackendError: Nothing can listen to PostgreSQL at 127.0.0.1:${bouncer.port}, so waiting falls back to polling: a pooler is in between, which hands each transaction to another connection (\`listen\` leads past it).`,
+      `BackendError: Cannot LISTEN on PostgreSQL at 127.0.0.1:${bouncer.port}, so waiting falls back to polling: the connection goes through a transaction pooler (set \`listen\` to a direct URL).`,
     ]);
     const grants = await Promise.all(
       Array.from({ length: 30 }, (_, n) => granted(backend, trial.claim({ key: `trial:${n}` }))),

@@ -118,7 +118,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(await trial.server.terminate()).toBeGreaterThan(1);
     await until(() => doubts.includes(undefined), 'the doubt when the listening connection is back');
     expect(ear.hints).toBe(1); // what was said meanwhile is lost
-    expect(String(reports[0])).toContain('is down, and is tried again');
+    expect(String(reports[0])).toContain('is down, reconnecting');
     const settled = await Promise.allSettled(Array.from({ length: 5 }, () => backend.renew([grant])));
     for (const one of settled)
       if (one.status === 'rejected') expect(one.reason).toMatchObject({ certainty: 'unknown' });
@@ -135,7 +135,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(await backend.renew([grant, other])).toEqual(['unknown', 'renewed']);
     const { message, certainty } = await failureOf(backend.claim(trial.claim({ queue: true })));
     expect(certainty).toBe('denied');
-    expect(message).toContain('somebody has the row of the lock locked: end that transaction (');
+    expect(message).toContain('another transaction has locked the row of the lock: end that transaction (');
     await client.query('ROLLBACK');
     client.release();
     expect(await backend.renew([grant])).toEqual(['renewed']);
@@ -169,9 +169,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
       client.release();
       const { message, certainty } = await failureOf(backend.claim(trial.claim()));
       expect(certainty).toBe('denied');
-      expect(message).toContain(
-        'the connection came out of the pool with a transaction open, and was closed',
-      );
+      expect(message).toContain('a pooled connection had a transaction open and was closed');
       const grant = await granted(backend, trial.claim());
       await mine.query('ROLLBACK');
       await busy(another, trial.claim());
@@ -185,7 +183,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await mine.query('SET default_transaction_read_only = on');
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
     expect(certainty).toBe('denied');
-    expect(message).toContain('it takes no writes');
+    expect(message).toContain('it is read-only, possibly a replica');
     await granted(backend, trial.claim());
   });
 
@@ -194,7 +192,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await mine.query('SELECT 1');
     await trial.server.freeze();
     const { message } = await failureOf(trial.connect(postgres(mine)));
-    expect(message).toContain('no answer within 5000 ms');
+    expect(message).toContain('no response within 5000 ms');
     await trial.server.thaw();
     await until(() => mine.idleCount === mine.totalCount, 'the answer');
     await sleep(500);
@@ -212,7 +210,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     };
     const context = { clock: hasty, identity: 'trial', doubt: () => undefined, report: () => undefined };
     const { message } = await failureOf(postgres(mine, { name: 'late' }).start(context));
-    expect(message).toContain('no answer within 15000 ms');
+    expect(message).toContain('no response within 15000 ms');
     await maker.query('COMMIT');
     maker.release();
     await until(() => mine.idleCount === mine.totalCount, 'the answer');

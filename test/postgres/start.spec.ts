@@ -57,13 +57,15 @@ describe('starting on a PostgreSQL database', () => {
 
   it('fails in a sentence when there is no such schema', async () => {
     expect(await refusal(postgres(trial.server.url, { schema: 'none' }))).toContain(
-      'cannot be used: there is no such schema: create it, or name another one in `schema` (',
+      'cannot be used: there is no such schema: create it, or select another with `schema` (',
     );
   });
 
   it('fails in a sentence when the user may not make the tables, or not use them', async () => {
     const ann = trial.server.urlOf('ann');
-    expect(await refusal(postgres(ann, { schema: 'closed' }))).toContain('the user is not allowed to (');
+    expect(await refusal(postgres(ann, { schema: 'closed' }))).toContain(
+      'the user lacks a required privilege (',
+    );
     await trial.connect(postgres(trial.server.url, { name: 'others' }));
     expect(await refusal(postgres(ann, { name: 'others' }))).toContain(
       'the user is not allowed to read and write "public"."others_floor", "public"."others_gone", "public"."others_holder", "public"."others_line", "public"."others_lock", "public"."others_waiter": GRANT',
@@ -108,7 +110,7 @@ describe('starting on a PostgreSQL database', () => {
     await until(() => turning.totalCount === 0, 'new connections');
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
     expect(certainty).toBe('denied');
-    expect(message).toContain('it takes no writes, as a replica does: connect to the primary (');
+    expect(message).toContain('it is read-only, possibly a replica: connect to the primary (');
   });
 
   it('is tried again when the server takes no writes yet, as a standby that becomes the primary', async () => {
@@ -150,7 +152,7 @@ describe('starting on a PostgreSQL database', () => {
     const taken = await Promise.allSettled(Array.from({ length: 45 }, () => many.connect()));
     try {
       expect(await refusal(postgres(trial.server.url))).toContain(
-        'it has as many connections as it allows: raise its limit, or make the pools smaller (',
+        'it has reached its connection limit: raise the limit, or reduce the pool sizes (',
       );
     } finally {
       for (const one of taken) if (one.status === 'fulfilled') one.value.release();
@@ -308,9 +310,9 @@ describe('starting on a PostgreSQL database', () => {
   it('[3] refuses settings that are wrong, before anything is sent', () => {
     expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
     expect(() => postgres(new pg.Client() as never)).toThrow(
-      'postgres() was given a single Client, and the locks need a pool',
+      'postgres() received a single Client, but locks need a pool',
     );
-    expect(() => postgres({ name: 'Locks' })).toThrow('name is "Locks"; give 1 to 40 small letters');
+    expect(() => postgres({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
     expect(() => postgres({ create: 'yes' as never })).toThrow('create is "yes"');
     expect(() => postgres({ lockDelay: -1 })).toThrow('lockDelay is -1');
     expect(() => migration({ schema: '' })).toThrow('schema is ""');

@@ -231,7 +231,7 @@ describe('locks on a Redis cluster', () => {
     try {
       const { certainty, message } = await failureOf(backend.claim(trial.claim()));
       expect(certainty).toBe('denied');
-      expect(message).toContain('the cluster is down, or nobody serves the slot of the key (');
+      expect(message).toContain('the cluster is down, or no node serves the slot of the key (');
       const refusal = await failureOf(connect());
       expect(refusal.message).toMatch(
         /^The Redis cluster at 127\.0\.0\.1:\d+, .* cannot be used: only 16383 of its 16384 slots are served/,
@@ -291,7 +291,7 @@ describe('locks on a Redis cluster', () => {
 
     it('refuses a key prefix that tears the keys of a lock apart', async () => {
       const { message } = await failureOf(trial.start(redis(client({ keyPrefix: 'a{}' }))));
-      expect(message).toContain('scatters the keys of one lock over several slots');
+      expect(message).toContain('spreads the keys of one lock over several slots');
     });
 
     it('leaves it open, and without a listener of ours', async () => {

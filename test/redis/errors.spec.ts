@@ -28,13 +28,13 @@ describe('what a Redis server refuses', () => {
   const cases = [
     {
       code: 'NOREPLICAS',
-      remedy: 'too few of its replicas are in reach',
+      remedy: 'too few of its replicas are reachable',
       begin: () => set('min-replicas-to-write', '3'),
       end: () => set('min-replicas-to-write', '0'),
     },
     {
       code: 'MISCONF',
-      remedy: 'it stopped taking writes because it cannot save to disk',
+      remedy: 'it rejects writes because it cannot save to disk',
       begin: async () => {
         await set('save', '3600 1');
         await failToSave();
@@ -114,7 +114,7 @@ describe('what a Redis server refuses', () => {
     try {
       const { certainty, message } = await failureOf(trial.connect());
       expect(certainty).toBe('denied');
-      expect(message).toMatch(/it has as many connections as it allows: raise maxclients|cannot be reached/);
+      expect(message).toMatch(/it has reached its connection limit: raise maxclients|cannot be reached/);
     } finally {
       await set('maxclients', String(before[1]));
     }
@@ -128,7 +128,7 @@ describe('what a Redis server refuses', () => {
       // its answer is lost when it hangs up too early
       const isTold = async (): Promise<boolean> => {
         const { message } = await failureOf(trial.connect(redis({ cluster: [node.url] })));
-        return message.includes('it has as many connections as it allows: raise maxclients (ERR max');
+        return message.includes('it has reached its connection limit: raise maxclients (ERR max');
       };
       await until(isTold, 'the reason');
     } finally {
@@ -141,7 +141,7 @@ describe('what a Redis server refuses', () => {
     await mine.subscribe('news');
     try {
       const { certainty, message } = await failureOf(trial.connect(redis(mine)));
-      expect(message).toContain('cannot be used: the client that was handed in listens to channels');
+      expect(message).toContain('cannot be used: the supplied client is in subscriber mode');
       expect(certainty).toBe('denied');
     } finally {
       mine.disconnect();
@@ -195,9 +195,7 @@ describe('TLS to a Redis server', () => {
     try {
       const [port] = await freeTlsPort(trial);
       const { message } = await failureOf(trial.connect(redis(`rediss://localhost:${port}`)));
-      expect(message).toContain(
-        'its certificate is not trusted: give the authority that issued it in `tls: { ca }` (',
-      );
+      expect(message).toContain('its certificate is not trusted: pass the issuing CA in `tls: { ca }` (');
       const ca = await certificate.read();
       const { backend } = await trial.connect(redis({ host: 'localhost', port, tls: { ca } }));
       await granted(backend, trial.claim());
@@ -207,8 +205,12 @@ describe('TLS to a Redis server', () => {
   });
 
   it.each([
-    ['has expired', 'DNS:localhost', 'its certificate counts at another time: renew it'],
-    ['names another host', 'DNS:elsewhere.test', 'its certificate is for another host: give redis()'],
+    ['has expired', 'DNS:localhost', 'its certificate has expired or is not yet valid: renew it'],
+    [
+      'names another host',
+      'DNS:elsewhere.test',
+      'its certificate is for another host: connect with the host name',
+    ],
   ])('says in a sentence that a certificate %s, of a cluster too', async (what, names, why) => {
     const port = await freeClusterPort();
     const own = await Certificate.issue(names);
@@ -246,7 +248,7 @@ describe('TLS to a Redis server', () => {
     try {
       const { message } = await failureOf(trial.connect(redis(`rediss://127.0.0.1:${trial.server.port}`)));
       expect(message).toContain(
-        'it does not seem to speak TLS on this port: give a redis:// address, without `tls` (',
+        'it does not seem to support TLS on this port: use a redis:// address, without `tls` (',
       );
     } finally {
       await trial.close();

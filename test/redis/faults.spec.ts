@@ -88,7 +88,7 @@ describe('a Redis server in trouble', () => {
         const { message, certainty } = await failureOf(backend.claim(trial.claim(wish)));
         expect(certainty).toBe('denied');
         expect(message).toContain(
-          'did not claim trial:key: it is out of memory: raise maxmemory, or remove something',
+          'did not acquire trial:key: it is out of memory: raise maxmemory, or delete data',
         );
       }
       expect(await trial.names()).toEqual([]);
@@ -169,7 +169,9 @@ describe('a Redis server in trouble', () => {
       await backend.abandon(claim);
       const { message, certainty } = await failureOf(backend.claim(claim));
       expect(certainty).toBe('denied');
-      expect(message).toBe(`The claim of ${claim.owner} on "trial:key" arrived after it had been abandoned.`);
+      expect(message).toBe(
+        `The request from ${claim.owner} for "trial:key" arrived after it had been abandoned.`,
+      );
     }
     expect(await trial.names()).toEqual([]);
   });
@@ -217,11 +219,11 @@ describe('a Redis server in trouble', () => {
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
     expect(certainty).toBe('denied');
     expect(message).toMatch(
-      /^Redis at 127\.0\.0\.1:\d+ did not claim trial:key: there is no connection \(\w+\)\.$/,
+      /^Redis at 127\.0\.0\.1:\d+ did not acquire trial:key: there is no connection \(\w+\)\.$/,
     );
     await sleep(400);
     expect(reports.map((report) => report.message)).toEqual([
-      expect.stringMatching(/^The connection to Redis at .* is down, and is tried again: /),
+      expect.stringMatching(/^The connection to Redis at .* is down, reconnecting: /),
     ]);
     await trial.server.restart();
     await until(() => doubts.length >= 1, 'doubt over the connection');
@@ -277,7 +279,7 @@ describe('a Redis server in trouble', () => {
     try {
       const { message, certainty } = await failureOf(backend.claim(trial.claim()));
       expect(certainty).toBe('denied');
-      expect(message).toContain('it is a replica, which takes no writes: connect to the primary');
+      expect(message).toContain('it is a read-only replica: connect to the primary');
     } finally {
       await trial.admin.call('REPLICAOF', 'NO', 'ONE');
     }
@@ -298,9 +300,7 @@ describe('a Redis server in trouble', () => {
       for (const step of [() => backend.claim(trial.claim()), () => backend.inspect('trial:key')]) {
         const { message, certainty } = await failureOf(step());
         expect(certainty).toBe('denied');
-        expect(message).toContain(
-          'something that is not a lock lies under the key: give the locks a prefix of their own',
-        );
+        expect(message).toContain('the key holds data that is not a lock: use a dedicated prefix for locks');
       }
       expect(await backend.renew(grants)).toEqual(['gone', 'renewed']);
     }

@@ -82,7 +82,7 @@ describe('locks on a Redis cluster, with a client of node-redis', () => {
     mine.destroy();
     await until(() => !mine.isOpen, 'the end');
     await expect(backend.claim(trial.claim())).rejects.toThrow(
-      'the application has closed the client that it gave to the locks',
+      'the application has closed the client that the locks use',
     );
   });
 });

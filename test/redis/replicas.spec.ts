@@ -72,7 +72,7 @@ describe('locks that replicas have to acknowledge', () => {
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
     expect(certainty).toBe('unknown');
     expect(message).toBe(
-      `Redis at ${trial.server.address} granted trial:key, but 0 of 1 replicas acknowledged it within 300 ms, so it does not count.`,
+      `Redis at ${trial.server.address} granted trial:key, but 0 of 1 replicas acknowledged it within 300 ms, so the write is unconfirmed.`,
     );
   });
 
@@ -173,7 +173,7 @@ describe('locks that replicas have to acknowledge', () => {
     await trial.admin.config('SET', 'min-replicas-to-write', '2');
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
     expect(certainty).toBe('denied');
-    expect(message).toContain('too few of its replicas are in reach');
+    expect(message).toContain('too few of its replicas are reachable');
   });
 
   it('[46] do not count when the connection broke before the answer of the replicas: it may be another server by then', async () => {
@@ -202,13 +202,13 @@ describe('locks that replicas have to acknowledge', () => {
       }),
     );
     expect(message).toBe(
-      `Redis at ${trial.server.address} has 1 replica(s) in reach, and \`replicas: 2\` asks for 2 to acknowledge each grant, so no lock could be had. Add replicas, or lower the setting.`,
+      `Redis at ${trial.server.address} has 1 connected replica(s), but \`replicas: 2\` requires 2 to acknowledge each grant, so no lock can be acquired. Add replicas, or lower the setting.`,
     );
   });
 
   it.each([-1, 1.5, NaN, '1', 101])('refuse replicas: %p', (replicas) => {
     expect(() => redis(trial.server.url, { replicas: replicas as number })).toThrow(
-      /^replicas is .*; give a whole number of replicas that have to acknowledge a grant, or 0\.$/,
+      /^replicas is .*; use an integer: the number of replicas that must acknowledge a grant, or 0\.$/,
     );
   });
 });

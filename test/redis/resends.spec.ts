@@ -102,7 +102,7 @@ describe('a client that was handed in, and sends again what was in flight when i
       const { certainty, message } = await failure;
       expect(certainty).toBe('unknown');
       expect(message).toContain(
-        'may or may not have done it (claim trial:key): too few of its replicas are in reach (',
+        'did not confirm the request (acquire trial:key), so its outcome is unknown: too few of its replicas are reachable (',
       );
     } finally {
       await trial.admin.config('SET', 'min-replicas-to-write', '0');

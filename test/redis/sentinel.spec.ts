@@ -140,7 +140,7 @@ describe('locks behind Redis Sentinels', () => {
       const refusal = await failureOf(backend.claim(trial.claim()));
       expect(refusal).toMatchObject({
         certainty: 'denied',
-        message: expect.stringContaining('it is a replica, which takes no writes'),
+        message: expect.stringContaining('it is a read-only replica'),
       });
       await primary.call('REPLICAOF', 'NO', 'ONE');
       // nothing but the refusal can have cut the connection
@@ -155,7 +155,7 @@ describe('locks behind Redis Sentinels', () => {
     const { certainty, message } = await failureOf(connect({ name: 'nobody' }));
     expect(certainty).toBe('denied');
     expect(message).toMatch(
-      /^Redis at nobody \(by the Sentinels 127\.0\.0\.1:\d+, .*\) cannot be used: the Sentinels know no primary of that name: correct `name` \(/,
+      /^Redis at nobody \(by the Sentinels 127\.0\.0\.1:\d+, .*\) cannot be used: the Sentinels monitor no primary with that name: correct `name` \(/,
     );
   });
 
@@ -171,19 +171,19 @@ describe('locks behind Redis Sentinels', () => {
     const [server] = world.servers;
     const address = (of: RedisServer | undefined): object => ({ host: '127.0.0.1', port: of!.port });
     expect((await failureOf(trial.start(redis(guard!.url)))).message).toContain(
-      'it is a Sentinel; give redis({ sentinels: [address], name }), where name is what it calls the primary',
+      'it is a Sentinel; use redis({ sentinels: [address], name }) with the name of the primary',
     );
     expect((await failureOf(connect({ sentinels: [address(server)] }))).message).toContain(
-      'it is no Sentinel: give redis() its address without `sentinels`',
+      'it is not a Sentinel: pass its address to redis() without `sentinels`',
     );
     for (const wrong of [guard, server]) {
       expect((await failureOf(trial.start(redis({ cluster: [address(wrong)] })))).message).toContain(
-        'it is no node of a cluster: give redis() its address without `cluster`',
+        'it is not a cluster node: pass its address to redis() without `cluster`',
       );
     }
     const [replica] = await world.replicas();
     expect((await failureOf(trial.start(redis(replica!.url)))).message).toContain(
-      'it is a replica, which takes no writes; give the address of the primary',
+      'it is a read-only replica: connect to the primary',
     );
   });
 

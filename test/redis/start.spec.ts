@@ -29,7 +29,9 @@ describe('starting on a Redis server', () => {
   const refusal = async (backend: LockBackend): Promise<string> => {
     const { message, certainty } = await failureOf(trial.connect(backend));
     // who cannot be reached may be there in a moment, and a replica may be promoted
-    expect(certainty).toBe(/cannot be reached|it is a replica/.test(message) ? 'unknown' : 'denied');
+    expect(certainty).toBe(
+      /cannot be reached|it is a read-only replica/.test(message) ? 'unknown' : 'denied',
+    );
     return message;
   };
 
@@ -52,7 +54,7 @@ describe('starting on a Redis server', () => {
     await trial.admin.config('SET', 'requirepass', 'secret');
     try {
       expect(await refusal(redis(trial.server.url))).toContain(
-        'it wants a password: give one to redis() (NOAUTH',
+        'it requires a password: pass one to redis() (NOAUTH',
       );
     } finally {
       await trial.admin.config('SET', 'requirepass', '');
@@ -102,7 +104,7 @@ describe('starting on a Redis server', () => {
     const { backend, reports } = await trial.connect(redis(`redis://gus:x@127.0.0.1:${trial.server.port}`));
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringContaining(
-        'does not let us publish to channels "interlock:*", so waiting falls back to polling',
+        'denies publishing to channels "interlock:*", so waiting falls back to polling',
       ),
     ]);
     const holder = await granted(backend, trial.claim());
@@ -123,7 +125,9 @@ describe('starting on a Redis server', () => {
     try {
       const { reports } = await trial.connect();
       expect(reports.map(({ message }) => message)).toEqual([
-        expect.stringMatching(/^The clock of Redis at .* is 3600 s ahead of ours\. No lock depends on that/),
+        expect.stringMatching(
+          /^The clock of Redis at .* is 3600 s ahead of the local clock\. Locks are not affected/,
+        ),
       ]);
     } finally {
       now.mockRestore();
@@ -141,10 +145,12 @@ describe('starting on a Redis server', () => {
     expect(await warningsOf({})).toEqual([]);
     expect(await warningsOf({ enableOfflineQueue: true, maxRetriesPerRequest: 3 })).toEqual([]);
     expect(await warningsOf({ maxRetriesPerRequest: null })).toEqual([
-      expect.stringContaining('has the setting maxRetriesPerRequest: null: it sends again, however late,'),
+      expect.stringContaining(
+        'has the setting maxRetriesPerRequest: null: it resends in-flight commands after a reconnect, however late,',
+      ),
     ]);
     expect(await warningsOf({ commandTimeout: 500 })).toEqual([
-      expect.stringContaining('has the setting commandTimeout: a command that timed out is still sent again'),
+      expect.stringContaining('has the setting commandTimeout: it resends timed-out commands'),
     ]);
     const without = { autoResendUnfulfilledCommands: false };
     expect(await warningsOf({ maxRetriesPerRequest: null, commandTimeout: 500, ...without })).toEqual([]);
@@ -152,7 +158,7 @@ describe('starting on a Redis server', () => {
 
   it('refuses a URL beside a cluster, which it would not use', () => {
     expect(() => redis(trial.server.url, { cluster: [trial.server.url] })).toThrow(
-      'redis() was given a URL and a cluster; give the addresses of the cluster alone',
+      'redis() received both a URL and `cluster`; pass only the cluster addresses',
     );
   });
 
@@ -178,7 +184,7 @@ describe('starting on a Redis server', () => {
     client.on('error', () => undefined);
     for (const target of [redis(`${trial.server.url}/99`), redis(client)]) {
       expect(await refusal(target)).toContain(
-        'cannot be used: it has no database 99 for us (ERR DB index is out of range)',
+        'cannot be used: database 99 cannot be selected (ERR DB index is out of range)',
       );
     }
     client.disconnect();
@@ -213,15 +219,15 @@ describe('starting on a Redis server', () => {
   });
 
   it.each([
-    ['redis://h:1/staging', {}, 'ends in something that is no number of a database'],
-    ['redis://h:1/2/3', {}, 'ends in something that is no number of a database'],
-    ['redis:///run/redis.sock', {}, 'and a Unix socket as { path }'],
-    [{ db: Number(undefined) }, undefined, 'db is NaN; give redis() the number of a database, or none'],
-    [{ url: 'redis://h:1' }, undefined, 'does not know the option url'],
-    [{ host: 'h', database: 3 }, undefined, 'does not know the option database'],
-    [{ cluster: 'redis://h:1/2' }, undefined, 'a cluster has the database 0 alone'],
-    [{ cluster: ['redis://h:1/2'] }, undefined, 'a cluster has the database 0 alone'],
-    [{ cluster: ['redis://h:1'], redisOptions: { db: 2 } }, undefined, 'a cluster has the database 0 alone'],
+    ['redis://h:1/staging', {}, 'ends in an invalid database number'],
+    ['redis://h:1/2/3', {}, 'ends in an invalid database number'],
+    ['redis:///run/redis.sock', {}, 'or { path } for a Unix socket'],
+    [{ db: Number(undefined) }, undefined, 'db is NaN; pass a database number to redis(), or omit it'],
+    [{ url: 'redis://h:1' }, undefined, 'has no option url'],
+    [{ host: 'h', database: 3 }, undefined, 'has no option database'],
+    [{ cluster: 'redis://h:1/2' }, undefined, 'a cluster only has database 0'],
+    [{ cluster: ['redis://h:1/2'] }, undefined, 'a cluster only has database 0'],
+    [{ cluster: ['redis://h:1'], redisOptions: { db: 2 } }, undefined, 'a cluster only has database 0'],
   ])('refuses %j, a part of which would not count', (target, options, why) => {
     expect(() => redis(target as string, options)).toThrow(why);
   });
@@ -230,7 +236,7 @@ describe('starting on a Redis server', () => {
     await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
     try {
       expect(await refusal(redis(trial.server.url))).toContain(
-        'cannot be used: it is a replica, which takes no writes; give the address of the primary.',
+        'cannot be used: it is a read-only replica: connect to the primary.',
       );
     } finally {
       await trial.admin.call('REPLICAOF', 'NO', 'ONE');
@@ -248,9 +254,7 @@ describe('starting on a Redis server', () => {
       }
     };
     try {
-      await expect(start('300ms')).rejects.toThrow(
-        'it is a replica, which takes no writes; give the address of the primary.',
-      );
+      await expect(start('300ms')).rejects.toThrow('it is a read-only replica: connect to the primary.');
       const starting = start('60s');
       await sleep(200);
       await trial.admin.call('REPLICAOF', 'NO', 'ONE');
@@ -265,7 +269,7 @@ describe('starting on a Redis server', () => {
     const startMs = performance.now();
     try {
       expect(await refusal(redis(trial.server.url))).toContain(
-        'cannot be reached (no answer within 5000 ms)',
+        'cannot be reached (no response within 5000 ms)',
       );
       expect(performance.now() - startMs).toBeLessThan(20_000);
     } finally {
@@ -278,13 +282,13 @@ describe('starting on a Redis server', () => {
     await closed.connect();
     closed.disconnect();
     await until(() => closed.status === 'end', 'the end');
-    expect(await refusal(redis(closed))).toContain('the client that was handed in is closed');
+    expect(await refusal(redis(closed))).toContain('the supplied client is closed');
   });
 
   it('refuses the client of another package, in place of going to a server that nobody named', () => {
     const foreign = { connect: () => undefined, evalSha: () => undefined };
     expect(() => redis(foreign)).toThrow(
-      'redis() was given a client that it does not know; give it a Redis or Cluster of ioredis, or what `createClient`, `createCluster` or `createSentinel` of redis make, or the address of the server.',
+      'redis() received an unsupported client; pass an ioredis Redis or Cluster, a node-redis client from `createClient`, `createCluster` or `createSentinel`, or the server address.',
     );
   });
 
@@ -299,10 +303,10 @@ describe('starting on a Redis server', () => {
     expect(check({})).not.toThrow();
     expect(check({ redis_version: '6.2.0' })).not.toThrow();
     expect(check({ redis_version: '6.0.16' })).toThrow(
-      'Redis at here cannot be used: it is version 6.0.16, and 6.2 is',
+      'Redis at here cannot be used: its version is 6.0.16, but 6.2 or newer is required',
     );
-    expect(check({ redis_version: '5.0.14' })).toThrow('it is version 5.0.14');
-    expect(check({ redis_mode: 'cluster' })).toThrow('it is a node of a cluster');
+    expect(check({ redis_version: '5.0.14' })).toThrow('its version is 5.0.14');
+    expect(check({ redis_mode: 'cluster' })).toThrow('it is a cluster node');
     expect(check({ redis_mode: 'sentinel' })).toThrow('it is a Sentinel');
   });
 
@@ -311,9 +315,7 @@ describe('starting on a Redis server', () => {
     try {
       const { reports } = await trial.connect();
       expect(reports.map(({ message }) => message)).toEqual([
-        expect.stringContaining(
-          'may throw locks away when its memory is full (maxmemory-policy volatile-lru)',
-        ),
+        expect.stringContaining('may evict locks when its memory is full (maxmemory-policy volatile-lru)'),
       ]);
     } finally {
       await trial.admin.config('SET', 'maxmemory', '0', 'maxmemory-policy', 'noeviction');
@@ -324,9 +326,9 @@ describe('starting on a Redis server', () => {
     await trial.admin.call('ACL', 'SETUSER', 'eve', 'on', '>x', '~*', 'resetchannels', '+@all');
     const { backend, reports } = await trial.connect(redis(`redis://eve:x@127.0.0.1:${trial.server.port}`));
     expect(reports.map(({ message }) => message)).toEqual([
-      expect.stringContaining('does not let us publish to channels "interlock:*"'),
+      expect.stringContaining('denies publishing to channels "interlock:*"'),
       expect.stringContaining(
-        'does not let us listen to channels "interlock:*", so waiting falls back to polling',
+        'denies subscribing to channels "interlock:*", so waiting falls back to polling',
       ),
     ]);
     const holder = await granted(backend, trial.claim());

@@ -93,6 +93,6 @@ it('[44, 51, 54] locks, elections and ticks work on a quorum, also while a minor
 it('[3] shards are refused at the start, with the reason', async () => {
   quorum = await RedisQuorum.start(3);
   await expect(start(ShardedJobs, 'a')).rejects.toThrow(
-    /has no shared locks, .* Nodes that vote by themselves can tell who has a majority, but not how many holders/,
+    /has no shared locks, .* Independent nodes can establish a majority for one holder, but cannot count several holders/,
   );
 });

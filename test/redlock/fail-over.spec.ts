@@ -31,10 +31,12 @@ function nodes(more: RedisOptions = {}): (string | RedisOptions)[] {
 it('[44] a node whose fail-over can lose votes is told of, and gives none for a while after one', async () => {
   const { backend, reports } = await trial.start(redlock({ nodes: nodes(), durable: true, maxTtl: '3s' }));
   expect(reports.map(({ message }) => message)).toEqual([
-    expect.stringMatching(/^A fail-over behind the node locks .*`replicas: 1`, or a single server\.$/),
+    expect.stringMatching(
+      /^A failover of the redlock\(\) node locks .*`replicas: 1` for that node, or use a standalone server\.$/,
+    ),
   ]);
   const isWary = async (): Promise<boolean> =>
-    (await backend.nodes()).some(({ error = '' }) => error.includes('may have forgotten votes'));
+    (await backend.nodes()).some(({ error = '' }) => error.includes('may have lost votes'));
   // there may have been one right before the start
   expect(await isWary()).toBe(true);
   await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'all votes');

@@ -69,10 +69,10 @@ it.each([
 
 describe('redlock() refuses, in a sentence,', () => {
   it.each([
-    { what: 'two nodes', options: { nodes: ['redis://a', 'redis://b'] }, why: 'was given 2 nodes' },
+    { what: 'two nodes', options: { nodes: ['redis://a', 'redis://b'] }, why: 'received 2 nodes' },
     { what: 'an address that is missing', options: { nodes: ['redis://a', '', 'redis://c'] }, why: 'Node 2' },
-    { what: 'no list of nodes', options: 'redis://a,redis://b,redis://c', why: 'give it its nodes' },
-    { what: 'an option that it does not know', options: { nodes: [], retry: 3 }, why: 'the option retry' },
+    { what: 'no list of nodes', options: 'redis://a,redis://b,redis://c', why: 'pass its nodes' },
+    { what: 'an option that it does not know', options: { nodes: [], retry: 3 }, why: 'has no option retry' },
     {
       what: 'a ttl that is none',
       options: { nodes: ['redis://a', 'redis://b', 'redis://c'], maxTtl: -1 },
@@ -93,7 +93,7 @@ describe('redlock() refuses, in a sentence,', () => {
     const nodes = [first, second, first.replace('127.0.0.1', 'localhost')];
     await expect(trial.start(redlock({ nodes, durable: true }))).rejects.toMatchObject({
       certainty: 'denied',
-      message: expect.stringContaining('one and the same server, which would have two votes'),
+      message: expect.stringContaining('the same server, which would vote twice'),
     });
   });
 
@@ -203,7 +203,7 @@ describe('of nodes that keep their writes on disk', () => {
 
   it('[3] a lock that is longer than a restarted node waits is refused, unless there is a maxTtl for it', async () => {
     const locks = await serve();
-    await expect(locks.acquire('seat', { ttl: '1m' })).rejects.toThrow('give redlock() a maxTtl');
+    await expect(locks.acquire('seat', { ttl: '1m' })).rejects.toThrow('raise maxTtl of redlock()');
     const patient = await serve({ maxTtl: '1m' });
     expect(await (await patient.acquire('seat', { ttl: '1m' })).release()).toBe(true);
     // nobody renews it, so its nodes go by how long it lasts itself
@@ -217,7 +217,7 @@ it('of an even number is said what that is worth', async () => {
   quorum = await RedisQuorum.start(4);
   const { reports } = await trial.start(quorum.backend());
   expect(reports.map(({ message }) => message)).toEqual([
-    'redlock() has 4 nodes, which get over the loss of 1, as 3 do; give it an odd number.',
+    'redlock() has 4 nodes, which tolerate the loss of 1, the same as 3 nodes; use an odd number.',
   ]);
 });
 
@@ -231,19 +231,19 @@ describe('of nodes that forget everything when they are restarted', () => {
   it('[44] none votes before the longest ttl has passed; until then nobody is granted, and the log says until when', async () => {
     const { backend, reports } = await trial.start(quorum.backend({ durable: false, maxTtl: TTL_MS }));
     expect(reports.map(({ message }) => message)).toEqual([
-      expect.stringMatching(/there are no locks until 20\d\d-.*Z: one that was restarted may have forgotten/),
+      expect.stringMatching(
+        /no locks are granted until 20\d\d-.*Z: a restarted node may have lost its votes/,
+      ),
     ]);
     const claim = trial.claim({ ttlMs: 1_000 });
     await expect(backend.claim(claim)).rejects.toMatchObject({
       certainty: 'denied',
       message: expect.stringMatching(
-        /may have forgotten votes when it was started, so it gives none for another \d s/,
+        /may have lost votes in a restart, so it does not vote for another \d s/,
       ),
     });
     expect(await backend.nodes()).toEqual(
-      Array(3).fill(
-        expect.objectContaining({ state: 'down', error: expect.stringContaining('forgotten votes') }),
-      ),
+      Array(3).fill(expect.objectContaining({ state: 'down', error: expect.stringContaining('lost votes') })),
     );
     await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'the votes');
     const answer = await backend.claim(claim);

@@ -252,7 +252,7 @@ describe('a claim', () => {
     const failure = (await answer) as Error;
     expect(failure).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
     expect(failure.message).toBe(
-      `Could not claim ${KEY}: 3 of 5 nodes are needed. node-1: there is no connection; node-2: there is no connection; node-3: it did not answer within 250 ms; node-4: voted for it; node-5: voted for it.`,
+      `Could not acquire ${KEY}: 3 of 5 nodes are needed. node-1: there is no connection; node-2: there is no connection; node-3: it did not respond within 250 ms; node-4: voted for it; node-5: voted for it.`,
     );
     set([3], (road) => road.thaw());
     await clock.settle();
@@ -268,7 +268,7 @@ describe('a claim', () => {
     await clock.settle();
     set([3], (road) => (road.isDown = true));
     await expect(client.backend.claim(claimOf())).rejects.toThrow(
-      'node-3: there is no connection; node-4: it has not answered for a while; node-5: it has not answered for a while.',
+      'node-3: there is no connection; node-4: it has been unresponsive; node-5: it has been unresponsive.',
     );
   });
 

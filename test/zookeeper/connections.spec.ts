@@ -152,8 +152,8 @@ describe('by TLS', () => {
 
   it.each([
     ['a certificate that nobody vouches for', () => port, true, /self-signed certificate/],
-    ['a port that is not for TLS', () => server.port, true, /give the port that is its secureClientPort/],
-    ['a port that is for TLS alone', () => port, false, /or only by TLS|turns clients away/],
+    ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
+    ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
   ])('%s is refused in a sentence', async (_, portNow, tls, message) => {
     await using trial = new ZookeeperTrial(server);
     const failure = await failureOf(trial.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));

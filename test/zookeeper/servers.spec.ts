@@ -19,28 +19,28 @@ async function startFailure(backend: LockBackend): Promise<{ message: string; ce
 
 describe('what is given to zookeeper()', () => {
   it.each([
-    ['', /was given ""/],
-    ['zk1:2181,,zk2', /cannot read the server ""/],
-    ['zk1:99999', /cannot read the server "zk1:99999"/],
-    ['redis://localhost:6379', /cannot read the server|cannot be read/],
-    ['zk1:2181/app//locks', /path "\/app\/\/locks", which no node can have/],
-    ['zk1:2181/app/../locks', /which no node can have/],
+    ['', /received ""/],
+    ['zk1:2181,,zk2', /cannot parse the server ""/],
+    ['zk1:99999', /cannot parse the server "zk1:99999"/],
+    ['redis://localhost:6379', /cannot parse the server|cannot parse its address/],
+    ['zk1:2181/app//locks', /invalid path "\/app\/\/locks"/],
+    ['zk1:2181/app/../locks', /received the invalid path/],
   ])('%j is refused in a sentence', (address, message) => {
     expect(() => zookeeper(address)).toThrow(message);
     expect(() => zookeeper(address)).toThrow(LockConfigurationError);
   });
 
   it.each([
-    [{ username: 'locks' }, /together with a password/],
-    [{ timeout: 5 }, /no option "timeout"; there are username, password, tls, recipe, create/],
-    [{ recipe: 'herd' }, /no recipe "herd"; there are sequential, simple/],
-    [{ create: 'no' }, /create is "no"; give true/],
+    [{ username: 'locks' }, /username and password together/],
+    [{ timeout: 5 }, /no option "timeout"; valid options: username, password, tls, recipe, create/],
+    [{ recipe: 'herd' }, /no recipe "herd"; use sequential or simple/],
+    [{ create: 'no' }, /create is "no"; use true/],
   ])('the options %j are refused in a sentence', (options, message) => {
     expect(() => zookeeper('localhost', options as ZookeeperOptions)).toThrow(message);
   });
 
   it('an address that is undefined is not taken for the usual one', () => {
-    expect(() => zookeeper(undefined as unknown as string)).toThrow(/was given undefined for its address/);
+    expect(() => zookeeper(undefined as unknown as string)).toThrow(/received undefined as its address/);
   });
 });
 
@@ -55,7 +55,7 @@ describe('one server', () => {
     const port = await freePort();
     const { message, certainty } = await startFailure(zookeeper(`127.0.0.1:${port}`));
     expect(message).toMatch(
-      `ZooKeeper at 127.0.0.1:${port} did not begin a session: 127.0.0.1:${port}: connect ECONNREFUSED`,
+      `ZooKeeper at 127.0.0.1:${port} did not open a session: 127.0.0.1:${port}: connect ECONNREFUSED`,
     );
     expect(certainty).toBe('unknown');
   });
@@ -94,7 +94,7 @@ describe('one server', () => {
     const visitors = [];
     for (let n = 0; n < 3; n++) visitors.push(await ZookeeperVisitor.connect(full.port));
     const { message } = await startFailure(zookeeper(full.url));
-    expect(message).toMatch(/turns clients away: .*maxClientCnxns/);
+    expect(message).toMatch(/rejects connections: .*maxClientCnxns/);
     for (const visitor of visitors) await visitor[Symbol.asyncDispose]();
   });
 
@@ -107,7 +107,7 @@ describe('one server', () => {
       zookeeper(address, { username: 'locks', password: 'wrong' }),
     );
     expect(message).toMatch(
-      /no right to do that: give zookeeper\(\) the username and password .*\/deep\/down\/here\/interlock/,
+      /permission denied: pass zookeeper\(\) the username and password .*\/deep\/down\/here\/interlock/,
     );
     expect(message).not.toContain('wrong');
     expect(certainty).toBe('denied');
@@ -165,7 +165,7 @@ describe('three servers', () => {
     const [first, ...others] = ensemble.servers;
     for (const server of others) await server.kill();
     const { message } = await startFailure(zookeeper(ensemble.url));
-    expect(message).toMatch(/turns clients away: it has no quorum/);
+    expect(message).toMatch(/rejects connections: it has no quorum/);
     expect(first?.alive).toBe(true);
     await Promise.all(others.map((server) => server.restart()));
   });
@@ -177,10 +177,10 @@ it('a server that has lost the others, and goes on for readers, gives no lock an
   const { backend } = await trial.start(zookeeper(ensemble.url));
   const [last, ...others] = ensemble.servers;
   for (const server of others) await server.kill();
-  await until(async () => (await last!.ask('isro').catch(() => '')) === 'ro', 'it only reads');
+  await until(async () => (await last!.ask('isro').catch(() => '')) === 'ro', 'it is read-only');
   expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
   expect(await backend.nodes()).toContainEqual(
-    expect.objectContaining({ state: 'down', error: 'it has lost the majority, and only reads' }),
+    expect.objectContaining({ state: 'down', error: 'it is read-only because it has lost its quorum' }),
   );
   expect((await startFailure(zookeeper(ensemble.url))).message).toMatch(/it has no quorum/);
   await trial.stopAll();

@@ -42,7 +42,7 @@ test.each([
   const stream = client.stream as FakeStream;
   await pass(clock, stream, sent, heard);
 
-  expect(stream.errors).toEqual(['the server has not answered for five seconds']);
+  expect(stream.errors).toEqual(['the server has not responded for five seconds']);
 });
 
 test.each([
@@ -67,7 +67,7 @@ test.each([
   client.status = 'connect';
   await pass(clock, stream, sent, heard);
 
-  expect(stream.errors).toEqual(['the server has not answered for five seconds']);
+  expect(stream.errors).toEqual(['the server has not responded for five seconds']);
 });
 
 test('a new connection is not blamed for the old one', async () => {

@@ -61,11 +61,11 @@ it('a durable node that was asked while it was loading votes as soon as it has l
   expect(world.obstacle).toBeUndefined();
 
   await world.meet({ runId: 'b', isLoading: true });
-  expect(world.obstacle).toContain('is being asked');
+  expect(world.obstacle).toContain('is being checked');
   await world.clock.settle();
 
   world.say({ runId: 'b' });
-  expect(world.obstacle).toContain('is being asked');
+  expect(world.obstacle).toContain('is being checked');
   await world.clock.settle();
   expect(world.obstacle).toBeUndefined();
 });
@@ -73,7 +73,7 @@ it('a durable node that was asked while it was loading votes as soon as it has l
 it('a node that counts whole seconds may have been up for one less than it says', async () => {
   const world = new World({ runId: 'a', upS: TTL_MS / 1000 }, { isDurable: false });
   await world.tenure.begin();
-  expect(world.obstacle).toContain('gives none for another 1 s');
+  expect(world.obstacle).toContain('does not vote for another 1 s');
   await world.clock.advance(1_000);
   expect(world.obstacle).toBeUndefined();
 });
@@ -84,7 +84,7 @@ it('a durable server that was there beside the one before it is another one, whi
   await world.clock.advance(10_000);
   expect(world.obstacle).toBeUndefined();
   await world.meet({ runId: 'b', upS: LONG_S });
-  expect(world.obstacle).toContain('may have forgotten votes');
+  expect(world.obstacle).toContain('may have lost votes');
   await world.clock.advance(TTL_MS);
   expect(world.obstacle).toBeUndefined();
 });
@@ -92,7 +92,7 @@ it('a durable server that was there beside the one before it is another one, whi
 it('without replicas that confirm, nobody knows at the start whether there was a fail-over a moment ago', async () => {
   const world = new World({ runId: 'a', upS: LONG_S }, { hasSentinels: true });
   await world.tenure.begin();
-  expect(world.obstacle).toContain('may have forgotten votes');
+  expect(world.obstacle).toContain('may have lost votes');
   await world.clock.advance(TTL_MS);
   expect(world.obstacle).toBeUndefined();
 });
@@ -104,7 +104,7 @@ it('a primary that comes back after a fail-over has missed votes', async () => {
     await world.clock.advance(TTL_MS);
     expect(world.obstacle).toBeUndefined();
     await world.meet({ runId, upS: LONG_S });
-    expect(world.obstacle).toContain('may have forgotten votes');
+    expect(world.obstacle).toContain('may have lost votes');
   }
 });
 
@@ -118,5 +118,5 @@ it('with replicas a fail-over costs no vote, and a primary that came back empty 
   await world.meet({ runId: 'b', upS: LONG_S });
   expect(world.obstacle).toBeUndefined();
   await world.meet({ runId: 'c', upS: 0 });
-  expect(world.obstacle).toContain('may have forgotten votes');
+  expect(world.obstacle).toContain('may have lost votes');
 });
