@@ -36,20 +36,23 @@ describe('durations', () => {
   });
 
   it.each([
-    ['soon', `wait is "soon"; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    ['', `wait is ""; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    ['5 months', `wait is "5 months"; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    ['1e3', `wait is "1e3"; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    ['5s 3ms', `wait is "5s 3ms"; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [NaN, `wait is NaN; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [null, `wait is null; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [5n, `wait is 5n; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [{}, `wait is an object; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [[5], `wait is an array; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [true, `wait is true; give milliseconds as a number, or a text like '30s' or '5 minutes'.`],
-    [1.5, 'wait is 1.5; give a whole number of milliseconds.'],
-    ['1.0005s', 'wait is "1.0005s"; give a whole number of milliseconds.'],
-    [-Infinity, 'wait is -Infinity; give a whole number of milliseconds.'],
+    ['soon', `wait is "soon"; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    ['', `wait is ""; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [
+      '5 months',
+      `wait is "5 months"; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`,
+    ],
+    ['1e3', `wait is "1e3"; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    ['5s 3ms', `wait is "5s 3ms"; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [NaN, `wait is NaN; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [null, `wait is null; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [5n, `wait is 5n; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [{}, `wait is an object; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [[5], `wait is an array; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [true, `wait is true; use a number of milliseconds, or a string such as '30s' or '5 minutes'.`],
+    [1.5, 'wait is 1.5; use an integer number of milliseconds.'],
+    ['1.0005s', 'wait is "1.0005s"; use an integer number of milliseconds.'],
+    [-Infinity, 'wait is -Infinity; use an integer number of milliseconds.'],
     [-1, 'wait is -1; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     ['-1s', 'wait is "-1s"; it must be between 0 ms and 2592000000 ms, or Infinity.'],
     [2_592_000_001, 'wait is 2592000001; it must be between 0 ms and 2592000000 ms, or Infinity.'],
@@ -61,7 +64,7 @@ describe('durations', () => {
   it('[3] Infinity is refused where there has to be an end', () => {
     const limits = { minMs: 20, maxMs: 1_000 };
     expect(() => durationMs('ttl', Infinity, limits)).toThrow(
-      new LockConfigurationError('ttl is Infinity; give a whole number of milliseconds.'),
+      new LockConfigurationError('ttl is Infinity; use an integer number of milliseconds.'),
     );
     expect(() => durationMs('ttl', 19, limits)).toThrow(
       new LockConfigurationError('ttl is 19; it must be between 20 ms and 1000 ms.'),
@@ -71,6 +74,6 @@ describe('durations', () => {
   it('[3] a very long text is refused without being searched, and shortened in the message', () => {
     const text = `${'9'.repeat(50_000)}x`;
     expect(() => parse(text)).toThrow(LockConfigurationError);
-    expect(() => parse(text)).toThrow(/^wait is "9{78}…; give milliseconds/);
+    expect(() => parse(text)).toThrow(/^wait is "9{78}…; use a number of milliseconds/);
   });
 });

@@ -53,14 +53,14 @@ describe('keys', () => {
   });
 
   it.each([
-    ['', `prefix is ""; give`],
-    ['a:b', `prefix is "a:b"; give`],
-    ['a b', `prefix is "a b"; give`],
-    ['{a}', `prefix is "{a}"; give`],
-    ['~', `prefix is "~"; give`],
-    ['x'.repeat(65), `prefix is "${'x'.repeat(65)}"; give`],
-    [5, 'prefix is 5; give'],
-    [null, 'prefix is null; give'],
+    ['', `prefix is ""; use`],
+    ['a:b', `prefix is "a:b"; use`],
+    ['a b', `prefix is "a b"; use`],
+    ['{a}', `prefix is "{a}"; use`],
+    ['~', `prefix is "~"; use`],
+    ['x'.repeat(65), `prefix is "${'x'.repeat(65)}"; use`],
+    [5, 'prefix is 5; use'],
+    [null, 'prefix is null; use'],
   ])('[3] the prefix %p is refused', (prefix, start) => {
     expect(() => checkPrefix(prefix)).toThrow(
       new LockConfigurationError(
@@ -70,18 +70,18 @@ describe('keys', () => {
   });
 
   it.each([
-    ['', "A lock's key is empty; name what is to be locked, like 'order:42'."],
-    [undefined, "A lock's key is a text or a list of texts, and this one is undefined."],
-    [null, "A lock's key is a text or a list of texts, and this one is null."],
-    [42, "A lock's key is a text or a list of texts, and this one is 42."],
-    [{ id: 1 }, "A lock's key is a text or a list of texts, and this one is an object."],
-    [[], 'The list of keys is empty; name at least one.'],
-    [['a', ''], "A lock's key is empty; name what is to be locked, like 'order:42'."],
-    [['a', undefined], "A lock's key is a text, and this one is undefined."],
-    [['a', 42], "A lock's key is a text, and this one is 42."],
-    [[['a']], "A lock's key is a text, and this one is an array."],
+    ['', "The lock key is empty; name the resource to lock, such as 'order:42'."],
+    [undefined, 'A lock key must be a string or an array of strings, but is undefined.'],
+    [null, 'A lock key must be a string or an array of strings, but is null.'],
+    [42, 'A lock key must be a string or an array of strings, but is 42.'],
+    [{ id: 1 }, 'A lock key must be a string or an array of strings, but is an object.'],
+    [[], 'The list of keys is empty; pass at least one.'],
+    [['a', ''], "The lock key is empty; name the resource to lock, such as 'order:42'."],
+    [['a', undefined], 'A lock key must be a string, but is undefined.'],
+    [['a', 42], 'A lock key must be a string, but is 42.'],
+    [[['a']], 'A lock key must be a string, but is an array.'],
     // a hole, as in [, 'a']
-    [Object.assign(['a', 'b'], { length: 3 }), "A lock's key is a text, and this one is undefined."],
+    [Object.assign(['a', 'b'], { length: 3 }), 'A lock key must be a string, but is undefined.'],
   ])('[3] the key %p is refused in a sentence', (keys, message) => {
     expect(() => new KeyNames('app').of(keys)).toThrow(new LockKeyError(message));
   });

@@ -457,7 +457,7 @@ describe('a lease', () => {
     const { calls } = rig.backend;
     const before = calls.length;
     await expect(lease.extend(-1)).rejects.toThrow('ttl is -1; it must be between 20 ms and 86400000 ms.');
-    await expect(lease.extend(NaN)).rejects.toThrow('ttl is NaN; give milliseconds');
+    await expect(lease.extend(NaN)).rejects.toThrow('ttl is NaN; use a number of milliseconds');
     expect(calls).toHaveLength(before);
     await lease.release();
     await expect(lease.extend('1s')).rejects.toThrow(

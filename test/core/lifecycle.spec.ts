@@ -104,7 +104,7 @@ describe('the start', () => {
     const one = new Locks(backend, { clock: rig.clock });
     await one.start();
     const two = new Locks(backend);
-    await expect(two.start()).rejects.toThrow('whose clocks differ');
+    await expect(two.start()).rejects.toThrow('with different clocks');
     await one.stop();
     await two.stop();
   });

@@ -18,7 +18,9 @@ it('warns of a Redis that grants locks without the replicas that it is told to h
   };
   try {
     expect(await warningsOf('6.2.6')).toEqual([
-      expect.stringContaining('min-replicas-to-write is for scripts from version 6.2.7 on, and it is 6.2.6.'),
+      expect.stringContaining(
+        'min-replicas-to-write applies to scripts only from version 6.2.7, and the server runs 6.2.6.',
+      ),
     ]);
     for (const version of ['6.2.7', '7.0.0', '8.2.1']) expect(await warningsOf(version)).toEqual([]);
   } finally {
@@ -76,7 +78,7 @@ describe('a cluster behind one address', () => {
     const url = wire.url.replace('//', '//ann:x@');
     const { backend } = await trial.start(redis(url));
     const { certainty, message } = await failureOf(backend.claim(trial.claim()));
-    expect(message).toContain('allow the user the keys ~{#* as well (CROSSSLOT');
+    expect(message).toContain("add the key pattern ~{#* to the user's ACL (CROSSSLOT");
     expect(certainty).toBe('denied');
     await server.call('ACL', 'SETUSER', 'ann', '~{#*');
     await granted((await trial.start(redis(url))).backend, trial.claim());
@@ -90,7 +92,7 @@ describe('a cluster behind one address', () => {
     await using wire = await speaking({ info, refusal }, server.port);
     const { certainty, message } = await failureOf(trial.start(redis(wire.url)));
     expect(message).toContain(
-      'its scripts may not touch the keys of a lock (ERR script tried accessing undeclared key)',
+      'its scripts cannot access the keys of a lock (ERR script tried accessing undeclared key)',
     );
     expect(certainty).toBe('denied');
   });

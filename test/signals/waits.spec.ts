@@ -133,7 +133,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['a.b.c.d.e.f.g.h.i', 'it has 9 parts, and 8 are possible'],
     ['x'.repeat(201), 'it is longer than 200 characters'],
     ['a\nb', 'it has control characters'],
-    [undefined as unknown as string, 'this one is undefined'],
+    [undefined as unknown as string, 'but is undefined'],
   ])('a signal cannot be called %j', async (name, why) => {
     const { signals } = await still();
     await expect(signals.broadcast(name)).rejects.toMatchObject({

@@ -54,7 +54,7 @@ export const SECRET = 'pa55w0rd';
 const USER = { username: 'shop', password: SECRET };
 const REDIS_SETTINGS = ['--enable-debug-command', 'yes'];
 /** What the server says to the user, what it says to nobody in particular, and what is made of the latter. */
-const SHUT_OUT = /WRONGPASS|NOAUTH|it wants a password/;
+const SHUT_OUT = /WRONGPASS|NOAUTH|it requires a password/;
 
 const ALONE = 'there is one server, and the locks need it';
 const NO_SERVER = 'the locks are in the process, and there is no server';
@@ -82,7 +82,7 @@ function troublesOfOne(server: () => RedisServer | PostgresServer | MariadbServe
     'a server that the locks can do without is frozen': ALONE,
     'a server that the locks need is frozen': {
       is: 'down',
-      says: /no answer within/,
+      says: /no response within/,
       begin: async () => server().freeze(),
       end: async () => server().thaw(),
     },
@@ -120,7 +120,7 @@ function oneRedis(): TroubledServers {
       },
       'the server takes no writes': {
         is: 'down',
-        says: /\(replica\): it is a replica, which takes no writes/,
+        says: /\(replica\): it is a replica, which rejects writes/,
         begin: async () => server.call('REPLICAOF', '127.0.0.1', await freePort()),
         end: () => server.call('REPLICAOF', 'NO', 'ONE'),
       },
@@ -150,7 +150,7 @@ function redisUnderSentinels(): TroubledServers {
       },
       'a server that the locks need is frozen': {
         is: 'down',
-        says: /\(unknown\): no answer within/,
+        says: /\(unknown\): no response within/,
         begin: async () => {
           frozen = await world.primary();
           frozen.freeze();
@@ -267,7 +267,7 @@ function onPostgres(): TroubledServers {
       'the data is being loaded': loading(/starting up/, () => server),
       'the server takes no writes': {
         is: 'down',
-        says: /\(primary\): it takes no writes/,
+        says: /\(primary\): it is read-only, possibly a replica/,
         begin: () => readOnly(server, 'on'),
         end: () => readOnly(server, 'off'),
       },
@@ -302,7 +302,7 @@ function onMariadb(): TroubledServers {
       'the data is being loaded': loading(/no answer within/, () => server),
       'the server takes no writes': {
         is: 'down',
-        says: /\(replica\): it takes no writes/,
+        says: /\(replica\): it is read-only, possibly a replica/,
         begin: () => server.query('SET GLOBAL read_only = 1'),
         end: () => server.query('SET GLOBAL read_only = 0'),
       },

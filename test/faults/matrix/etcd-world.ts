@@ -73,7 +73,7 @@ export class EtcdWorld implements World, Servers {
     return [
       {
         name: 'no space',
-        error: /nobody new gets a lock/,
+        error: /no new locks are granted/,
         releases: true,
         begin: () => this.fill(),
         end: () => this.empty(),

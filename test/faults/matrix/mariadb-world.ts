@@ -35,24 +35,28 @@ export class MariadbWorld extends SqlWorld<Connection> {
 
   get denials(): readonly Denial[] {
     return [
-      this.denial('read-only', /takes no writes/, async (admin) => {
+      this.denial('read-only', /it is read-only/, async (admin) => {
         await admin.query('SET GLOBAL read_only = ON');
         return () => admin.query('SET GLOBAL read_only = OFF');
       }),
-      this.denial('no permission', new RegExp(`is not allowed to|${DISCONNECTED}`), async (admin) => {
-        await admin.query(`REVOKE EXECUTE ON locks.* FROM ${FROM_HERE}`);
-        // a connection knows its rights from its beginning
-        await this.throwOut(admin);
-        return async () => {
-          await admin.query(`GRANT EXECUTE ON locks.* TO ${FROM_HERE}`);
+      this.denial(
+        'no permission',
+        new RegExp(`lacks a required privilege|${DISCONNECTED}`),
+        async (admin) => {
+          await admin.query(`REVOKE EXECUTE ON locks.* FROM ${FROM_HERE}`);
+          // a connection knows its rights from its beginning
           await this.throwOut(admin);
-        };
-      }),
-      this.denial('no tables', /tables of the locks are missing/, async (admin) => {
+          return async () => {
+            await admin.query(`GRANT EXECUTE ON locks.* TO ${FROM_HERE}`);
+            await this.throwOut(admin);
+          };
+        },
+      ),
+      this.denial('no tables', /lock tables are missing/, async (admin) => {
         await admin.query('RENAME TABLE interlock_lock TO elsewhere');
         return () => admin.query('RENAME TABLE elsewhere TO interlock_lock');
       }),
-      this.denial('connection limit', new RegExp(`as many connections|${DISCONNECTED}`), async (admin) => {
+      this.denial('connection limit', new RegExp(`its connection limit|${DISCONNECTED}`), async (admin) => {
         await admin.query(`ALTER USER ${FROM_HERE} WITH MAX_USER_CONNECTIONS 1`);
         const only = await this.connect(USER);
         await this.throwOut(admin, only);

@@ -49,15 +49,15 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
 
   get denials(): readonly Denial[] {
     return [
-      this.denial('read-only', /takes no writes/, (admin) =>
+      this.denial('read-only', /it is (a )?read-only/, (admin) =>
         this.setting(admin, 'default_transaction_read_only', 'on'),
       ),
-      this.denial('no permission', /is not allowed to/, async (admin) => {
+      this.denial('no permission', /lacks a required privilege|is not allowed to/, async (admin) => {
         const tables = 'ALL ON ALL TABLES IN SCHEMA public';
         await admin.query(`REVOKE ${tables} FROM ${USER}`);
         return () => admin.query(`GRANT ${tables} TO ${USER}`);
       }),
-      this.denial('no tables', /tables of the locks are missing/, async (admin) => {
+      this.denial('no tables', /lock tables are missing/, async (admin) => {
         await admin.query('ALTER TABLE interlock_lock RENAME TO elsewhere');
         return () => admin.query('ALTER TABLE elsewhere RENAME TO interlock_lock');
       }),
@@ -69,7 +69,7 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
           await reset();
         };
       }),
-      this.denial('connection limit', new RegExp(`as many connections|${DISCONNECTED}`), async (admin) => {
+      this.denial('connection limit', new RegExp(`its connection limit|${DISCONNECTED}`), async (admin) => {
         await admin.query(`ALTER ROLE ${USER} CONNECTION LIMIT 0`);
         await this.throwOut(admin);
         return () => admin.query(`ALTER ROLE ${USER} CONNECTION LIMIT -1`);

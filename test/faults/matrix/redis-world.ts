@@ -244,7 +244,7 @@ export class SingleRedisWorld extends RedisWorld {
       },
       {
         name: 'connection limit',
-        error: new RegExp(`as many connections|${DISCONNECTED}`),
+        error: new RegExp(`its connection limit|${DISCONNECTED}`),
         begin: async () => {
           await insider.call('CONFIG', 'SET', 'maxclients', '1');
           await throwOut();

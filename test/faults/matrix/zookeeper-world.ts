@@ -83,7 +83,7 @@ export class ZookeeperWorld implements World, Servers {
     return [
       {
         name: 'no permission',
-        error: /has no right to do that/,
+        error: /permission denied/,
         releases: true,
         begin: () => this.allow(READ),
         end: () => this.allow(ALL),
