@@ -106,7 +106,7 @@ export class ConsoleDesk {
       return sendFile(request, response, await file);
     }
     const [allowed, route] = this.routes.get(part) ?? [];
-    if (!route || !allowed) throw new Refusal(404, 'There is nothing here.');
+    if (!route || !allowed) throw new Refusal(404, 'Not found.');
     if (method !== allowed) throw notAllowed(allowed);
     const objection = allowed === 'POST' ? writingObjection(request) : readingObjection(request);
     if (objection !== undefined) throw new Refusal(403, objection);
@@ -121,7 +121,10 @@ export class ConsoleDesk {
   private async tellEvents(visit: Visit): Promise<void> {
     const { response } = visit;
     if (this.streams.isFull)
-      throw new Refusal(503, 'There are too many pages open, or the application closes.');
+      throw new Refusal(
+        503,
+        'Too many console pages are open, or the application is shutting down. Try again later.',
+      );
     const textOf = await this.textFor(visit);
     // whoever compresses or collects answers on the way would keep these back
     response.writeHead(200, {
@@ -137,7 +140,7 @@ export class ConsoleDesk {
     const query = queryOf(request);
     const [pattern = '', after = ''] = ['pattern', 'after'].map((name) => query.get(name) ?? '');
     if (pattern.length > LONGEST_PATTERN || after.length > LONGEST_PATTERN)
-      throw new Refusal(400, `A pattern has at most ${LONGEST_PATTERN} characters.`);
+      throw new Refusal(400, `The pattern is too long; use at most ${LONGEST_PATTERN} characters.`);
     await this.lookout.look();
     reply(response, 200, await this.lookout.pages.page(pattern, after));
   }
@@ -149,7 +152,7 @@ export class ConsoleDesk {
   }
 
   private async act(visit: Visit): Promise<void> {
-    if ((await visit.writes()) !== true) throw new Refusal(403, 'You may look, and change nothing.');
+    if ((await visit.writes()) !== true) throw new Refusal(403, 'You have read-only access to this console.');
     const body = await bodyOf(visit.request, visit.body);
     reply(visit.response, 200, await this.steering.act(body, visit.by()));
   }
@@ -187,5 +190,5 @@ function sendFile(
 }
 
 function notAllowed(allowed: string): Refusal {
-  return new Refusal(405, `This takes ${allowed} alone.`, { allow: allowed });
+  return new Refusal(405, `Method not allowed; use ${allowed}.`, { allow: allowed });
 }

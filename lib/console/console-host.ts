@@ -45,7 +45,7 @@ export class ConsoleHost implements OnApplicationBootstrap, OnModuleDestroy {
 
   onApplicationBootstrap(): void {
     if (this.openPath === undefined) return;
-    const what = `The console at "${this.openPath}" is open to everybody who reaches this application.`;
+    const what = `The console at "${this.openPath}" is open to anyone who can reach this application. Use guards to restrict access.`;
     new Logger('LockConsoleModule').warn(what);
   }
 

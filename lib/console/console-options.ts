@@ -2,31 +2,34 @@ import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
 
-/** What a console is set up with; `forRootAsync` gets it from a factory. */
+/** Console options. `forRootAsync` gets them from a factory. */
 export interface ConsoleOptions {
   /**
-   * Whether whoever may look may also release locks, depose leaders, and run, pause and cancel jobs; or a function of the request,
-   * as a guard has it, that says who may. Default false.
+   * Whether console users may perform admin actions: release locks, depose leaders, and run, pause and cancel
+   * jobs. A function decides per request and receives the same request object as a guard. Default false.
    */
   readonly write?: boolean | ((request: never) => boolean | Promise<boolean>);
-  /** A name for people, as in 'staging'. Default: the prefix of the locks. */
+  /** Display name, such as 'staging'. Default: the lock prefix. */
   readonly title?: string;
   /**
-   * Who somebody is, for the log and the records, by the request. Default: the name, e-mail address or id of what a guard has
-   * left in `request.user`, else the network address.
+   * Returns the user's name for the log and the job records. Default: the name, email address or id that a
+   * guard stored in `request.user`, otherwise the client's network address.
    */
   readonly by?: (request: never) => string;
 }
 
-/** Where a console is, and who gets in: known before the application starts. */
+/** The console's route and access control, which must be known before the application starts. */
 export interface ConsoleExtras extends Pick<ModuleMetadata, 'imports'> {
-  /** Below the global prefix of the application. Default 'interlock'. */
+  /** Route, relative to the application's global prefix. Default 'interlock'. */
   readonly path?: string;
-  /** All of them have to let a request in, whatever it asks for. What they inject comes from global modules and `imports`. */
+  /**
+   * Guards that every console request must pass. Their dependencies are resolved from global modules and
+   * `imports`.
+   */
   readonly guards?: readonly (Type<CanActivate> | CanActivate)[];
-  /** Says in words that no guards are needed: whoever reaches the application may look. */
+  /** Explicitly allows running without guards: anyone who can reach the application can view the console. */
   readonly open?: true;
-  /** The `name` of the lock service. Default: the one without a name. */
+  /** The `name` of the lock service. Default: the unnamed service. */
   readonly locks?: string;
 }
 
@@ -43,12 +46,14 @@ export function checkOptions(options: ConsoleOptions): ConsoleOptions {
   const { write = false, title, by } = options;
   if (typeof write !== 'boolean' && typeof write !== 'function')
     throw new LockConfigurationError(
-      `write is ${show(write)}; give true, false, or a function of the request that says so.`,
+      `write is ${show(write)}; expected true, false, or a function that decides per request.`,
     );
   if (title !== undefined && typeof title !== 'string')
-    throw new LockConfigurationError(`title is ${show(title)}; give a text, like 'staging'.`);
+    throw new LockConfigurationError(`title is ${show(title)}; expected a string such as 'staging'.`);
   if (by !== undefined && typeof by !== 'function')
-    throw new LockConfigurationError(`by is ${show(by)}; give a function that makes a name of the request.`);
+    throw new LockConfigurationError(
+      `by is ${show(by)}; expected a function that returns the user's name for a request.`,
+    );
   return options;
 }
 
@@ -57,18 +62,20 @@ export function checkExtras(extras: ConsoleExtras): Required<Pick<ConsoleExtras,
   refuseUnknown('option of the console', extras, EXTRAS);
   const { path = 'interlock', guards = [], open } = extras;
   if (typeof path !== 'string' || !PATH.test(path))
-    throw new LockConfigurationError(`path is ${show(path)}; give where the console is, like 'interlock'.`);
+    throw new LockConfigurationError(`path is ${show(path)}; expected a route such as 'interlock'.`);
   const isList = Array.isArray(guards) && guards.every((guard) => isGuard(guard));
   if (!isList)
-    throw new LockConfigurationError(`guards has what is no guard; give a list like [AdminGuard].`);
+    throw new LockConfigurationError('guards is invalid; expected an array of guards such as [AdminGuard].');
   if (open !== undefined && open !== true)
-    throw new LockConfigurationError(`open is ${show(open)}; give guards, or true.`);
+    throw new LockConfigurationError(`open is ${show(open)}; set it to true, or omit it and pass guards.`);
   if (guards.length === 0 && !open)
     throw new LockConfigurationError(
-      'The console has no guards, so everybody who reaches the application could look into it. Give some, as in { guards: [AdminGuard] }, or say { open: true } where that is right.',
+      'The console has no guards, so anyone who can reach the application could view it. Pass { guards: [AdminGuard] }, or { open: true } if that is intended.',
     );
   if (guards.length > 0 && open)
-    throw new LockConfigurationError('The console has guards, and is open; leave one of the two out.');
+    throw new LockConfigurationError(
+      'The console options guards and open are mutually exclusive; remove one of them.',
+    );
   return { path, guards };
 }
 

@@ -25,14 +25,14 @@ import { consoleController, fitTo } from './console.controller.js';
 
 const CONTROLLER = Symbol('controller of the console');
 
-/** How the options of a console come about. */
+/** Options of `LockConsoleModule.forRootAsync`. */
 export interface ConsoleAsyncOptions extends ConsoleExtras {
-  /** The providers that are the arguments of `useFactory`, in their order. Default: none. */
+  /** Providers to pass to `useFactory`, in order. Default: none. */
   readonly inject?: (InjectionToken | OptionalFactoryDependency)[];
   readonly useFactory: (...args: never[]) => ConsoleOptions | Promise<ConsoleOptions>;
 }
 
-/** A web page that shows everything on the server of the locks, and by which people step in. */
+/** Serves a web dashboard that shows the state of the lock server and offers admin actions. */
 @Module({})
 export class LockConsoleModule implements NestModule {
   /** @internal */
@@ -42,7 +42,8 @@ export class LockConsoleModule implements NestModule {
   ) {}
 
   /**
-   * @throws LockConfigurationError at once, when an option is wrong, or when there are neither `guards` nor `open: true`
+   * @throws LockConfigurationError synchronously if an option is invalid, or if neither `guards` nor
+   *   `open: true` is set
    *
    * @example
    * LockConsoleModule.forRoot({ path: 'interlock', guards: [AdminGuard] })
@@ -56,7 +57,10 @@ export class LockConsoleModule implements NestModule {
     return moduleOf(extras, { useFactory: () => rest });
   }
 
-  /** The same with options that depend on other providers; where it is, and who gets in, stands beside the factory. */
+  /**
+   * Like `forRoot`, with options that depend on other providers. Pass the route and access control next to the
+   * factory.
+   */
   static forRootAsync({ inject, useFactory, ...extras }: ConsoleAsyncOptions): DynamicModule {
     return moduleOf(extras, { useFactory, ...(inject && { inject }) });
   }

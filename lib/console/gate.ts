@@ -11,20 +11,20 @@ export function readingObjection({ headers }: IncomingMessage): string | undefin
     site === undefined
       ? origin !== undefined && !isAt(origin, host)
       : !['same-origin', 'none'].includes(String(site));
-  return isForeign ? 'Another site may not read this.' : undefined;
+  return isForeign ? 'Cross-site reads are not allowed.' : undefined;
 }
 
 /** The same for one that changes something, which has to show where it comes from. */
 export function writingObjection({ headers }: IncomingMessage): string | undefined {
   if (headers[OWN_HEADER] === undefined)
-    return `Only the console's own page may do this: the header ${OWN_HEADER} is missing.`;
+    return `Actions are accepted only from the console page: the ${OWN_HEADER} header is missing.`;
   const site = headers['sec-fetch-site'];
   const { origin, host } = headers;
   const isOwn = site === undefined ? isAt(origin, host) : site === 'same-origin';
   if (isOwn) return undefined;
   return site === undefined
-    ? `The request comes from ${origin ?? 'nowhere'}, and the console is at ${host ?? 'nowhere'}. If they are the same, let the proxy pass on the header Host.`
-    : 'Another site may not do this.';
+    ? `The request origin (${origin ?? 'missing'}) does not match the console host (${host ?? 'missing'}). If the console is behind a proxy, forward the Host header.`
+    : 'Cross-site actions are not allowed.';
 }
 
 function isAt(origin: string | undefined, host: string | undefined): boolean {

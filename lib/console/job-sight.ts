@@ -132,7 +132,7 @@ export class JobSight {
       replica: '',
       startedMs: nextMs,
       outcome: 'missed',
-      error: isKnown ? 'No replica has begun it yet.' : 'No replica that has this job is heard of.',
+      error: isKnown ? 'No replica has started it yet.' : 'No live replica has this job.',
     };
     return [...missed, due];
   }

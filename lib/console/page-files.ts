@@ -41,7 +41,7 @@ export class PageFiles {
   private async load(name: FileName): Promise<PageFile> {
     if (this.folder === undefined)
       throw new LockConfigurationError(
-        'The page of the console is not there: build the package first, by `npm run build`.',
+        'The console page files are missing: build the package with `npm run build`.',
       );
     const text = await readFile(`${this.folder}${name}`);
     const digest = createHash('sha256').update(text).digest('base64url');

@@ -60,7 +60,7 @@ export async function bodyOf(request: IncomingMessage, read: unknown): Promise<u
       typeof read === 'string' || Buffer.isBuffer(read) ? String(read) : await textOf(request),
     );
   } catch {
-    throw new WrongAction('Send an action, as JSON.');
+    throw new WrongAction('The request body must be an action in JSON.');
   }
 }
 
@@ -69,7 +69,7 @@ async function textOf(request: IncomingMessage): Promise<string> {
   let length = 0;
   for await (const part of request as AsyncIterable<Buffer>) {
     length += part.length;
-    if (length > LONGEST_BODY) throw new WrongAction('That is too long for an action.');
+    if (length > LONGEST_BODY) throw new WrongAction('The request body is too large.');
     parts.push(part);
   }
   return Buffer.concat(parts).toString();

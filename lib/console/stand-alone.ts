@@ -42,7 +42,10 @@ export async function standAlone(
     const server = createServer((request, response) => {
       const { url = '/', headers } = request;
       if (!OWN_NAMES.test(headers.host ?? ''))
-        return reply(response, 421, { done: false, says: 'Open the console as localhost.' });
+        return reply(response, 421, {
+          done: false,
+          says: 'This host name is not allowed; open the console at localhost.',
+        });
       const [path = ''] = url.split('?', 1);
       void desk.answer({ part: path.slice(1), request, response, writes: () => write, by: () => by });
     });

@@ -1,25 +1,25 @@
 /**
- * What the console's page is told, as JSON: the whole state in one snapshot that all open pages share, and locks in pages,
- * on demand. Times are milliseconds since 1970 by the server's clock, texts are cut at a limit, fences are texts.
- * A part that an application does not use is undefined, and not shown.
+ * The JSON snapshot shared by all open console pages. Locks are fetched separately, page by page. Times are
+ * Unix milliseconds on the server's clock, long strings are truncated, and fencing tokens are strings. Sections
+ * that the application does not use are undefined and hidden.
  */
 export interface ConsoleState {
   readonly atMs: number;
-  /** A name for people, as in "staging". */
+  /** Display name, such as "staging". */
   readonly title: string;
-  /** Whether this visitor may change anything. */
+  /** Whether this user may perform admin actions. */
   readonly write: boolean;
   readonly servers: readonly ServerRow[];
   readonly replicas?: readonly ReplicaRow[];
-  /** What was due and did not run, newest first. */
+  /** Missed runs, newest first. */
   readonly missed?: readonly RunRow[];
   readonly jobs?: readonly JobRow[];
   readonly leaders?: readonly LeaderRow[];
   readonly shards?: readonly ShardRow[];
   readonly queues?: readonly QueueRow[];
-  /** Those that are held or waited for, as of `atMs` less `ageMs`. */
+  /** Counts of locks that are held or have waiters, as of `atMs - ageMs`. */
   readonly locks: { readonly count: number; readonly waitedFor: number; readonly ageMs: number };
-  /** What could not be read, in sentences. The rest is shown all the same. */
+  /** Messages about data that could not be read. The remaining data is still shown. */
   readonly problems: readonly string[];
 }
 
@@ -37,7 +37,7 @@ export interface ReplicaRow {
   readonly replica: string;
   readonly startedMs?: number;
   readonly heardMs: number;
-  /** That of the application, where it says so. */
+  /** The application version, if configured. */
   readonly version?: string;
   readonly isAlive: boolean;
 }
@@ -65,7 +65,7 @@ export interface JobRow {
   readonly paused: boolean;
   readonly pausedBy?: string;
   readonly replicas: readonly string[];
-  /** The last ones, oldest first: a strip. */
+  /** The most recent runs, oldest first. */
   readonly runs: readonly RunRow[];
 }
 
@@ -79,7 +79,7 @@ export interface LeaderRow {
 
 export interface ShardRow {
   readonly group: string;
-  /** Who has shard 0, 1, …; null for one that nobody has. */
+  /** The owner of each shard, by shard index; null if unassigned. */
   readonly replicas: readonly (string | null)[];
 }
 
@@ -102,7 +102,7 @@ export interface LockRow {
     readonly sinceMs?: number;
     readonly expiresMs: number;
   }[];
-  /** How many wait behind them, and who, in order, as far as the server knows. */
+  /** The number of waiters. `line` lists them in order, as far as the server knows them. */
   readonly waiting: number;
   readonly line?: readonly string[];
 }
@@ -110,12 +110,12 @@ export interface LockRow {
 /** `GET locks?pattern=seat:*&after=…`, sorted by key. */
 export interface LockPage {
   readonly rows: readonly LockRow[];
-  /** To ask for what follows; undefined at the end. */
+  /** Cursor for the next page; undefined on the last page. */
   readonly next?: string;
   readonly count: number;
 }
 
-/** `POST act`: one step of an operator. Who it was comes from the request, never from here. */
+/** The body of `POST act`: an admin action. The user's identity comes from the request, never from this body. */
 export type ConsoleAction =
   | { readonly type: 'release-lock'; readonly key: string }
   | { readonly type: 'resign-leader'; readonly group: string }
@@ -123,7 +123,7 @@ export type ConsoleAction =
   | { readonly type: 'cancel-run'; readonly run: string }
   | { readonly type: 'redrive-queue' | 'pause-queue' | 'resume-queue'; readonly queue: string };
 
-/** What became of it, as a sentence. */
+/** The result of an admin action: whether it took effect (`done`) and a message for the user (`says`). */
 export interface ConsoleAnswer {
   readonly done: boolean;
   readonly says: string;

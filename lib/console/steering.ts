@@ -70,41 +70,49 @@ export class Steering {
     switch (type) {
       case 'release-lock': {
         const done = await this.locks.forceRelease(subject);
-        return { done, says: done ? `${name} was taken from its holder.` : `Nobody holds ${name}.` };
+        return { done, says: done ? `${name} was force-released.` : `${name} is not held.` };
       }
       case 'resign-leader': {
         const done = await this.locks.forceRelease(leaderKey(subject));
-        return { done, says: done ? `The leader of ${name} was deposed.` : `Nobody leads ${name}.` };
+        return { done, says: done ? `The leader of ${name} was deposed.` : `${name} has no leader.` };
       }
       case 'trigger-job': {
         const run = await this.jobs.trigger(subject, { by });
         this.lookForWork();
-        return { done: true, says: `A replica that has ${name} runs it within seconds: ${run}` };
+        return {
+          done: true,
+          says: `Triggered ${name}; a replica that has the job will start it within seconds: ${run}`,
+        };
       }
       case 'pause-job':
         await this.jobs.pause(subject, { by });
-        return { done: true, says: `No replica begins a run of ${name} from here on.` };
+        return { done: true, says: `Paused ${name}; no new scheduled runs will start.` };
       case 'resume-job':
         await this.jobs.resume(subject, { by });
-        return { done: true, says: `${name} runs again from its next tick on.` };
+        return { done: true, says: `Resumed ${name}; it will run at its next tick.` };
       case 'cancel-run': {
         const done = await this.jobs.cancel(subject, { by });
         this.lookForWork();
-        return { done, says: done ? `${name} is told to stop within seconds.` : `${name} has ended.` };
+        return {
+          done,
+          says: done
+            ? `Requested cancellation of ${name}; the run will be notified within seconds.`
+            : `${name} has already ended.`,
+        };
       }
       case 'redrive-queue': {
         const count = await this.queues.redrive(subject);
         return {
           done: count > 0,
-          says: `Put ${count} dead ${count === 1 ? 'letter' : 'letters'} of ${name} back.`,
+          says: `Moved ${count} dead ${count === 1 ? 'letter' : 'letters'} back to ${name}.`,
         };
       }
       case 'pause-queue':
         await this.queues.pause(subject);
-        return { done: true, says: `Nobody is given a message of ${name} from here on.` };
+        return { done: true, says: `Paused ${name}; no more messages will be delivered.` };
       case 'resume-queue':
         await this.queues.resume(subject);
-        return { done: true, says: `Messages of ${name} are delivered again.` };
+        return { done: true, says: `Resumed ${name}; messages are being delivered again.` };
     }
   }
 
@@ -119,9 +127,9 @@ function actionOf(given: unknown): readonly [ActionType, string] {
     Record<string, unknown>
   >;
   const type = (Object.keys(SUBJECTS) as ActionType[]).find((known) => known === action['type']);
-  if (!type) throw new WrongAction(`There is no such action; there are ${Object.keys(SUBJECTS).join(', ')}.`);
+  if (!type) throw new WrongAction(`Unknown action; expected one of ${Object.keys(SUBJECTS).join(', ')}.`);
   const subject = action[SUBJECTS[type]];
   if (typeof subject === 'string' && subject !== '' && subject.length <= LONGEST_SUBJECT)
     return [type, subject];
-  throw new WrongAction(`${type} needs a ${SUBJECTS[type]}: a text of 1 to ${LONGEST_SUBJECT} characters.`);
+  throw new WrongAction(`${type} needs a ${SUBJECTS[type]}: a string of 1 to ${LONGEST_SUBJECT} characters.`);
 }

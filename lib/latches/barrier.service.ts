@@ -12,20 +12,23 @@ import type { WaitOptions } from './wait-options.js';
 import { Watch, type Sight } from './watch.js';
 import { wholeNumber } from './whole-number.js';
 
-/** How somebody waits at a barrier. */
+/** Options of `BarrierService.wait`. */
 export interface BarrierOptions extends WaitOptions {
-  /** How many have to be there until all of them pass. 1 to 1,000; everybody names the same number. */
+  /**
+   * The number of parties that must arrive before all are released. 1 to 1,000; every party must pass the same
+   * value.
+   */
   readonly parties: number;
   /**
-   * How long one who waits counts as there when nothing more is heard of its process. 1 s to 24 h; default: the module's
-   * `ttl` ('30s').
+   * How long a waiting party still counts as arrived after its last heartbeat. 1 s to 24 h; default: the
+   * module's `ttl` ('30s').
    */
   readonly ttl?: Duration;
 }
 
-/** A round in which all were there. */
+/** A completed barrier round. */
 export interface BarrierRound {
-  /** Rounds are counted from 1; a barrier that nobody uses for a week begins again. */
+  /** The round number, starting at 1. Numbering restarts if the barrier is unused for a week. */
   readonly round: number;
 }
 
@@ -34,14 +37,17 @@ const MOST_PARTIES = 1_000;
 const TTL = { minMs: 1_000, maxMs: 86_400_000 };
 
 /**
- * Barriers: those who come wait until all parties are there, and then all go on; the next round begins at once. They are on
- * the server of the locks, for all replicas.
+ * Distributed cyclic barriers: callers wait until all parties have arrived, then all proceed and the next round
+ * starts. Barriers are stored on the lock server and shared by all replicas.
  */
 @StandsFor(barrierServiceToken())
 @Injectable()
 export class BarrierService implements OnModuleInit, OnApplicationShutdown {
   private readonly desk: Desk;
-  /** The last rounds that this process knows to be over, for as long as a server that forgot it may count somebody there. */
+  /**
+   * The latest rounds known to have ended, kept while a server that lost that fact could still count a party as
+   * arrived.
+   */
   private readonly over = new Map<string, { readonly round: number; readonly untilMs: number }>();
 
   /** @internal */
@@ -49,7 +55,7 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
     this.desk = deskOf(locks);
   }
 
-  /** @throws LockConfigurationError when the server of the locks keeps no barriers */
+  /** @throws LockConfigurationError if the lock backend does not support barriers */
   async onModuleInit(): Promise<void> {
     await this.desk.start();
   }
@@ -59,13 +65,14 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Resolves when as many are there as there are parties. One that dies is taken off when its ttl is over, and one that
-   * aborts at once; the others go on waiting for another one in its place.
+   * Resolves once all parties have arrived. A party that crashes is removed when its TTL expires, and one that
+   * aborts is removed immediately; the others keep waiting for a replacement.
    *
-   * @throws LockTimeoutError that says how many are missing; the barrier is broken by it, for as long as that timeout was
-   * @throws BarrierBrokenError when somebody else's time was over, to those who wait then and to those who come later
-   * @throws LockUnavailableError when the time is over, and the server has not answered last
-   * @throws the reason of `signal` when that aborts first
+   * @throws LockTimeoutError on timeout, stating how many parties are missing; this breaks the barrier for the
+   *   length of that timeout
+   * @throws BarrierBrokenError if another party timed out; thrown to current waiters and to later arrivals
+   * @throws LockUnavailableError on timeout, if the last request to the server got no response
+   * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: BarrierOptions): Promise<BarrierRound> {
     refuseUnknown('option of wait', options, OPTIONS);
@@ -111,10 +118,11 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Lets people in again before the time is over for which the barrier is broken.
+   * Resets a broken barrier without waiting for it to recover by itself.
    *
-   * @param round of the {@link BarrierBrokenError}; so nobody undoes what has happened since
-   * @returns false when it is not broken by that round
+   * @param round the `round` of the {@link BarrierBrokenError}, so that a late reset cannot affect a newer
+   *   round
+   * @returns false if the barrier is not broken in that round
    */
   async reset(name: string, round: number): Promise<boolean> {
     const key = this.desk.keyOf('barrier', name);
@@ -135,20 +143,20 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
 
 function errorOf(name: string, parties: number, { kind, round, number }: Standing, waitedMs: number): Error {
   const barrier = `the barrier ${quote(name)}`;
-  const missing = `${number} of ${parties} were missing in round ${round}`;
+  const missing = `${number} of ${parties} parties were missing in round ${round}`;
   switch (kind) {
     case 'other':
       return new LockConfigurationError(
-        `parties is ${parties}, but those who wait at ${barrier} are of ${number}: everybody has to name the same number.`,
+        `parties is ${parties}, but the callers already waiting at ${barrier} passed ${number}. Use the same value in every caller.`,
       );
     case 'missed':
       return new BarrierBrokenError(
-        `Round ${round} of ${barrier} went on without this process, which was silent for longer than its ttl: give it a longer one.`,
+        `Round ${round} of ${barrier} ended without this process, which sent no heartbeat within its ttl. Increase ttl.`,
         { key: name, round, missing: 0 },
       );
     case 'broken':
       return new BarrierBrokenError(
-        `Nobody passes ${barrier}: ${missing} when somebody's time was over. Do the work of that round again, or call reset to begin the next one.`,
+        `Could not pass ${barrier}: ${missing} when another party timed out. Repeat the work of that round, or call reset to start the next one.`,
         { key: name, round, missing: number },
       );
     case 'left':
@@ -156,7 +164,7 @@ function errorOf(name: string, parties: number, { kind, round, number }: Standin
     case 'passed': {
       const details = { key: name, waitedMs: Math.round(waitedMs) };
       return new LockTimeoutError(
-        `Not all came to ${barrier} within ${details.waitedMs} ms: ${missing}. Give more time with timeout, or see what became of the others.`,
+        `Timed out at ${barrier} after ${details.waitedMs} ms: ${missing}. Check the other parties, or increase timeout.`,
         details,
       );
     }

@@ -9,7 +9,7 @@ import { deskOf, type Desk } from './desk.js';
 import { counterServiceToken } from './latch.tokens.js';
 import { wholeNumber } from './whole-number.js';
 
-/** Ids that nobody else has, from `first` to `last`. */
+/** A range of unique ids, from `first` to `last` inclusive. */
 export interface IdBlock {
   readonly first: bigint;
   readonly last: bigint;
@@ -17,8 +17,8 @@ export interface IdBlock {
 
 export interface AddOptions {
   /**
-   * That of the lease under which this is added: whoever has lost the lock, and does not know it yet, is refused as soon as
-   * a newer one has added something.
+   * The fencing token of the lease that protects this update. Updates from a stale holder are rejected once a
+   * newer holder has added to the counter.
    */
   readonly fence?: bigint;
 }
@@ -29,9 +29,7 @@ const LARGEST_BLOCK = 10_000;
 const MOST_TRIES = 100;
 const LARGEST = 2n ** 63n - 1n;
 
-/**
- * Ids that are never given twice, and counters. They are on the server of the locks, for all replicas.
- */
+/** Unique ids and distributed counters, stored on the lock server and shared by all replicas. */
 @StandsFor(counterServiceToken())
 @Injectable()
 export class CounterService implements OnModuleInit, OnApplicationShutdown {
@@ -42,7 +40,7 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
     this.desk = deskOf(locks);
   }
 
-  /** @throws LockConfigurationError when the server of the locks keeps no counters */
+  /** @throws LockConfigurationError if the lock backend does not support counters */
   async onModuleInit(): Promise<void> {
     await this.desk.start();
   }
@@ -52,10 +50,10 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * An id that nobody else has, above all that were given before: it goes by the server's time, in µs, so there are gaps. It
-   * is below 2^53 until 2255, so `Number(id)` is exact.
+   * Returns a unique id greater than all earlier ones. Ids derive from the server's time in µs, so there are
+   * gaps. They stay below 2^53 until the year 2255, so `Number(id)` is exact.
    *
-   * @throws LockUnavailableError when there is no answer; the id is lost then, which does no harm
+   * @throws LockUnavailableError if the server does not respond; this only leaves a gap
    */
   async next(name: string): Promise<bigint> {
     const { first } = await this.reserve(name, 1);
@@ -63,9 +61,9 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Many ids at once, 10,000 at most, for whoever gives them out itself.
+   * Reserves a block of up to 10,000 ids for the caller to assign.
    *
-   * @throws LockUnavailableError when there is no answer; the ids are lost then, which does no harm
+   * @throws LockUnavailableError if the server does not respond; this only leaves a gap
    */
   async reserve(name: string, count: number): Promise<IdBlock> {
     const { desk } = this;
@@ -78,17 +76,17 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
       await pause(desk.clock, Math.ceil(reserved.waitMs));
     }
     throw new LockUnavailableError(
-      `Could not ${what}: more than a million a second are wanted. Give each use a name of its own.`,
+      `Could not ${what}: demand exceeds a million ids per second. Use a separate name for each purpose.`,
       { key: name },
     );
   }
 
   /**
-   * Adds to a counter, which begins with 0, and may be negative. It is sent once, never again by itself.
+   * Adds to a counter. Counters start at 0 and may be negative. The request is never retried automatically.
    *
-   * @returns what it has come to
-   * @throws LockUnavailableError when there is no answer: whether it was added is unknown then, and `get` tells
-   * @throws StaleFenceError when a newer fence has been seen
+   * @returns the new value
+   * @throws LockUnavailableError if the server does not respond; the outcome is unknown, so check it with `get`
+   * @throws StaleFenceError if the counter has seen a newer fencing token
    */
   async add(name: string, by: bigint | number = 1, options: AddOptions = {}): Promise<bigint> {
     refuseUnknown('option of add', options, ADD_OPTIONS);
@@ -98,7 +96,9 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
     const { fence } = options;
     // one that is undefined comes from a lock that is not held
     if ('fence' in options && (typeof fence !== 'bigint' || fence < 0n))
-      throw new LockConfigurationError(`fence is ${show(fence)}; give that of the lease, a bigint.`);
+      throw new LockConfigurationError(
+        `fence is ${show(fence)}; expected the lease's fencing token (lease.fence), a bigint.`,
+      );
     const id = desk.nextId();
     const what = `add to the counter ${quote(name)}`;
     const given = fence === undefined ? '' : String(fence);
@@ -107,16 +107,16 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
     throw new StaleFenceError(name, fence ?? 0n, result.refused);
   }
 
-  /** What a counter has come to; 0 when nobody has added anything. */
+  /** Returns the counter's value, or 0 if it does not exist. */
   async get(name: string): Promise<bigint> {
     const key = this.desk.keyOf('counter', name);
     return this.desk.once(`read the counter ${quote(name)}`, (steps) => steps.value(key));
   }
 
   /**
-   * Forgets a counter and its fence; else it stays for ever.
+   * Deletes a counter and its fencing token. Counters never expire by themselves.
    *
-   * @returns false when there was none
+   * @returns false if the counter did not exist
    */
   async remove(name: string): Promise<boolean> {
     const key = this.desk.keyOf('counter', name);
@@ -127,7 +127,5 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
 function wholeBigint(by: unknown): bigint {
   if (typeof by === 'number' && Number.isSafeInteger(by)) return BigInt(by);
   if (typeof by === 'bigint' && by <= LARGEST && by >= -LARGEST) return by;
-  throw new LockConfigurationError(
-    `by is ${show(by)}; give a whole number of 64 bits, or leave it out for 1.`,
-  );
+  throw new LockConfigurationError(`by is ${show(by)}; expected a 64-bit integer (default 1).`);
 }

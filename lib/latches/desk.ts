@@ -66,7 +66,9 @@ export class Desk {
 
   close(): void {
     if (this.end.signal.aborted) return;
-    this.end.abort(new LockUnavailableError('The application is closing, so nobody waits any longer.'));
+    this.end.abort(
+      new LockUnavailableError('The wait was cancelled because the application is shutting down.'),
+    );
     this.opening?.then(
       (steps) => steps.close(),
       () => undefined,
@@ -81,7 +83,9 @@ export class Desk {
   /** @param kind as in 'latch' */
   keyOf(kind: string, name: unknown): string {
     if (typeof name === 'string' && name !== '') return canonicalKey(this.server.settings.prefix, name);
-    throw new LockKeyError(`The name of a ${kind} is ${show(name)}; give a text, like 'import-12'.`);
+    throw new LockKeyError(
+      `The name of a ${kind} is ${show(name)}; expected a non-empty string such as 'import-12'.`,
+    );
   }
 
   /** How long somebody waits; the end of the application ends every wait. */

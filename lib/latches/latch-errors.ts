@@ -1,25 +1,28 @@
 import { LockError, quote } from '../seam/errors.js';
 
-/** Nobody has opened the latch, or its time is over. */
+/** The latch was never opened or has expired. */
 export class LatchNotOpenError extends LockError {
   static override readonly kind = 'LatchNotOpenError';
   static override readonly defaultCode: string = 'LATCH_NOT_OPEN';
 
   constructor(name: string) {
     super(
-      `The latch ${quote(name)} is not open, so nothing was counted: open it before the work begins, with a ttl that outlasts it.`,
+      `The latch ${quote(name)} is not open, so it was not counted down. Open it before the work starts, with a ttl longer than the work.`,
       { key: name },
     );
   }
 }
 
-/** Somebody's time at the barrier was over before all were there, so nobody passes in that round. */
+/**
+ * A party timed out before all had arrived, so none passes in that round; or the round ended without this
+ * party.
+ */
 export class BarrierBrokenError extends LockError {
   static override readonly kind = 'BarrierBrokenError';
   static override readonly defaultCode: string = 'BARRIER_BROKEN';
-  /** That is broken; `BarrierService.reset` wants to know it. */
+  /** The broken round. Pass it to `BarrierService.reset`. */
   readonly round: number;
-  /** How many had not come. */
+  /** The number of parties that had not arrived. */
   readonly missing: number;
 
   constructor(message: string, details: { key: string; round: number; missing: number }) {

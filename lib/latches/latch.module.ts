@@ -8,10 +8,10 @@ import { LatchService } from './latch.service.js';
 
 const EXTRAS: ReadonlySet<string> = new Set(['locks', 'global']);
 
-/** Latches, barriers and counters on the server of the locks: `LockModule.forRoot` has to be there as well. */
+/** Provides latches, barriers and counters on the lock server. Requires `LockModule.forRoot`. */
 @Module({})
 export class LatchModule {
-  /** @throws LockConfigurationError when an extra is wrong */
+  /** @throws LockConfigurationError if an option is invalid */
   static forRoot(extras: FeatureExtras = {}): DynamicModule {
     refuseUnknown('option of LatchModule', extras, EXTRAS);
     const services = [

@@ -13,12 +13,12 @@ import type { WaitOptions } from './wait-options.js';
 import { Watch } from './watch.js';
 import { wholeNumber } from './whole-number.js';
 
-/** How a latch is opened. */
+/** Options of `LatchService.open`. */
 export interface LatchOptions {
-  /** How many times it has to be counted down until everybody passes. 0 to 1,000,000; on databases to 10,000. */
+  /** The number of `countDown` calls that releases the waiters. 0 to 1,000,000; at most 10,000 on SQL backends. */
   readonly count: number;
   /**
-   * How long there is such a latch, from now on, whether it has come to 0 or not. Behind it the name is free again. 1 s to
+   * The lifetime of the latch from now, whether or not it reaches 0. Afterwards the name can be reused. 1 s to
    * 30 days; default '12h'.
    */
   readonly ttl?: Duration;
@@ -26,8 +26,8 @@ export interface LatchOptions {
 
 export interface CountDownOptions {
   /**
-   * What was done, as in 'page-7': however often that is counted, it counts once. For work that may be done twice, like that
-   * of a queue.
+   * Idempotency key, such as 'page-7': repeated calls with the same id count once. Use it for work that may run
+   * twice, such as a queue handler.
    */
   readonly id?: string;
 }
@@ -40,8 +40,8 @@ const TTL = { minMs: 1_000, maxMs: 30 * 86_400_000 };
 const DEFAULT_TTL_MS = 12 * 3_600_000;
 
 /**
- * Latches: somebody opens one with a count, others count it down, and at 0 everybody passes who waits for it or comes later.
- * They are on the server of the locks, for all replicas.
+ * Distributed countdown latches: one caller opens a latch with a count, others count it down, and at 0 all
+ * current and later waiters proceed. Latches are stored on the lock server and shared by all replicas.
  */
 @StandsFor(latchServiceToken())
 @Injectable()
@@ -54,7 +54,7 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
     this.desk = deskOf(locks);
   }
 
-  /** @throws LockConfigurationError when the server of the locks keeps no latches */
+  /** @throws LockConfigurationError if the lock backend does not support latches */
   async onModuleInit(): Promise<void> {
     await this.desk.start();
   }
@@ -64,10 +64,11 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Opens a latch. Several replicas may do it, or one again after a crash: what was counted stays.
+   * Opens (creates) a latch. Idempotent: opening it from several replicas, or again after a crash, keeps its
+   * progress.
    *
-   * @returns false when there was one of that name already
-   * @throws LockConfigurationError when that one has another count
+   * @returns false if the latch already existed
+   * @throws LockConfigurationError if the existing latch has a different count
    */
   async open(name: string, options: LatchOptions): Promise<boolean> {
     refuseUnknown('option of open', options, OPEN_OPTIONS);
@@ -80,15 +81,15 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
     const found = await this.desk.persist(what, (steps) => steps.openLatch(key, id, count, ttlMs));
     if (found.count === count) return found.isNew;
     throw new LockConfigurationError(
-      `The latch ${quote(name)} is open with a count of ${found.count}, not ${count}: give each use a name of its own, like 'import-12'.`,
+      `The latch ${quote(name)} is already open with a count of ${found.count}, not ${count}. Use a unique name for each latch, such as 'import-12'.`,
     );
   }
 
   /**
-   * Says that a part is done.
+   * Decrements the latch's count.
    *
-   * @returns how many are left
-   * @throws LatchNotOpenError when nobody has opened it, or its ttl is over
+   * @returns the remaining count
+   * @throws LatchNotOpenError if the latch was never opened or has expired
    */
   async countDown(name: string, options: CountDownOptions = {}): Promise<number> {
     refuseUnknown('option of countDown', options, COUNT_DOWN_OPTIONS);
@@ -102,12 +103,12 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Resolves when the latch has come to 0, at once when it has been there before. One that nobody has opened yet is waited
-   * for.
+   * Resolves when the latch reaches 0, or immediately if it already has. Also waits for a latch that is not
+   * open yet.
    *
-   * @throws LockTimeoutError that says how many are missing
-   * @throws LockUnavailableError when the time is over, and the server has not answered last
-   * @throws the reason of `signal` when that aborts first
+   * @throws LockTimeoutError on timeout, stating the remaining count
+   * @throws LockUnavailableError on timeout, if the last request to the server got no response
+   * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: WaitOptions = {}): Promise<void> {
     refuseUnknown('option of wait', options, WAIT_OPTIONS);
@@ -122,18 +123,18 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
     throw timeoutError(name, sight.state, desk.clock.now() - startedAtMs);
   }
 
-  /** What is known of a latch; null when it is not open. */
+  /** Returns the latch's state, or null if it is not open. */
   async inspect(name: string): Promise<LatchState | null> {
     const key = this.desk.keyOf('latch', name);
-    const what = `look at the latch ${quote(name)}`;
+    const what = `read the latch ${quote(name)}`;
     return (await this.desk.once(what, (steps) => steps.lookAtLatch(key, ''))) ?? null;
   }
 
-  /** One for all who wait for a latch in this process, for as long as there are any. */
+  /** Returns the poller shared by this process's waiters on a latch. It lives as long as there are waiters. */
   private watchOf(key: string, name: string, pollMs: number): Watch<LatchState | undefined> {
     const { desk, watches } = this;
     const topic = `latch:${key}`;
-    const what = `look at the latch ${quote(name)}`;
+    const what = `read the latch ${quote(name)}`;
     const look = (): Promise<LatchState | undefined> =>
       desk.once(what, (steps) => steps.lookAtLatch(key, topic));
     const watch =
@@ -146,11 +147,9 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
 
 function timeoutError(name: string, latch: LatchState | undefined, waitedMs: number): LockTimeoutError {
   const details = { key: name, waitedMs: Math.round(waitedMs) };
-  const why = latch
-    ? `${latch.left} of ${latch.count} are missing`
-    : 'nobody has opened it, or its ttl is over';
+  const why = latch ? `${latch.left} of ${latch.count} are missing` : 'it was never opened or has expired';
   return new LockTimeoutError(
-    `The latch ${quote(name)} did not come to 0 within ${details.waitedMs} ms: ${why}. Give more time with timeout, or see what became of the work.`,
+    `The latch ${quote(name)} did not reach 0 within ${details.waitedMs} ms: ${why}. Check the workers, or increase timeout.`,
     details,
   );
 }
@@ -158,5 +157,7 @@ function timeoutError(name: string, latch: LatchState | undefined, waitedMs: num
 /** By its canonical name: whatever a server thinks of letters, different parts are different. */
 function partOf(id: unknown): string {
   if (typeof id === 'string' && id !== '') return canonicalKey('', id);
-  throw new LockConfigurationError(`id is ${show(id)}; name what was done, or leave it out.`);
+  throw new LockConfigurationError(
+    `id is ${show(id)}; pass a non-empty string that identifies the completed work, or omit it.`,
+  );
 }

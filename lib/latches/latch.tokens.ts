@@ -5,17 +5,20 @@ function tokenOf(service: string, name: string | undefined): symbol {
   return Symbol.for(name === undefined ? token : `${token}:${checkName(name)}`);
 }
 
-/** The injection token of a `LatchService`: the class, or with the `name` of its lock service this. */
+/**
+ * Returns the injection token of the `LatchService` for the lock service `name`. The unnamed one can also be
+ * injected by class.
+ */
 export function latchServiceToken(name?: string): symbol {
   return tokenOf('latches', name);
 }
 
-/** The same for a `BarrierService`. */
+/** Like {@link latchServiceToken}, for `BarrierService`. */
 export function barrierServiceToken(name?: string): symbol {
   return tokenOf('barriers', name);
 }
 
-/** The same for a `CounterService`. */
+/** Like {@link latchServiceToken}, for `CounterService`. */
 export function counterServiceToken(name?: string): symbol {
   return tokenOf('counters', name);
 }

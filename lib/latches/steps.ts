@@ -1,8 +1,8 @@
-/** What is known of a latch that was opened. */
+/** The state of an open latch. */
 export interface LatchState {
-  /** With how many to count it was opened. */
+  /** The initial count. */
   readonly count: number;
-  /** How many of them are still to come; at 0 everybody passes. */
+  /** The remaining count. Waiters proceed at 0. */
   readonly left: number;
 }
 

@@ -1,9 +1,9 @@
 import type { Duration } from '../seam/duration.js';
 
-/** How somebody waits. */
+/** Options for waiting on a latch or barrier. */
 export interface WaitOptions {
-  /** Up to 30 days, or `Infinity` for without end; default: the module's `wait` ('5s'). */
+  /** Up to 30 days, or `Infinity` for no timeout. Default: the module's `wait` ('5s'). */
   readonly timeout?: Duration;
-  /** Ends the wait when it aborts. */
+  /** Cancels the wait when aborted. */
   readonly signal?: AbortSignal;
 }

@@ -4,6 +4,6 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 export function wholeNumber(option: string, value: unknown, least: number, most: number): number {
   if (typeof value === 'number' && Number.isInteger(value) && value >= least && value <= most) return value;
   throw new LockConfigurationError(
-    `${option} is ${show(value)}; give a whole number from ${least} to ${most}.`,
+    `${option} is ${show(value)}; expected an integer from ${least} to ${most}.`,
   );
 }

@@ -301,7 +301,7 @@ export class Desk {
 
   private whyNot(outcome: Outcome<unknown> | undefined): Error {
     const what = `take from the queue ${this.queue.name}`;
-    const silence = new Error('the server did not answer in time');
+    const silence = new Error('the server did not respond in time');
     return unavailable(what, outcome ?? { ok: false, certainty: 'denied', error: silence });
   }
 }

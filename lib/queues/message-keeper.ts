@@ -8,9 +8,9 @@ import type { QueueStore } from './queue-store.js';
 import type { Office } from './sender.js';
 
 const LOST: Readonly<Record<LossReason, string>> = {
-  gone: 'another delivery of it has begun, or it has gone',
-  silent: 'nothing was heard of the server within its time, so another delivery of it may have begun',
-  shutdown: 'the application was closed',
+  gone: 'it was redelivered or removed',
+  silent: 'no renewal was confirmed within its visibility timeout, so it may have been redelivered',
+  shutdown: 'the application was shut down',
 };
 
 /** A message in the hands of this process: a lease, as that of a lock. */
@@ -18,7 +18,7 @@ export class MessageHold extends Hold {
   protected override lossBy(reason: LossReason): LockLostError {
     const { name: key, grant } = this;
     return new LockLostError(
-      `The message ${grant.claim.owner} of the queue ${key} is not ours any more: ${LOST[reason]}. Stop the work on it.`,
+      `This consumer no longer holds the message ${grant.claim.owner} of the queue ${key}: ${LOST[reason]}. Stop processing it.`,
       { key, reason, fence: grant.fence },
     );
   }
@@ -42,7 +42,7 @@ export class MessageKeeper {
         ),
       serverOf: (queue: string): unknown => store.serverOf(queue),
       inspect: (): Promise<never> =>
-        Promise.reject(new BackendError('A message cannot be looked at.', 'denied')),
+        Promise.reject(new BackendError('Messages cannot be inspected.', 'denied')),
     };
     const ignore = (): void => undefined;
     this.keeper = new Keeper(clock, backend, calls, calls.limitMs, ignore, ignore);

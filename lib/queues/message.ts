@@ -19,21 +19,21 @@ export interface Origin {
 }
 
 /**
- * One delivery of a message. It is kept from others until `ack`, `nack` or `reject`; when this process dies, it is delivered
- * again after its time.
+ * One delivery of a message. The message is hidden from other consumers until `ack`, `nack` or `reject`. If
+ * this process crashes, it is redelivered after its visibility timeout.
  */
 export class Message<T = unknown> implements AsyncDisposable {
   readonly id: string;
   readonly queue: string;
-  /** What was pushed. */
+  /** The payload. */
   readonly data: T;
-  /** That of its push. */
+  /** The ordering key that it was pushed with. */
   readonly key: string | undefined;
-  /** How often it was delivered, this time included. */
+  /** The delivery count, including this delivery. */
   readonly deliveries: number;
-  /** A number above those of all earlier deliveries from this queue, by which writes can be guarded. */
+  /** Fencing token for guarding writes: greater than that of every earlier delivery from this queue. */
   readonly fence: bigint;
-  /** How it became a dead letter, when it is one. */
+  /** Why and when the message was dead-lettered; undefined unless it is a dead letter. */
   readonly death: Death | undefined;
   private end: { readonly how: Ending['how']; readonly done: Promise<boolean> } | undefined;
 
@@ -53,33 +53,37 @@ export class Message<T = unknown> implements AsyncDisposable {
     this.death = delivery.death;
   }
 
-  /** Aborts with a `LockLostError` when the message is not ours any more; never by `ack` and the like. */
+  /**
+   * Aborts with a `LockLostError` when this consumer loses the message. `ack`, `nack` and `reject` never abort
+   * it.
+   */
   get signal(): AbortSignal {
     this.origin.keeper.notice(this.hold);
     return this.hold.signal;
   }
 
-  /** Whether something has been said of how it ends. */
+  /** Whether the message has been settled with `ack`, `nack` or `reject`. */
   get ended(): boolean {
     return this.end !== undefined;
   }
 
   /**
-   * The work is done, and the message is gone.
+   * Acknowledges the message and deletes it from the queue.
    *
-   * @returns false when another delivery has begun: that one decides now
-   * @throws LockUnavailableError when the server did not say; ask again, or it may come back
+   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @throws LockUnavailableError if the server did not confirm; retry, or the message may be redelivered
    */
   ack(): Promise<boolean> {
     return this.finish('ack');
   }
 
   /**
-   * The work has failed: the message takes its old place, after `delay` (default 0), or is a dead letter when this was its last
-   * delivery.
+   * Reports a failure. The message returns to its original position after `delay` (default 0), or moves to the
+   * dead-letter queue if this was its last allowed delivery.
    *
-   * @returns false when another delivery has begun: that one decides now
-   * @throws LockUnavailableError when the server did not say; it comes back after its time at the latest
+   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @throws LockUnavailableError if the server did not confirm; the message is redelivered after its visibility
+   *   timeout at the latest
    */
   async nack(options: { readonly delay?: Duration } = {}): Promise<boolean> {
     refuseUnknown('option of nack', options, NACK);
@@ -87,23 +91,26 @@ export class Message<T = unknown> implements AsyncDisposable {
   }
 
   /**
-   * No further delivery would help: it becomes a dead letter.
+   * Moves the message to the dead-letter queue without further delivery attempts.
    *
-   * @param reason for people; the dead letter has it. Default 'rejected'
-   * @returns false when another delivery has begun: that one decides now
-   * @throws LockUnavailableError when the server did not say; it comes back after its time then
+   * @param reason a description stored with the dead letter. Default 'rejected'
+   * @returns false if the message has been redelivered; the newer delivery decides its outcome
+   * @throws LockUnavailableError if the server did not confirm; the message may be redelivered after its
+   *   visibility timeout
    */
   async reject(reason = 'rejected'): Promise<boolean> {
     if (typeof reason !== 'string')
-      throw new LockConfigurationError(`The reason of reject is ${show(reason)}; give a text, or nothing.`);
+      throw new LockConfigurationError(
+        `The reason passed to reject is ${show(reason)}; pass a string or omit it.`,
+      );
     return this.finish('bury', 0, Buffer.from(reason.slice(0, LONGEST_REASON)).toString());
   }
 
   /**
-   * Keeps it from others for that long from now on, and renews it for as long each time.
+   * Sets the visibility timeout, counted from now. Later renewals use the same duration.
    *
-   * @returns false when it is not ours any more
-   * @throws LockUnavailableError when the server did not say; it goes on by the shorter time
+   * @returns false if this consumer no longer holds the message
+   * @throws LockUnavailableError if the server did not confirm; the shorter of the two timeouts then applies
    */
   async extend(visibility: Duration): Promise<boolean> {
     const { hold, origin } = this;
@@ -116,7 +123,7 @@ export class Message<T = unknown> implements AsyncDisposable {
     );
   }
 
-  /** For `await using`: gives it back unless something was said of its end. Never throws. */
+  /** Supports `await using`: returns the message to the queue unless it has been settled. Never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.end) await this.nack().catch(() => false);
   }

@@ -82,9 +82,10 @@ export class PushLine {
 
 /** @param what as in "push to the queue mail" */
 export function unavailable(what: string, outcome: Outcome<unknown>): LockUnavailableError {
-  if (outcome.ok) return new LockUnavailableError(`Could not ${what}: the server said nothing of it.`);
+  if (outcome.ok)
+    return new LockUnavailableError(`Could not ${what}: the server's response contained no result for it.`);
   const { certainty, error } = outcome;
-  const rest = certainty === 'unknown' ? ' It may have been done all the same.' : '';
+  const rest = certainty === 'unknown' ? ' The outcome is unknown.' : '';
   return new LockUnavailableError(`Could not ${what}: ${error.message.replace(/\.?$/, '.')}${rest}`, {
     cause: error,
   });

@@ -4,30 +4,36 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { Arrival } from './queue-store.js';
 
-/** How a message is pushed. */
+/** Options of `QueueService.push`. */
 export interface PushOptions {
-  /** Messages of one key are taken in order and one at a time. Up to 200 characters; default: none. */
+  /**
+   * Ordering key: messages with the same key are delivered in order, one at a time. Up to 200 characters;
+   * default: none.
+   */
   readonly key?: string;
-  /** It counts as pushed when so much time has passed, by the server's clock. Default 0. */
+  /** Enqueues the message after this delay, measured on the server's clock. Default 0. */
   readonly delay?: Duration;
-  /** Urgent ones are taken first. Default 'normal'. */
+  /** Messages with a higher priority are delivered first. Default 'normal'. */
   readonly priority?: 'high' | 'normal' | 'low';
-  /** When nobody has begun with it by then, it becomes a dead letter. Default: never. */
+  /** Dead-letters the message if processing has not started within this time. Default: no expiry. */
   readonly ttl?: Duration;
-  /** For `ttl` (default '5m') another message with this `id` is not added, whatever has become of this one. */
+  /**
+   * Deduplication: for `ttl` (default '5m'), messages with the same `id` are not added, even if this one has
+   * left the queue.
+   */
   readonly dedupe?: { readonly id: string; readonly ttl?: Duration };
 }
 
-/** One of several messages that are pushed together. */
+/** One message of a `pushAll` batch. */
 export interface PushedMessage extends PushOptions {
   readonly data: unknown;
 }
 
-/** What came of a push. */
+/** The result of a push. */
 export interface Pushed {
-  /** Of the message; of the one before it when this is a duplicate. */
+  /** The message id; for a duplicate, the id of the original message. */
   readonly id: string;
-  /** Whether it was left out, because one with the same `dedupe.id` had come before. */
+  /** Whether the message was skipped because an earlier one had the same `dedupe.id`. */
   readonly duplicate: boolean;
 }
 
@@ -48,11 +54,13 @@ const DEDUPE: ReadonlySet<string> = new Set(['id', 'ttl']);
 /** @throws LockConfigurationError when that is no list of messages */
 export function listOf(messages: unknown): readonly PushedMessage[] {
   if (!Array.isArray(messages))
-    throw new LockConfigurationError(`The messages are ${show(messages)}; give a list like [{ data: 1 }].`);
+    throw new LockConfigurationError(
+      `The messages are ${show(messages)}; expected an array such as [{ data: 1 }].`,
+    );
   return Array.from(messages, (message: unknown) => {
     if (typeof message === 'object' && message !== null && 'data' in message) return message;
     throw new LockConfigurationError(
-      `One of the messages is ${show(message)}; put what it says into data, as in [{ data: 1 }].`,
+      `One of the messages is ${show(message)}; put its payload in a data property, as in [{ data: 1 }].`,
     );
   });
 }
@@ -70,10 +78,10 @@ export function arrivalOf(
   const { key, delay = 0, priority = 'normal', ttl, dedupe } = options;
   const rank = PRIORITIES.get(priority);
   if (rank === undefined)
-    throw new LockConfigurationError(`priority is ${show(priority)}; give 'high', 'normal' or 'low'.`);
+    throw new LockConfigurationError(`priority is ${show(priority)}; expected 'high', 'normal' or 'low'.`);
   if (key !== undefined && newestFirst)
     throw new LockConfigurationError(
-      `The queue ${name} gives out the newest first, so it has no order to keep for the key ${show(key)}; leave the key out, or use another queue.`,
+      `The queue ${name} is LIFO, so it cannot preserve the order of messages with the key ${show(key)}. Omit the key, or use a FIFO queue.`,
     );
   return {
     id,
@@ -98,7 +106,7 @@ function textOf(option: string, value: unknown): string {
   // half of a character cannot be sent
   if (isText && !/\p{Surrogate}/u.test(value)) return encodeURIComponent(value);
   throw new LockConfigurationError(
-    `${option} is ${show(value)}; give a text of 1 to ${LONGEST_TEXT} characters, like 'customer-42'.`,
+    `${option} is ${show(value)}; expected a string of 1 to ${LONGEST_TEXT} characters, such as 'customer-42'.`,
   );
 }
 
@@ -113,16 +121,16 @@ function jsonOf(data: unknown): string {
     json = JSON.stringify(data);
   } catch (cause) {
     throw new LockConfigurationError(
-      `The message cannot be written as JSON: ${(cause as Error).message}. Push plain values.`,
+      `The message cannot be serialized as JSON: ${(cause as Error).message}. Push plain values.`,
       { cause },
     );
   }
   if (typeof json !== 'string')
     throw new LockConfigurationError(
-      `The message is ${show(data)}, which JSON does not have; push a value that it has, like { to: 'anna' } or null.`,
+      `The message is ${show(data)}, which JSON cannot represent. Push a JSON value such as { to: 'anna' } or null.`,
     );
   if (json.length <= MOST_CHARACTERS) return json;
   throw new LockConfigurationError(
-    `The message has ${json.length} characters as JSON, and ${MOST_CHARACTERS} are allowed; store its data elsewhere, and push where they are.`,
+    `The message is ${json.length} characters of JSON, over the limit of ${MOST_CHARACTERS}. Store the data elsewhere and push a reference to it.`,
   );
 }

@@ -1,6 +1,6 @@
 import { LockError } from '../seam/errors.js';
 
-/** There was no room for what was to be pushed; nothing of it was added. */
+/** The push would exceed the queue's `maxLength`. No message was added. */
 export class QueueFullError extends LockError {
   static override readonly kind = 'QueueFullError';
   static override readonly defaultCode: string = 'QUEUE_FULL';
@@ -8,7 +8,7 @@ export class QueueFullError extends LockError {
 
   constructor(queue: string, maxLength: number) {
     super(
-      `The queue ${queue} is full: it has room for ${maxLength} messages (maxLength), those in flight included. Push later, take faster, or raise maxLength.`,
+      `The queue ${queue} is full: its maxLength is ${maxLength}, including messages in flight. Retry later, or increase maxLength.`,
     );
     this.queue = queue;
   }

@@ -7,7 +7,7 @@ const DEAD = ':dead';
 export function checkQueue(name: unknown): string {
   if (typeof name === 'string' && NAME.test(name) && !name.startsWith(':')) return name;
   throw new LockConfigurationError(
-    `The name of a queue is ${show(name)}; give 1 to 100 letters, digits or any of _ . / @ : - that do not begin with a colon.`,
+    `The name of a queue is ${show(name)}; expected 1 to 100 letters, digits or any of _ . / @ : - with no leading colon.`,
   );
 }
 

@@ -4,31 +4,34 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { checkQueue, isDead } from './queue-name.js';
 import type { QueueRules } from './queue-store.js';
 
-/** What holds for a queue. All processes that use it should say the same. */
+/** Options of a queue. All processes that use the queue should use the same values. */
 export interface QueueOptions {
-  /** `fifo` (default): what was pushed first is taken first. `lifo`: what was pushed last. */
+  /** `fifo` (default) delivers the oldest message first, `lifo` the newest. */
   readonly order?: 'fifo' | 'lifo';
   /**
-   * How many messages may be in the queue: waiting, delayed and in flight. A push for which there is no room is refused with
-   * a `QueueFullError`, as a whole; what comes back always finds room. Default: no limit.
+   * The maximum number of messages: waiting, delayed and in flight. A push that would exceed it fails as a
+   * whole with a `QueueFullError`. Redeliveries are never refused. Default: no limit.
    */
   readonly maxLength?: number;
-  /** After so many deliveries that nobody acknowledged a message is a dead letter. Default 5. */
+  /** The number of unacknowledged deliveries after which a message is dead-lettered. Default 5. */
   readonly maxDeliveries?: number;
   /**
-   * How long a message is kept from others when nothing more is heard of its consumer; a living one renews it every third of
-   * that. 20 ms to 24 hours; default '30s'.
+   * Visibility timeout: how long a message stays hidden from other consumers after its last renewal. A live
+   * consumer renews it every third of this time. 20 ms to 24 hours; default '30s'.
    */
   readonly visibility?: Duration;
-  /** How many dead letters there may be. One for which there is no room stays in its queue, out of reach. Default: no limit. */
+  /**
+   * The capacity of the dead-letter queue. Messages that do not fit stay in their queue and are not delivered.
+   * Default: no limit.
+   */
   readonly maxDead?: number;
-  /** How long a dead letter is kept, from its death. Default '14d'. */
+  /** How long a message is retained after it is dead-lettered. Default '14d'. */
   readonly keepDead?: Duration;
 }
 
-/** What the queues of an application are set up with. */
+/** Settings for all queues of an application. */
 export interface QueueSettings extends QueueOptions {
-  /** What holds for some of them, by their names; for all others what stands beside this. */
+  /** Overrides by queue name. Other queues use the top-level options. */
   readonly queues?: Readonly<Record<string, QueueOptions>>;
 }
 
@@ -64,7 +67,7 @@ export class QueuePlan {
     const { queues = {}, ...usual } = settings;
     if (typeof queues !== 'object' || queues === null)
       throw new LockConfigurationError(
-        `queues is ${show(queues)}; give an object like { mail: { maxLength: 1000 } }.`,
+        `queues is ${show(queues)}; expected an object such as { mail: { maxLength: 1000 } }.`,
       );
     this.usual = usual;
     this.special = new Map(Object.entries(queues));
@@ -96,7 +99,7 @@ function resolve(name: string, options: QueueOptions): ResolvedQueue {
     keepDead = 14 * DAY_MS,
   } = options;
   if (order !== 'fifo' && order !== 'lifo')
-    throw new LockConfigurationError(`order is ${show(order)}; give 'fifo' or 'lifo'.`);
+    throw new LockConfigurationError(`order is ${show(order)}; expected 'fifo' or 'lifo'.`);
   return {
     name,
     newestFirst: order === 'lifo',
@@ -114,6 +117,6 @@ export function countOf(option: string, value: unknown = Infinity, most = Infini
   const isCount =
     typeof value === 'number' && value >= 1 && (Number.isSafeInteger(value) || value === Infinity);
   if (isCount && value <= most) return value;
-  const limit = most === Infinity ? 'from 1 on, or Infinity' : `from 1 to ${most}`;
-  throw new LockConfigurationError(`${option} is ${show(value)}; give a whole number ${limit}.`);
+  const limit = most === Infinity ? 'of at least 1, or Infinity' : `from 1 to ${most}`;
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer ${limit}.`);
 }

@@ -63,11 +63,11 @@ export interface Delivery {
   readonly death?: Death;
 }
 
-/** How a message became a dead letter. */
+/** Dead-letter metadata: why and when a message was moved to the dead-letter queue. */
 export interface Death {
   readonly reason: string;
   readonly deliveries: number;
-  /** How long ago that was when it was taken. */
+  /** Milliseconds between dead-lettering and this delivery. */
   readonly agoMs: number;
 }
 
@@ -136,15 +136,15 @@ export interface Keeping {
   readonly visibilityMs: number;
 }
 
-/** What is in a queue. */
+/** The message counts of a queue. */
 export interface QueueCounts {
-  /** To be taken now, or behind others of their key. */
+  /** Messages that are ready for delivery or queued behind others with the same key. */
   readonly waiting: number;
   readonly delayed: number;
   readonly inFlight: number;
   readonly dead: number;
   readonly paused: boolean;
-  /** How long the oldest of those has waited that can be taken now; absent when there is none. */
+  /** How long the oldest deliverable message has waited; absent if there is none. */
   readonly oldestAgeMs?: number;
 }
 

@@ -4,13 +4,13 @@ import { QueuePlan, type QueueSettings } from './queue-settings.js';
 import { QueueService } from './queue.service.js';
 import { queueServiceToken } from './queue.tokens.js';
 
-/** What queues are set up with. */
+/** Options of `QueueModule.forRoot`. */
 export interface QueueModuleOptions extends QueueSettings, FeatureExtras {}
 
-/** Provides `QueueService`, on the server of the locks. */
+/** Provides `QueueService`, which stores its queues on the lock server. */
 @Module({})
 export class QueueModule {
-  /** @throws LockConfigurationError at once, when an option is wrong */
+  /** @throws LockConfigurationError synchronously if an option is invalid */
   static forRoot(options: QueueModuleOptions = {}): DynamicModule {
     const { locks, global, ...settings } = options;
     // checked here, and not when the application starts

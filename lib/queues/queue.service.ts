@@ -29,25 +29,28 @@ import { queueServiceToken } from './queue.tokens.js';
 import type { Office } from './sender.js';
 import { Workshop } from './workshop.js';
 
-/** How long to wait for a message, and until when. */
+/** Options for waiting for a message. */
 export interface PopOptions {
-  /** How long to wait when there is none; `Infinity` is without end. Default 0. */
+  /** How long to wait if no message is available; `Infinity` waits indefinitely. Default 0. */
   readonly wait?: Duration;
-  /** Gives up waiting when it aborts. */
+  /** Cancels the wait when aborted. */
   readonly signal?: AbortSignal;
 }
 
-/** How a message is taken. */
+/** Options of `QueueService.take` and `takeMany`. */
 export interface TakeOptions extends PopOptions {
-  /** How long it is kept from others when nothing more is heard of this process. Default: that of the queue, '30s'. */
+  /**
+   * Visibility timeout: how long the message stays hidden from other consumers after its last renewal. Default:
+   * the queue's `visibility` ('30s').
+   */
   readonly visibility?: Duration;
-  /** Whether it is kept from others for as long as this process lives and has not ended it. Default true. */
+  /** Whether to renew the visibility timeout automatically until the message is settled. Default true. */
   readonly renew?: boolean;
 }
 
-/** How many dead letters go back. */
+/** Options of `QueueService.redrive`. */
 export interface RedriveOptions {
-  /** Default: all. */
+  /** The maximum number of dead letters to move. Default: all. */
   readonly max?: number;
 }
 
@@ -64,7 +67,10 @@ const MOST_TAKEN = 100;
 const SLICE = 100;
 const REST_MS = 1;
 
-/** Queues on the server of the locks: work that processes hand each other, each message to one of them. */
+/**
+ * Work queues on the lock server, shared between processes. Each message is delivered to one consumer at a
+ * time.
+ */
 @StandsFor(queueServiceToken())
 @Injectable()
 export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApplicationShutdown {
@@ -94,9 +100,9 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * Adds a message to a queue.
    *
    * @param data any JSON value
-   * @throws QueueFullError when the queue has a `maxLength` and no room
-   * @throws LockUnavailableError when the server did not confirm it; with `dedupe` it can be pushed again without harm
-   * @throws LockConfigurationError when the call is wrong
+   * @throws QueueFullError if the queue has reached its `maxLength`
+   * @throws LockUnavailableError if the server did not confirm; with `dedupe`, retrying is safe
+   * @throws LockConfigurationError if an argument is invalid
    */
   async push(queue: string, data: unknown, options?: PushOptions): Promise<Pushed> {
     const rules = this.plan.of(queue);
@@ -109,9 +115,10 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Adds several messages, in their order. To a queue with a `maxLength` all of them or none, and at most 1,000.
+   * Adds several messages in order. If the queue has a `maxLength`, the batch is atomic and limited to 1,000
+   * messages.
    *
-   * @throws like {@link push}; when the server did not confirm it, some may have been added
+   * @throws the same errors as {@link push}; if the server did not confirm, some messages may have been added
    */
   async pushAll(queue: string, messages: readonly PushedMessage[]): Promise<readonly Pushed[]> {
     const rules = this.plan.of(queue);
@@ -132,11 +139,11 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Takes the next message, and keeps it from others until its `ack`, `nack` or `reject`.
+   * Receives the next message and hides it from other consumers until `ack`, `nack` or `reject`.
    *
-   * @returns null when none came within `wait`
-   * @throws LockUnavailableError when the server did not say
-   * @throws the reason of `signal` when it aborts
+   * @returns null if no message arrived within `wait`
+   * @throws LockUnavailableError if the server did not respond
+   * @throws the reason of `signal` if it aborts
    */
   async take<T = unknown>(queue: string, options: TakeOptions = {}): Promise<Message<T> | null> {
     refuseUnknown('option of take', options, TAKE);
@@ -145,10 +152,10 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Takes up to `max` messages, as soon as there is one. Each of them ends by itself.
+   * Receives up to `max` messages as soon as at least one is available. Settle each message separately.
    *
-   * @returns none when none came within `wait`
-   * @throws like {@link take}
+   * @returns an empty array if no message arrived within `wait`
+   * @throws the same errors as {@link take}
    */
   async takeMany<T = unknown>(
     queue: string,
@@ -159,11 +166,12 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Takes the next message, and removes it before anything is done with it: when this process dies then, it is lost.
+   * Receives the next message and deletes it on delivery (at most once). If this process then crashes, the
+   * message is lost.
    *
-   * @returns null when none came within `wait`
-   * @throws LockUnavailableError when the server did not say; a message that was not removed comes back
-   * @throws the reason of `signal` when it aborts
+   * @returns null if no message arrived within `wait`
+   * @throws LockUnavailableError if the server did not respond; a message that was not deleted is redelivered
+   * @throws the reason of `signal` if it aborts
    */
   async pop<T = unknown>(
     queue: string,
@@ -178,19 +186,22 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     }
   }
 
-  /** When it resolves, nobody is given a message of this queue any more. What is in flight may end. */
+  /**
+   * Pauses the queue. Once this resolves, no more messages are delivered; messages in flight can still be
+   * settled.
+   */
   pause(queue: string): Promise<void> {
     return this.ask(`pause the queue ${queue}`, queue, ({ store }) => store.pause(queue, true));
   }
 
-  /** Ends a pause. */
+  /** Resumes a paused queue. */
   resume(queue: string): Promise<void> {
     return this.ask(`resume the queue ${queue}`, queue, ({ store }) => store.pause(queue, false));
   }
 
-  /** How many messages are in a queue, and how many dead letters it has. */
+  /** Returns the queue's message counts, including dead letters. */
   inspect(queue: string): Promise<QueueCounts> {
-    return this.ask(`look at the queue ${queue}`, queue, ({ store }) => store.count(queue));
+    return this.ask(`inspect the queue ${queue}`, queue, ({ store }) => store.count(queue));
   }
 
   /** @internal Which queues there are, some in each step. */
@@ -205,14 +216,17 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Puts the dead letters of a queue back to its end, with a fresh count of deliveries, for as long as there is room.
+   * Moves dead letters back to the end of their queue, as far as `maxLength` allows, and resets their delivery
+   * counts.
    *
-   * @returns how many
+   * @returns the number of messages moved
    */
   async redrive(queue: string, options: RedriveOptions = {}): Promise<number> {
     refuseUnknown('option of redrive', options, REDRIVE);
     if (isDead(queue))
-      throw new LockConfigurationError(`${queue} are dead letters; name the queue that they go back to.`);
+      throw new LockConfigurationError(
+        `${queue} is a dead-letter queue; pass the name of its source queue to redrive.`,
+      );
     const { dead } = await this.inspect(queue);
     const rules = this.plan.of(queue);
     return this.inSlices(Math.min(countOf('max', options.max), dead), (most) =>
@@ -221,9 +235,10 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   /**
-   * Removes what is in a queue now, but for what is in flight. Nobody else on the server has to wait for it, however much it is.
+   * Deletes the messages now in the queue, except those in flight. Works in batches, so a large purge does not
+   * block other clients of the server.
    *
-   * @returns how many
+   * @returns the number of messages deleted
    */
   async purge(queue: string): Promise<number> {
     const { waiting, delayed } = await this.inspect(queue);
@@ -232,7 +247,9 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     );
   }
 
-  /** @throws LockConfigurationError when the backend of the locks has no queues: the application does not come up then */
+  /**
+   * @throws LockConfigurationError if the lock backend does not support queues, which fails application startup
+   */
   async onModuleInit(): Promise<void> {
     await this.start();
   }
@@ -241,15 +258,17 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     this.consumers.start();
   }
 
-  /** Consumers have ended by then, or have had their time. */
+  /** Closes the queues. By this point, consumers have finished or their grace period has expired. */
   onApplicationShutdown(): void {
     if (this.closing.signal.aborted) return;
-    this.closing.abort(new LockUnavailableError('the application is closed, and with it its queues'));
+    this.closing.abort(
+      new LockUnavailableError('the queues are closed because the application has shut down'),
+    );
     this.workshop?.close();
     this.office.calls.stop();
   }
 
-  /** How many messages this process has taken and not ended. */
+  /** The number of messages that this process has received and not yet settled. */
   get held(): number {
     return this.workshop?.keeper.size ?? 0;
   }
@@ -264,9 +283,9 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     const visibilityMs =
       visibility === undefined ? rules.visibilityMs : durationMs('visibility', visibility, VISIBILITY);
     if (typeof renew !== 'boolean')
-      throw new LockConfigurationError(`renew is ${show(renew)}; give true or false.`);
+      throw new LockConfigurationError(`renew is ${show(renew)}; expected true or false.`);
     if (signal !== undefined && !(signal instanceof AbortSignal))
-      throw new LockConfigurationError(`signal is ${show(signal)}; give an AbortSignal.`);
+      throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
     const workshop = this.workshop ?? (await this.start());
     const counter = workshop.of(rules);
     const handed = await counter.desk.take({ most, visibilityMs, waitMs, signal, renew });

@@ -3,8 +3,8 @@ import { checkName } from '../locks/lock.tokens.js';
 const QUEUES = 'nestjs-interlock.queues';
 
 /**
- * The injection token of a `QueueService`: of the one without a name, for which the class stands as well, or of the one on
- * the server of the lock service of that `name`.
+ * Returns the injection token of the `QueueService` for the lock service `name`. The unnamed one can also be
+ * injected by class.
  */
 export function queueServiceToken(name?: string): symbol {
   return Symbol.for(name === undefined ? QUEUES : `${QUEUES}:${checkName(name)}`);

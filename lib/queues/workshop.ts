@@ -133,7 +133,7 @@ export class Workshop {
 
   private tellStuck({ name, maxDead }: ResolvedQueue, count: number): void {
     this.warn(
-      `${count} messages of the queue ${name} would be dead letters, but there are ${maxDead} already (maxDead): they stay where they are, and nobody gets them. Redrive or purge the dead letters.`,
+      `${count} messages of the queue ${name} cannot be dead-lettered because its dead-letter queue is full (maxDead is ${maxDead}). They stay in the queue and are not delivered. Redrive or purge the dead letters.`,
     );
   }
 }

@@ -243,7 +243,7 @@ function showKept(one: Waiting, kept: readonly string[]): void {
 
 function missedError(name: string): LockUnavailableError {
   return new LockUnavailableError(
-    `Signals ${quote(name)} may have been missed: the server had forgotten who waits for them, as after a restart without its data. See whether what you wait for has happened, and wait again.`,
+    `Signals ${quote(name)} may have been missed: the server lost the subscription, for example in a restart without persistence. Check whether the event has already happened, then wait again.`,
     { key: name },
   );
 }

@@ -107,7 +107,7 @@ export class Dispatch {
   /** Whoever has not taken it by now will not have it any more. */
   private async isTaken(id: string, name: string): Promise<boolean> {
     const sender = this.newId();
-    return this.insist(`take back the signal ${quote(name)}`, async (server) => {
+    return this.insist(`withdraw the signal ${quote(name)}`, async (server) => {
       return (await server.take(id, sender)) === 'gone';
     });
   }
@@ -150,7 +150,7 @@ export class Dispatch {
       await pause(this.clock, pauseMs, end);
       if (end.aborted) return;
       const texts = await this.ask(
-        'hear who was reached',
+        'read signal acknowledgements',
         async (server) => (await server.collect?.()) ?? [],
       ).catch(() => []);
       for (const text of texts) {

@@ -123,5 +123,5 @@ export class Exchange {
 }
 
 function closed(): LockUnavailableError {
-  return new LockUnavailableError('Nobody waits for signals any more: the application is closing.');
+  return new LockUnavailableError('Cannot wait for signals: the application is shutting down.');
 }

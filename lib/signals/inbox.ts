@@ -55,7 +55,7 @@ export class Inbox {
     const { id } = letter;
     this.taking++;
     try {
-      const outcome = await this.ask('take a signal', (server) => server.take(id, this.listener));
+      const outcome = await this.ask('claim a signal', (server) => server.take(id, this.listener));
       // whoever has waited for it may have left meanwhile: then it goes back
       this.settle(letter, outcome === 'mine' ? this.crowd.pass(letter, 1) || -1 : 0);
     } catch {

@@ -62,7 +62,9 @@ export class RedisSignals implements SignalServer {
   }
 
   async take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
-    const reply = Number(await this.run({ what: 'take a signal', script: scripts.take, given: [id, taker] }));
+    const reply = Number(
+      await this.run({ what: 'claim a signal', script: scripts.take, given: [id, taker] }),
+    );
     if (reply < 0) return 'nobody';
     return reply === 1 ? 'mine' : 'gone';
   }

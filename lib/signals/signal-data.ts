@@ -17,7 +17,7 @@ export function dataText(name: string, data: unknown): string {
     const wrong = faultOf(value, key === '' || Array.isArray(this)) ?? kindOf(this[key]);
     if (wrong === undefined) return value;
     return refuse(
-      `${key === '' ? 'it' : quote(key)} is ${wrong}; give texts, numbers, booleans, null, lists and objects of these`,
+      `${key === '' ? 'it' : quote(key)} is ${wrong}; use only strings, numbers, booleans, null, arrays and plain objects`,
     );
   };
   let text: string;
@@ -30,7 +30,7 @@ export function dataText(name: string, data: unknown): string {
   const bytes = Buffer.byteLength(text);
   if (bytes <= LARGEST_BYTES) return text;
   return refuse(
-    `it is ${bytes} bytes of JSON, and ${LARGEST_BYTES} are possible; keep it elsewhere, and send where it is`,
+    `it is ${bytes} bytes of JSON, over the limit of ${LARGEST_BYTES}; store it elsewhere and send a reference`,
   );
 }
 

@@ -18,7 +18,7 @@ export function checkName(name: unknown): string {
   const parts = partsOf(name);
   if (!parts.includes('*')) return parts.join('.');
   throw new LockKeyError(
-    `A signal cannot be sent to ${show(name)}: it has one name, and "*" is for those who wait. Name the part.`,
+    `A signal cannot be sent to ${show(name)}: the wildcard "*" is only valid when waiting. Use a full name.`,
     { key: String(name) },
   );
 }
@@ -30,7 +30,7 @@ export function checkPattern(pattern: unknown): string {
   const place = parts.find((part) => PLACE.test(part));
   if (place === undefined) return parts.join('.');
   throw new LockKeyError(
-    `Cannot wait for ${show(pattern)}: ${quote(place)} is for @OnSignal. Write "*" in its place to wait for any part there.`,
+    `Cannot wait for ${show(pattern)}: the placeholder ${quote(place)} is only valid in @OnSignal. Use "*" to match any segment.`,
     { key: String(pattern) },
   );
 }
@@ -69,22 +69,22 @@ function isUsual(name: unknown): name is string {
 
 function partsOf(name: unknown): readonly string[] {
   if (typeof name !== 'string')
-    throw new LockKeyError(`The name of a signal is a text like 'order.12', and this one is ${show(name)}.`);
+    throw new LockKeyError(`The name of a signal is ${show(name)}; expected a string such as 'order.12'.`);
   const parts = name.split('.');
   const wrong = faultOf(name, parts);
   if (wrong === undefined) return parts;
-  throw new LockKeyError(`${quote(name)} cannot name a signal: ${wrong}.`, { key: name });
+  throw new LockKeyError(`${quote(name)} is not a valid signal name: ${wrong}.`, { key: name });
 }
 
 function faultOf(name: string, parts: readonly string[]): string | undefined {
   if (name.length > LONGEST) return `it is longer than ${LONGEST} characters`;
-  if (UNUSUAL.test(name)) return 'it has control characters, or half of a character';
+  if (UNUSUAL.test(name)) return 'it contains control characters or an unpaired surrogate';
   if (parts.includes(''))
-    return 'a part of it is empty; give the parts between the dots, as in "order.12" (was a value missing?)';
+    return 'it has an empty segment (was a value missing?); use non-empty segments separated by dots, as in "order.12"';
   if (parts.length > MOST_PARTS)
-    return `it has ${parts.length} parts, and ${MOST_PARTS} are possible; put the rest into the data`;
+    return `it has ${parts.length} segments, over the limit of ${MOST_PARTS}; move the rest into the data`;
   const half = parts.find((part) => part.length > 1 && part.includes('*'));
   return half === undefined
     ? undefined
-    : `"*" stands for a whole part, as in "order.*", and not for some of ${quote(half)}`;
+    : `"*" must be a whole segment, as in "order.*", not part of ${quote(half)}`;
 }

@@ -6,18 +6,19 @@ import { signalServiceToken } from './signal.tokens.js';
 
 const EXTRAS: ReadonlySet<string> = new Set(['locks', 'global']);
 
-/** Where signals belong. */
+/** Options of `SignalModule.forRoot`. */
 export interface SignalModuleOptions extends FeatureExtras {}
 
 /**
- * Signals between the replicas of an application, on the server that `LockModule` names.
+ * Provides signals (publish/subscribe) between the replicas of an application, through the server configured in
+ * `LockModule`.
  *
  * @example
  * imports: [LockModule.forRoot({ backend: redis(url) }), SignalModule.forRoot()]
  */
 @Module({})
 export class SignalModule {
-  /** @throws LockConfigurationError when an option is wrong */
+  /** @throws LockConfigurationError if an option is invalid */
   static forRoot(options: SignalModuleOptions = {}): DynamicModule {
     refuseUnknown('option of SignalModule', options, EXTRAS);
     return featureModule(

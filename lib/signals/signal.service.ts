@@ -20,20 +20,23 @@ import { checkName, checkPattern } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
 import type { Signal, WaitTerms } from './wait.js';
 
-/** The options of a wait. */
+/** Options for waiting for a signal. */
 export interface SignalWaitOptions {
   /**
-   * How long to wait: 0 is a look at what is remembered, `Infinity` is without end. Default: the `wait` of the lock
-   * module ('5s').
+   * How long to wait: 0 checks only for a retained signal, and `Infinity` waits indefinitely. Default: the lock
+   * module's `wait` ('5s').
    */
   readonly timeout?: Duration;
-  /** Gives up waiting when it aborts. */
+  /** Cancels the wait when aborted. */
   readonly signal?: AbortSignal;
 }
 
 /** The options of `SignalService.broadcast`. */
 export interface BroadcastOptions {
-  /** For how long those who begin to wait later get it as well; the last one of a name counts. Default 0, at most a day. */
+  /**
+   * How long to retain the signal for later waiters. Only the latest signal of each name is retained. Default
+   * 0, at most a day.
+   */
   readonly remember?: Duration;
 }
 
@@ -44,8 +47,8 @@ const WAIT_OPTIONS: ReadonlySet<string> = new Set(['timeout', 'signal']);
 const BROADCAST_OPTIONS: ReadonlySet<string> = new Set(['remember']);
 
 /**
- * Signals between processes: some wait for a name, others send it. Who does not wait at that moment does not get it, unless
- * it is remembered, and nobody gets it twice. What must not be lost belongs into a queue.
+ * Publish/subscribe between processes, by signal name. Delivery is at most once and reaches only current
+ * waiters, unless the signal is retained with `remember`. Use a queue for messages that must not be lost.
  */
 @StandsFor(signalServiceToken())
 @Injectable()
@@ -56,7 +59,7 @@ export class SignalService
   private readonly exchange: Exchange;
   private methods: SignalMethods | undefined;
 
-  /** `SignalModule` makes these; by hand it is for tests. */
+  /** `SignalModule` creates the service. Construct it directly only in tests. */
   constructor(private readonly locks: LockService) {
     this.guards = runnerOf(locks);
     this.exchange = new Exchange(this.guards.server);
@@ -75,17 +78,17 @@ export class SignalService
   /**
    * Waits for one signal.
    *
-   * @param name as in 'order.12', or a pattern in which `*` stands for one part: 'order.*'
-   * @throws LockTimeoutError when it does not come in time
-   * @throws LockUnavailableError when it may have been missed, or nobody knows
-   * @throws the reason of `signal` when that aborts first
+   * @param name a name such as 'order.12', or a pattern in which `*` matches one segment: 'order.*'
+   * @throws LockTimeoutError if no signal arrives in time
+   * @throws LockUnavailableError if the signal may have been missed, or it is unknown whether it was sent
+   * @throws the reason of `signal` if it aborts first
    */
   async wait<T = unknown>(name: string, options: SignalWaitOptions = {}): Promise<Signal<T>> {
     const signals = await this.exchange.wait([checkPattern(name)], false, this.terms(options));
     return signals[0] as Signal<T>;
   }
 
-  /** The same, with null when it does not come in time. */
+  /** Like {@link wait}, but returns null on timeout. */
   async tryWait<T = unknown>(name: string, options: SignalWaitOptions = {}): Promise<Signal<T> | null> {
     try {
       return await this.wait<T>(name, options);
@@ -101,7 +104,7 @@ export class SignalService
     return first as Signal<T>;
   }
 
-  /** Waits until each of these names has had a signal, and resolves with these in the order of the names. */
+  /** Waits for one signal per name, and returns the signals in the order of `names`. */
   async waitAll<T = unknown>(
     names: readonly string[],
     options: SignalWaitOptions = {},
@@ -111,12 +114,12 @@ export class SignalService
   }
 
   /**
-   * Sends a signal to all who wait for it, in every process.
+   * Sends a signal to all its subscribers in every process.
    *
    * @param data any JSON value of at most 64 KiB
-   * @returns how many it has reached, waits and methods with `@OnSignal`; those who have not said so within `callTimeout`
-   *   are not among them, and may get it all the same
-   * @throws LockUnavailableError when it may not have been sent
+   * @returns the number of waiters and `@OnSignal` methods reached; those that do not acknowledge within
+   *   `callTimeout` are not counted, but may still receive the signal
+   * @throws LockUnavailableError if the signal may not have been sent
    */
   async broadcast(name: string, data: unknown = null, options: BroadcastOptions = {}): Promise<number> {
     refuseUnknown('option of broadcast', options, BROADCAST_OPTIONS);
@@ -126,18 +129,19 @@ export class SignalService
   }
 
   /**
-   * Sends a signal to one of those who wait for it, in whatever process. When that one has died or left, another one gets it.
+   * Sends a signal to one of its subscribers in any process. If that subscriber has crashed or unsubscribed,
+   * another receives it.
    *
    * @param data any JSON value of at most 64 KiB
-   * @returns whether somebody has it
-   * @throws LockUnavailableError when nobody knows
+   * @returns whether a subscriber received it
+   * @throws LockUnavailableError if the outcome is unknown
    */
   async unicast(name: string, data: unknown = null): Promise<boolean> {
     const checked = checkName(name);
     return this.exchange.toOne({ name: checked, data: dataText(checked, data), rememberMs: 0 });
   }
 
-  /** @throws LockConfigurationError when there are no signals on the server of the locks */
+  /** @throws LockConfigurationError if the lock backend does not support signals */
   async onModuleInit(): Promise<void> {
     // what tests provide in the place of a lock service is no reason not to come up
     if (RUNNER in this.locks) await this.exchange.open();
@@ -147,18 +151,18 @@ export class SignalService
     this.methods?.start();
   }
 
-  /** No more signals for methods; those that run may end. */
+  /** Stops delivering signals to `@OnSignal` methods. Running handlers may finish. */
   async onModuleDestroy(): Promise<void> {
     this.methods?.stop();
     await this.guards.windDown(() => this.guards.work.drain());
   }
 
-  /** Before the HTTP server closes, which would wait for all who wait here. */
+  /** Cancels pending waits, which would otherwise keep the HTTP server from closing. */
   beforeApplicationShutdown(): Promise<void> {
     return this.stop();
   }
 
-  /** Ends all waits, and leaves nothing on the server. */
+  /** Cancels all waits and removes this process's subscriptions from the server. */
   stop(): Promise<void> {
     return this.exchange.close();
   }
@@ -177,6 +181,6 @@ export class SignalService
 
 function patternsIn(names: unknown): readonly string[] {
   if (!Array.isArray(names) || names.length === 0)
-    throw new LockKeyError(`The names to wait for are ${show(names)}; give a list with one at least.`);
+    throw new LockKeyError(`The names to wait for are ${show(names)}; expected a non-empty array.`);
   return Array.from(names, checkPattern);
 }

@@ -6,11 +6,11 @@ import type { Waiting } from './crowd.js';
 import type { Letter } from './letter.js';
 import { matches } from './signal-name.js';
 
-/** A signal that has come. */
+/** A received signal. */
 export interface Signal<T = unknown> {
-  /** Its full name, whatever pattern it was waited for by. */
+  /** The full name, even if the signal was matched by a pattern. */
   readonly name: string;
-  /** What was sent with it; null when nothing was. */
+  /** The payload, or null if none was sent. */
   readonly data: T;
 }
 
@@ -142,18 +142,19 @@ class Wait {
     if (this.isOver) return;
     const missing = this.places.filter(({ signal }) => !signal).map(({ pattern }) => quote(pattern));
     const trouble =
-      this.attendance.trouble ?? (this.hasLooked ? undefined : new Error('it did not answer in time'));
+      this.attendance.trouble ??
+      (this.hasLooked ? undefined : new Error('the server did not respond in time'));
     const waitedMs = Math.round(this.clock.now() - this.startMs);
     const [{ pattern: key } = { pattern: '' }] = this.places;
     const what = missing.join(this.needsAll ? ' and ' : ' or ');
     this.end(
       trouble
         ? new LockUnavailableError(
-            `Nobody knows whether the signal ${what} was sent within ${waitedMs} ms: ${trouble.message}`,
+            `Could not determine whether the signal ${what} was sent within ${waitedMs} ms: ${trouble.message}`,
             { key, cause: trouble },
           )
         : new LockTimeoutError(
-            `The signal ${what} did not come within ${waitedMs} ms. Give more time with timeout, or use tryWait, which answers null.`,
+            `The signal ${what} did not arrive within ${waitedMs} ms. Increase timeout, or use tryWait, which returns null on timeout.`,
             { key, waitedMs },
           ),
     );

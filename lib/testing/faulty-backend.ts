@@ -16,19 +16,21 @@ import type { ServerLink } from '../seam/server-link.js';
 /**
  * How a backend call fails.
  *
- * - `before`: it is denied; nothing was sent.
- * - `after`: it is carried out, and then reported as unknown: the reply was lost.
- * - `hang`: nothing is sent, and it never settles.
- * - `hang-after`: it is carried out, and never settles.
- * - `rubbish`: nothing is sent, and it rejects with something that is no BackendError.
- * - `throw`: nothing is sent, and it throws synchronously.
+ * - `before`: nothing is sent, and the call is denied.
+ * - `after`: the call is executed, but the response is lost and the outcome is reported as unknown.
+ * - `hang`: nothing is sent, and the call never settles.
+ * - `hang-after`: the call is executed, but never settles.
+ * - `rubbish`: nothing is sent, and the call rejects with an error that is not a BackendError.
+ * - `throw`: nothing is sent, and the call throws synchronously.
  */
 export type Fault = 'before' | 'after' | 'hang' | 'hang-after' | 'rubbish' | 'throw';
 
-/** All faults, for tests that go through them. */
+/** All faults, for parameterized tests. */
 export const FAULTS: readonly Fault[] = ['before', 'after', 'hang', 'hang-after', 'rubbish', 'throw'];
 
-/** The calls that can fail; `retry` is that of a place. `nodes` never rejects, and is not among them. */
+/**
+ * The methods that can be made to fail. `retry` is `Place.retry`. `nodes` is excluded because it never rejects.
+ */
 export type BackendMethod =
   | 'start'
   | 'claim'
@@ -43,45 +45,45 @@ export type BackendMethod =
   | 'evict'
   | 'stop';
 
-/** One call that was made. */
+/** A recorded backend call. */
 export interface BackendCall {
-  /** What was called. */
+  /** The method called. */
   readonly method: BackendMethod;
-  /** Its number among all calls, from 1. */
+  /** The position among all calls, starting at 1. */
   readonly n: number;
-  /** Its number among the calls of the same method, from 1. */
+  /** The position among calls of the same method, starting at 1. */
   readonly nOfMethod: number;
-  /** What it was about; the first one in a batch of renewals, the prefix of a list. */
+  /** The lock key: the first key of a renewal batch, or the prefix for `list`. */
   readonly key?: string;
-  /** Whose call it was; absent for calls about no claim. */
+  /** The claim's owner; absent for calls that involve no claim. */
   readonly owner?: string;
-  /** How many leases a batch of renewals has, or claims a sign of life; 1 for other calls. */
+  /** The number of leases in a renewal batch or of claims in a heartbeat; 1 for other calls. */
   readonly size: number;
-  /** How it was made to fail; absent when it was not. */
+  /** The injected fault, if any. */
   readonly fault?: Fault;
 }
 
-/** Makes one call fail: the `call`-th of all, or of those of `method`; with `onward` all later ones as well. */
+/** Fails the `call`-th call, counting all calls or only those of `method`. With `onward`, later calls fail too. */
 export interface FaultyCall {
   /** Counted from 1. */
   readonly call: number;
-  /** Whose calls are counted. Default: all are. */
+  /** Counts only calls of this method. Default: all calls. */
   readonly method?: BackendMethod;
-  /** How it fails. */
+  /** The fault to inject. */
   readonly fault: Fault;
   /** Whether all later ones fail as well. Default false. */
   readonly onward?: boolean;
 }
 
-/** Which calls fail, and how: a list, or a function that is asked at each call. */
+/** Selects the calls that fail and their faults: a list, or a function evaluated for each call. */
 export type FaultPlan =
   FaultyCall | readonly FaultyCall[] | ((call: Omit<BackendCall, 'fault'>) => Fault | undefined);
 
 type Subject = Pick<BackendCall, 'key' | 'owner'> & { readonly size?: number };
 
 /**
- * Wraps a backend so that the n-th call fails. Go through each n and each fault of a scenario, and nothing may leak,
- * hang or be held twice.
+ * Wraps a backend to inject a fault into the n-th call. Run a scenario with every n and every fault to check
+ * that nothing leaks or hangs and that mutual exclusion holds.
  *
  * @example
  * const backend = faulty(memory(), { call: 2, method: 'renew', fault: 'after' });
@@ -100,7 +102,7 @@ export class FaultyBackend implements LockBackend {
   readonly link?: () => ServerLink;
   /** All calls so far, oldest first. */
   readonly calls: BackendCall[] = [];
-  /** May be replaced at any time; the counts go on. */
+  /** Can be replaced at any time without resetting the call counts. */
   plan: FaultPlan;
   private readonly counts = new Map<BackendMethod, number>();
   private count = 0;
@@ -120,7 +122,7 @@ export class FaultyBackend implements LockBackend {
     if (link) this.link = () => link.call(inner);
   }
 
-  /** Forgets the calls and counts from 1 again. */
+  /** Clears the recorded calls and restarts counting at 1. */
   reset(): void {
     this.calls.length = 0;
     this.counts.clear();
@@ -180,18 +182,22 @@ export class FaultyBackend implements LockBackend {
       case undefined:
         return step();
       case 'before':
-        return Promise.reject(new BackendError(`Planned: ${what} is denied before it is sent.`, 'denied'));
+        return Promise.reject(
+          new BackendError(`Injected fault: ${what} is denied before it is sent.`, 'denied'),
+        );
       case 'after':
-        return lose(step, new BackendError(`Planned: the reply to ${what} is lost.`, 'unknown'));
+        return lose(step, new BackendError(`Injected fault: the reply to ${what} is lost.`, 'unknown'));
       case 'hang':
         return silence();
       case 'hang-after':
         step().catch(() => undefined);
         return silence();
       case 'rubbish':
-        return Promise.reject(new TypeError(`Planned: ${what} rejects with rubbish.`));
+        return Promise.reject(
+          new TypeError(`Injected fault: ${what} rejects with an error that is not a BackendError.`),
+        );
       case 'throw':
-        throw new TypeError(`Planned: ${what} throws synchronously.`);
+        throw new TypeError(`Injected fault: ${what} throws synchronously.`);
     }
   }
 

@@ -12,10 +12,10 @@ import { ClosingTime } from './closing-time.js';
 import { FaultyBackend, type Fault } from './faulty-backend.js';
 import { ManualClock } from './manual-clock.js';
 
-/** The settings of a {@link LockDriver}: those of a lock service, whose clock and backend are the driver's. */
+/** Lock service settings for a {@link LockDriver}, which supplies the clock and the backend itself. */
 export type LockDriverSettings = Omit<LockSettings, 'clock'>;
 
-/** How the lock server behaves while it is down: it refuses at once, or it never answers. */
+/** The kind of simulated outage: `refusing` fails calls immediately, and `silent` never responds. */
 export type Outage = 'refusing' | 'silent';
 
 const FAULT_OF: Readonly<Record<Outage, Fault>> = { refusing: 'before', silent: 'hang' };
@@ -25,8 +25,9 @@ const ADVANCE = { minMs: 0, maxMs: 366 * 86_400_000 };
 const NODES_LIMIT_MS = 1_000;
 
 /**
- * A lock service for tests, with its lock server, the time, and everybody else in the hands of the test. The locks
- * are real: they exclude, expire, wait and get lost, but only when the test says so.
+ * A lock service for tests, in which the test controls the lock server, the clock and competing holders. The
+ * locks are real: they are mutually exclusive, and expiry, timeouts and lock loss happen only when the test
+ * causes them.
  *
  * @example
  * const driver = new LockDriver();
@@ -38,18 +39,18 @@ const NODES_LIMIT_MS = 1_000;
  * await refused;
  */
 export class LockDriver {
-  /** Time stands still until it is moved, here or by {@link advance}. */
+  /** The test clock. It moves only when advanced, directly or through {@link advance}. */
   readonly clock = new ManualClock();
   /** The service under test. */
   readonly locks: LockService;
-  /** What stands between the service and its lock server: counts the calls, and makes single ones fail. */
+  /** A proxy between the service and its lock server that records calls and injects faults. */
   readonly backend: FaultyBackend;
   private readonly server: DrivenBackend;
   private readonly others: Locks;
   private readonly closingTime = new ClosingTime(this.clock);
   private readonly occupied = new Map<string, Lease[]>();
 
-  /** @throws LockConfigurationError when a setting is wrong */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(settings: LockDriverSettings = {}, name?: string) {
     const server = new MemoryServer({ clock: this.clock });
     this.backend = this.server = new DrivenBackend(memory({ server }), this.clock);
@@ -62,9 +63,9 @@ export class LockDriver {
   }
 
   /**
-   * Makes somebody else hold the key until {@link free}, however much time passes.
+   * Acquires the key as another client and holds it until {@link free}, however much time passes.
    *
-   * @throws LockTimeoutError when somebody holds it already
+   * @throws LockTimeoutError if the key is already held
    */
   async occupy(key: string, options: Pick<LockOptions, 'mode' | 'permits' | 'take'> = {}): Promise<void> {
     const lease = await this.others.acquire(key, { ...options, wait: 0, reentrant: false });
@@ -72,10 +73,10 @@ export class LockDriver {
   }
 
   /**
-   * Ends what {@link occupy} began, and lets whoever waits for the key have it. Of several who occupy it together, the
-   * first who came goes.
+   * Releases a key held through {@link occupy}, so that the next waiter can acquire it. If it was occupied
+   * several times, the oldest holder is released.
    *
-   * @throws LockError when the key is not occupied
+   * @throws LockError if the key is not occupied
    */
   async free(key: string): Promise<void> {
     const [lease, ...others] = this.occupied.get(key) ?? [];
@@ -86,21 +87,25 @@ export class LockDriver {
   }
 
   /**
-   * Takes a key from whoever holds it, as if its lease had ended on the server: the holder's signal has aborted
-   * when this returns, unless the server is down.
+   * Revokes a lock as if its lease had expired on the server. The holder's signal has aborted by the time this
+   * resolves, unless the server is down.
    *
-   * @throws LockError when nobody holds it
+   * @throws LockError if the key is not held
    */
   async lose(key: string): Promise<void> {
     const evicted = await this.others.forceRelease(key);
-    if (!evicted) throw new LockError(`Nobody holds "${key}", so nobody can lose it.`, { key });
+    if (!evicted)
+      throw new LockError(`Cannot simulate the loss of "${key}" because it is not held; acquire it first.`, {
+        key,
+      });
     this.occupied.delete(key);
     await this.clock.settle();
   }
 
   /**
-   * From here on every call to the lock server fails: `refusing` at once (default), `silent` without an answer. The
-   * health of the locks is `down`, once the answer of before is older than its `maxAge`.
+   * Starts an outage in which every call to the lock server fails: immediately with `refusing` (default), or
+   * without a response with `silent`. Health checks report `down` once their cached result is older than
+   * `maxAge`.
    */
   goDown(outage: Outage = 'refusing'): void {
     this.server.outage = outage;
@@ -108,16 +113,16 @@ export class LockDriver {
     this.backend.plan = () => fault;
   }
 
-  /** Ends what {@link goDown} began. Whoever waits or renews finds out at its next try, for which time has to pass. */
+  /** Ends the outage started by {@link goDown}. Advance the clock so that waiters and renewals retry. */
   comeUp(): void {
     this.server.outage = undefined;
     this.backend.plan = [];
   }
 
   /**
-   * Lets time pass, with everything that happens meanwhile: leases are renewed or end, waits time out.
+   * Advances the clock and runs everything that becomes due: renewals, lease expiry and wait timeouts.
    *
-   * @param time milliseconds, or a text like '30s'
+   * @param time milliseconds, or a string such as '30s'
    */
   async advance(time: Duration): Promise<void> {
     await this.clock.advance(durationMs('time', time, ADVANCE));

@@ -9,20 +9,20 @@ import { passThroughLocks } from './pass-through.js';
 
 type NamedProvider = Exclude<Provider, Type>;
 
-/** What a test module of locks stands for. */
+/** Options of `LockTestingModule`. */
 export interface LockTestingOptions {
-  /** The `name` of the lock service in whose place it is. Default: the one without a name. */
+  /** The `name` of the lock service to replace. Default: the unnamed service. */
   readonly name?: string;
-  /** How leaders are elected. */
+  /** Leader election settings. */
   readonly leadership?: LeadershipSettings;
 }
 
-/** Takes the place of `LockModule` in tests: no server, no waiting, no sleeping. Global, as `LockModule` is. */
+/** Replaces `LockModule` in tests, with no server and no real waiting. Global, like `LockModule`. */
 @Module({ imports: [DrainModule] })
 export class LockTestingModule {
   /**
-   * Every lock is granted at once, to everybody: for tests of what is guarded. Decorators and interceptors run
-   * the body with a real lease, and nothing is excluded.
+   * Grants every lock immediately, for testing the guarded code itself. Decorators and interceptors run the
+   * method with a real lease, but there is no mutual exclusion.
    *
    * @example
    * const app = await Test.createTestingModule({
@@ -36,10 +36,10 @@ export class LockTestingModule {
   }
 
   /**
-   * Real locks in the hands of the test: for tests of what happens when a key is busy, a lock is lost or the
-   * server is down. The {@link LockDriver} does all that; it is a provider of the same module.
+   * Provides real locks under the test's control, for testing contention, lock loss and server outages. Control
+   * them through the {@link LockDriver}, which this module also provides.
    *
-   * @throws LockConfigurationError at once, when a setting is wrong
+   * @throws LockConfigurationError synchronously if a setting is invalid
    *
    * @example
    * const app = await Test.createTestingModule({ imports: [LockTestingModule.driven()], providers: [Orders] }).compile();
@@ -76,7 +76,10 @@ function moduleOf(
   };
 }
 
-/** The injection token of the driver of a lock service: the class `LockDriver`, or for one with a name a symbol. */
+/**
+ * Returns the injection token of a lock service's driver: the `LockDriver` class, or a symbol for a named
+ * service.
+ */
 export function lockDriverToken(name?: string): InjectionToken<LockDriver> {
   return name === undefined ? LockDriver : Symbol.for(`nestjs-interlock.driver:${checkName(name)}`);
 }

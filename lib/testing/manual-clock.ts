@@ -11,10 +11,10 @@ interface PendingTimer extends Timer {
 }
 
 /**
- * A clock that stands still until a test moves it, so that a lease of a day expires in a microsecond.
+ * A clock that moves only when the test advances it, so long leases can expire without real waiting.
  *
- * Timers fire in the order of their time, one at a time; between two of them everything that waits for promises
- * gets to run, as it would in real time.
+ * Timers fire one at a time, in order of their due time. Pending promise callbacks run between timers, as they
+ * would in real time.
  *
  * @example
  * const clock = new ManualClock();
@@ -22,11 +22,11 @@ interface PendingTimer extends Timer {
  * await clock.advance(30_000);
  */
 export class ManualClock implements Clock {
-  /** In the order in which they were set. */
+  /** In creation order. */
   private readonly timers = new Set<PendingTimer>();
   private nowMs: number;
 
-  /** @param startMs what the clock reads at first; default 0 */
+  /** @param startMs the initial time; default 0 */
   constructor(startMs = 0) {
     this.nowMs = startMs;
   }
@@ -35,12 +35,15 @@ export class ManualClock implements Clock {
     return this.nowMs;
   }
 
-  /** How many timers are set and have neither fired nor been cleared; zero when nothing was left behind. */
+  /** The number of timers that have neither fired nor been cleared. Use it to detect leaks. */
   get pendingTimers(): number {
     return this.timers.size;
   }
 
-  /** A delay that is not positive fires by itself in the next turn of the event loop; others wait for the clock. */
+  /**
+   * Sets a timer. A delay of 0 or less fires on the next event-loop tick; other timers fire when the clock is
+   * advanced.
+   */
   setTimer(callback: () => void, delayMs: number): Timer {
     const timer: PendingTimer = {
       callback,
@@ -53,18 +56,20 @@ export class ManualClock implements Clock {
   }
 
   /**
-   * Moves the time on by `ms`, firing what comes due on the way, and returns when all has settled.
+   * Advances the clock by `ms`, fires the timers that become due, and resolves once pending callbacks have run.
    *
-   * @throws RangeError when `ms` is negative or no number; whatever a timer's callback throws
+   * @throws RangeError if `ms` is negative or not a finite number
+   * @throws any error thrown by a timer callback
    */
   async advance(ms: number): Promise<void> {
     await this.jumpTo(this.nowMs + check(ms));
   }
 
   /**
-   * Like {@link advance}, to a point in time.
+   * Like {@link advance}, to an absolute time.
    *
-   * @throws RangeError when that lies in the past; whatever a timer's callback throws
+   * @throws RangeError if that time is in the past
+   * @throws any error thrown by a timer callback
    */
   async jumpTo(ms: number): Promise<void> {
     check(ms - this.nowMs);
@@ -78,16 +83,16 @@ export class ManualClock implements Clock {
   }
 
   /**
-   * Moves the time on without firing anything, as if the event loop had been blocked for that long. What came due
-   * meanwhile fires at the next {@link advance}, of 0 for example.
+   * Advances the clock without firing timers, as if the event loop had been blocked. Overdue timers fire at the
+   * next {@link advance}, such as `advance(0)`.
    *
-   * @throws RangeError when `ms` is negative or no number
+   * @throws RangeError if `ms` is negative or not a finite number
    */
   skip(ms: number): void {
     this.nowMs += check(ms);
   }
 
-  /** Lets everything run that waits for promises, immediates and timers without delay. The time stands still. */
+  /** Runs pending promise callbacks, immediates and zero-delay timers without advancing the clock. */
   async settle(): Promise<void> {
     for (let turn = 0; turn < SETTLING_TURNS; turn++) {
       await new Promise<void>((resolve) => {
@@ -111,5 +116,7 @@ export class ManualClock implements Clock {
 
 function check(ms: number): number {
   if (ms >= 0 && ms < Infinity) return ms;
-  throw new RangeError(`A clock cannot be moved by ${ms} ms; give a number of milliseconds from 0 on.`);
+  throw new RangeError(
+    `A clock cannot be moved by ${ms} ms; expected a finite, non-negative number of milliseconds.`,
+  );
 }

@@ -6,8 +6,9 @@ import { ClosingTime } from './closing-time.js';
 import { ManualClock } from './manual-clock.js';
 
 /**
- * A lock service that grants every lock at once, to everybody, without a server: guarded methods run, and
- * `currentLease()` is a lease that lasts, but nothing is excluded. It takes the place of an application's own one.
+ * Creates a replacement for the application's lock service that grants every lock immediately, without a
+ * server. Guarded methods run and `currentLease()` returns a lease that stays valid, but there is no mutual
+ * exclusion.
  *
  * @example
  * Test.createTestingModule({ imports: [AppModule] })

@@ -6,13 +6,14 @@ import { lockServiceToken } from '../locks/lock.tokens.js';
 import { passThroughLocks } from './pass-through.js';
 
 /**
- * Hands a lock service to an instance that was made by `new`, as Nest does to those that it makes, so that its
+ * Injects a lock service into an instance created with `new`, as Nest does for its providers, so that its
  * `@Locked` methods can be called in a plain unit test.
  *
  * @param locks default: {@link passThroughLocks}
- * @param name the `locks` option of the decorators that are to use it; default: those without one
+ * @param name the `locks` option of the decorators that should use the service; default: decorators without
+ *   that option
  * @returns the instance
- * @throws LockConfigurationError when no method of the instance would use it
+ * @throws LockConfigurationError if no method of the instance would use the service
  *
  * @example
  * const orders = provideLocks(new Orders(repository));
@@ -26,18 +27,18 @@ export function provideLocks<T extends object>(
   const token = lockServiceToken(name);
   if (typeof instance !== 'object' || instance === null) {
     throw new LockConfigurationError(
-      `provideLocks was given ${show(instance)}; give the instance whose methods are guarded.`,
+      `provideLocks was given ${show(instance)}; expected an instance with guarded methods.`,
     );
   }
   if (!(locks as Partial<LockService> | null)?.[RUNNER]) {
     throw new LockConfigurationError(
-      `provideLocks was given ${show(locks)} as locks; give a LockService, like passThroughLocks() or that of a LockDriver.`,
+      `provideLocks was given ${show(locks)} as locks; expected a LockService, such as passThroughLocks() or LockDriver.locks.`,
     );
   }
   if (!(token in instance)) {
-    const whose = name === undefined ? 'without the option locks' : `with { locks: '${name}' }`;
+    const whose = name === undefined ? 'without the locks option' : `with { locks: '${name}' }`;
     throw new LockConfigurationError(
-      `${instance.constructor.name} has no method that is guarded by @Locked ${whose}, so it has no use for these locks; correct the name, or leave it out.`,
+      `${instance.constructor.name} has no @Locked method ${whose}, so it would not use this lock service. Correct or omit the name passed to provideLocks.`,
     );
   }
   setService(instance, token, locks);

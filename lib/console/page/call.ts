@@ -7,10 +7,11 @@ const STEP_LIMIT_MS = 30_000;
 export class CallError extends Error {}
 
 function reasonOf(status: number): string {
-  if (status === 401) return 'You are not signed in, or no longer. Sign in, and load this page again.';
-  if (status === 403) return 'You may not see this console.';
-  if (status === 404) return 'The console is not there any more.';
-  return `The console answers with an error (${status}).`;
+  if (status === 401)
+    return 'You are not signed in, or your session has expired. Sign in and reload this page.';
+  if (status === 403) return 'You do not have access to this console.';
+  if (status === 404) return 'The console was not found at this address.';
+  return `The console returned an error (${status}).`;
 }
 
 async function read<T>(address: string): Promise<T> {
@@ -19,16 +20,13 @@ async function read<T>(address: string): Promise<T> {
     cache: 'no-store',
     signal: AbortSignal.timeout(LIMIT_MS),
   }).catch((cause: unknown) => {
-    throw new CallError('The console does not answer.', { cause });
+    throw new CallError('The console is not responding.', { cause });
   });
   if (!response.ok) throw new CallError(reasonOf(response.status));
   try {
     return (await response.json()) as T;
   } catch (cause) {
-    throw new CallError(
-      'Something else answers in place of the console, perhaps a page to sign in at. Load this page again.',
-      { cause },
-    );
+    throw new CallError('Unexpected response, possibly from a sign-in page. Reload this page.', { cause });
   }
 }
 
@@ -61,16 +59,16 @@ export async function act(action: ConsoleAction): Promise<ConsoleAnswer> {
   } catch {
     return {
       done: false,
-      says: 'No answer came. It may have been done, or not: look before you try again.',
+      says: 'No response, so the outcome is unknown. Check the current state before retrying.',
     };
   }
   const answer = (await response.json().catch(() => undefined)) as Partial<ConsoleAnswer> | undefined;
   if (typeof answer?.says === 'string')
     return { done: response.ok && answer.done === true, says: answer.says };
   if (response.status === 401 || response.status === 403)
-    return { done: false, says: 'You may not do this.' };
+    return { done: false, says: 'You do not have permission to do this.' };
   return {
     done: false,
-    says: `The console answers with an error (${response.status}). Look before you try again.`,
+    says: `The console returned an error (${response.status}). Check the current state before retrying.`,
   };
 }

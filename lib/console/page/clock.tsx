@@ -73,5 +73,5 @@ export function Since({ atMs }: TimeProps): JSX.Element {
 export function Until({ atMs }: TimeProps): JSX.Element {
   const leftMs = atMs - useNowMs();
   const says = leftMs > 0 ? `in ${span(leftMs)}` : 'now';
-  return <Time atMs={atMs} says={leftMs < -LATE_MS ? `due for ${span(-leftMs)}` : says} />;
+  return <Time atMs={atMs} says={leftMs < -LATE_MS ? `overdue by ${span(-leftMs)}` : says} />;
 }

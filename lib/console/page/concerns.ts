@@ -18,21 +18,21 @@ function* concernsIn(state: ConsoleState): Generator<Concern> {
     yield { part: 'replicas', says: 'No replica is alive' };
   else
     for (const { replica, isAlive } of replicas ?? [])
-      if (!isAlive) yield { part: 'replicas', says: `${replica} is not heard of any more` };
+      if (!isAlive) yield { part: 'replicas', says: `${replica} stopped sending heartbeats` };
   for (const { node, isUp } of servers)
-    if (!isUp) yield { part: 'servers', says: `The server ${node} does not answer` };
+    if (!isUp) yield { part: 'servers', says: `The server ${node} is not responding` };
   for (const { job, runs, paused } of jobs) {
     const last = runs.findLast(({ outcome }) => outcome !== 'running' && outcome !== 'skipped');
-    if (!paused && last && hasFailed(last)) yield { part: 'jobs', says: `${job} failed the last time` };
+    if (!paused && last && hasFailed(last)) yield { part: 'jobs', says: `${job} failed on its last run` };
   }
   for (const { group, leader, candidates } of leaders)
-    if (leader === undefined && candidates > 0) yield { part: 'leaders', says: `Nobody leads ${group}` };
+    if (leader === undefined && candidates > 0) yield { part: 'leaders', says: `${group} has no leader` };
   for (const { group, replicas: owners } of shards) {
     const free = owners.filter((owner) => owner === null).length;
     if (free > 0)
       yield {
         part: 'shards',
-        says: `${count(free, 'shard')} of ${group} ${free === 1 ? 'has' : 'have'} nobody`,
+        says: `${count(free, 'shard')} of ${group} ${free === 1 ? 'has' : 'have'} no owner`,
       };
   }
   for (const { queue, dead } of queues)

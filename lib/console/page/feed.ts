@@ -39,7 +39,7 @@ export class Feed {
       },
       (error: unknown) => {
         if (attempt !== this.attempt) return;
-        this.lose(error instanceof CallError ? error.message : 'The console does not answer.');
+        this.lose(error instanceof CallError ? error.message : 'The console is not responding.');
       },
     );
   }

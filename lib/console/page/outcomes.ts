@@ -3,11 +3,13 @@ import type { RunRow } from '../state.js';
 const FAILURES: ReadonlySet<string> = new Set(['failed', 'timed-out', 'died']);
 
 const WORDS: Readonly<Record<string, string>> = {
-  running: 'runs',
-  'timed-out': 'took too long',
-  died: 'its replica died',
-  missed: 'did not run',
-  skipped: 'was left out',
+  done: 'Succeeded',
+  failed: 'Failed',
+  running: 'Running',
+  'timed-out': 'Timed out',
+  died: 'Replica died',
+  missed: 'Missed',
+  skipped: 'Skipped',
 };
 
 export function hasFailed({ outcome }: RunRow): boolean {

@@ -7,7 +7,7 @@ const INTERVAL = /^every (\d+) ms$/;
 export function scheduleInWords(pattern: string): string | undefined {
   const [, everyMs] = INTERVAL.exec(pattern) ?? [];
   if (everyMs !== undefined) return `Every ${took(Number(everyMs))}`;
-  if (pattern === 'once') return 'Once, after the start';
+  if (pattern === 'once') return 'Once, after startup';
   try {
     return cronstrue.toString(pattern, { use24HourTimeFormat: true });
   } catch {

@@ -72,9 +72,9 @@ export function StepDialog({ action, onClose }: DialogProps): JSX.Element {
           </button>
         ) : (
           <>
-            <button disabled={isSent}>Leave it</button>
+            <button disabled={isSent}>Dismiss</button>
             <button type="button" class="main" disabled={isSent} onClick={() => void send()}>
-              {isSent ? 'One moment …' : button}
+              {isSent ? 'Working…' : button}
             </button>
           </>
         )}

@@ -16,64 +16,64 @@ export function questionOf(action: ConsoleAction): Question {
       return {
         title: 'Release this lock?',
         what: action.key,
-        says: 'It is taken from whoever holds it, and the next in line gets it. The holder hears that it lost the lock; what it does at the moment may go on for a while.',
-        button: 'Release it',
+        says: 'The lock is force-released and the next waiter acquires it. The current holder is notified, but its work in progress may continue for a while.',
+        button: 'Release lock',
       };
     case 'resign-leader':
       return {
         title: 'Change the leader of this group?',
         what: action.group,
-        says: 'Its leader loses its place, and the next one that stands by takes over, with a new term. If there is none, the same one may lead again.',
-        button: 'Change the leader',
+        says: 'The leader is deposed and the next standby takes over with a new term. Without a standby, the same replica may be elected again.',
+        button: 'Change leader',
       };
     case 'trigger-job':
       return {
         title: 'Run this job now?',
         what: action.job,
-        says: 'One replica runs it once, also while it is paused. Its schedule stays as it is.',
-        button: 'Run it now',
+        says: 'One replica runs the job once, even if it is paused. The schedule does not change.',
+        button: 'Run job',
       };
     case 'pause-job':
       return {
         title: 'Pause this job?',
         what: action.job,
-        says: 'No replica begins a run until somebody resumes it, not even after a deployment. A run that goes on may end.',
-        button: 'Pause it',
+        says: 'No scheduled runs start until the job is resumed, even after a deployment. A run in progress can finish.',
+        button: 'Pause',
       };
     case 'resume-job':
       return {
         title: 'Resume this job?',
         what: action.job,
-        says: 'It runs again from its next date on. What it left out meanwhile is not made up for.',
-        button: 'Resume it',
+        says: 'The job runs again at its next scheduled time. Runs skipped while it was paused are not caught up.',
+        button: 'Resume',
       };
     case 'cancel-run':
       return {
         title: 'Cancel this run?',
         what: action.run,
-        says: 'Its replica is told to stop. It counts as running until it has ended.',
-        button: 'Cancel the run',
+        says: 'The run is signalled to abort. It is shown as running until it ends.',
+        button: 'Cancel run',
       };
     case 'redrive-queue':
       return {
-        title: 'Put the dead letters back?',
+        title: 'Redrive the dead letters?',
         what: action.queue,
         says: 'All dead letters of this queue are delivered again, as if they were new.',
-        button: 'Put them back',
+        button: 'Redrive',
       };
     case 'pause-queue':
       return {
         title: 'Pause this queue?',
         what: action.queue,
-        says: 'Nobody gets a message until somebody resumes it. New ones are kept, and what is being worked on may end.',
-        button: 'Pause it',
+        says: 'No messages are delivered until the queue is resumed. New messages are still accepted, and those in flight can finish.',
+        button: 'Pause',
       };
     case 'resume-queue':
       return {
         title: 'Resume this queue?',
         what: action.queue,
-        says: 'Its messages are delivered again, from now on.',
-        button: 'Resume it',
+        says: 'Message delivery resumes immediately.',
+        button: 'Resume',
       };
   }
 }

@@ -24,7 +24,7 @@ export function Text({ text, limit = LIMIT }: TextProps): JSX.Element {
       type="button"
       class="text cut"
       aria-expanded={isWhole}
-      title={isWhole ? 'Show less' : 'Show all of it'}
+      title={isWhole ? 'Show less' : 'Show full text'}
       onClick={() => setWhole(!isWhole)}
     >
       <bdi>{isWhole ? text : cut}</bdi>

@@ -9,7 +9,7 @@ function Countdown({ toMs }: { readonly toMs: number }): JSX.Element {
     return () => clearInterval(timer);
   }, []);
   const seconds = Math.ceil((toMs - Date.now()) / 1_000);
-  return <span aria-hidden="true">{seconds > 0 ? `Again in ${seconds} s.` : 'Trying again …'}</span>;
+  return <span aria-hidden="true">{seconds > 0 ? `Retrying in ${seconds} s.` : 'Retrying…'}</span>;
 }
 
 interface WireProps {
@@ -21,14 +21,12 @@ interface WireProps {
 export function Wire({ link, onRetry }: WireProps): JSX.Element {
   return (
     <div class={`wire ${link.is}`}>
-      <span role="status">
-        {link.is === 'lost' ? link.why : link.is === 'live' ? 'live' : 'connecting …'}
-      </span>
+      <span role="status">{link.is === 'lost' ? link.why : link.is === 'live' ? 'live' : 'connecting…'}</span>
       {link.is === 'lost' && (
         <>
           <Countdown toMs={link.againAtMs} />
           <button type="button" onClick={onRetry}>
-            Now
+            Retry now
           </button>
         </>
       )}

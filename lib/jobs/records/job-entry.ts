@@ -2,8 +2,8 @@
 export type JobCause = 'cron' | 'manual' | 'retry' | 'misfire' | 'after';
 
 /**
- * What became of a run. `died`: nothing was heard of its replica any more. `skipped`: it was left out, because something
- * was in the way. `missed`: it was due, and no replica ran it.
+ * The outcome of a run. `died`: its replica stopped sending heartbeats. `skipped`: something, such as a held
+ * lock, prevented it from starting. `missed`: it was due, but no replica ran it.
  */
 export type JobOutcome = 'running' | 'done' | 'failed' | 'skipped' | 'timed-out' | 'died' | 'missed';
 

@@ -6,47 +6,47 @@ import { runId, type JobState, type RunNote } from './job-state.js';
 import { Ledger } from './ledger.js';
 import type { ReplicaState } from './replica-state.js';
 
-/** One run of a job, or a tick that had none. */
+/** One run of a job, or a tick that was not run. */
 export interface JobRecord {
-  /** What `cancel` takes. */
+  /** The run id, as accepted by `cancel`. */
   readonly id: string;
   readonly job: string;
-  /** The time that it was for: that of the schedule, however late it began. */
+  /** The scheduled time, regardless of when the run started. */
   readonly tick: Date;
   readonly cause: JobCause;
-  /** From 1 on. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
-  /** Who ran it; '' when nobody did. The part behind `~` is another one after each start of a process. */
+  /** The replica that ran it, or '' if none did. The suffix after `~` changes with each process start. */
   readonly replica: string;
   readonly startedAt: Date;
   /** Undefined while it runs. */
   readonly endedAt: Date | undefined;
   readonly outcome: JobOutcome;
-  /** What it failed with, or why it did not run. */
+  /** The error message, or the reason it did not run. */
   readonly error: string | undefined;
-  /** Who asked for a run by hand. */
+  /** The user who triggered a manual run. */
   readonly by: string | undefined;
-  /** Who cancelled it; it may go on until it looks at its signal. */
+  /** The user who cancelled the run. It may continue until it checks its abort signal. */
   readonly cancelledBy: string | undefined;
 }
 
-/** A job as its replicas know it. */
+/** A job as registered by its replicas. */
 export interface JobInfo {
   readonly job: string;
-  /** Of a cron job; else `every 5000 ms` or `once`. */
+  /** The cron expression; for other jobs, a string such as `every 5000 ms` or `once`. */
   readonly pattern: string;
-  /** Undefined for that of the machines. */
+  /** Undefined if the job uses the system time zone. */
   readonly timeZone: string | undefined;
-  /** Undefined for what is no cron job. One that is past is due, and nobody has begun it yet. */
+  /** Undefined for non-cron jobs. A time in the past means that the tick is due and has not started yet. */
   readonly nextTick: Date | undefined;
   readonly paused: boolean;
   readonly pausedBy: string | undefined;
-  /** Those that live and have the job. */
+  /** The live replicas that have the job. */
   readonly replicas: readonly string[];
   readonly last: JobRecord | undefined;
 }
 
-/** Who does something, for the record. */
+/** Identifies the user behind an admin action in the job records. */
 export interface JobActor {
   /** 1 to 100 characters. Default: the `identity` of this replica. */
   readonly by?: string;
@@ -84,7 +84,7 @@ export class JobRecords {
     const { limit = 20 } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > MOST_RUNS)
       throw new LockConfigurationError(
-        `limit is ${show(limit)}; give a whole number from 1 to ${MOST_RUNS}.`,
+        `limit is ${show(limit)}; expected an integer from 1 to ${MOST_RUNS}.`,
       );
     const state = await this.known(job);
     const { nowMs, replicas } = this.ledger;
@@ -124,7 +124,7 @@ export class JobRecords {
     const job = typeof id === 'string' ? /^(.+)@\d{4,6}-\d\d-\d\dT/s.exec(id)?.[1] : undefined;
     if (job === undefined)
       throw new LockConfigurationError(
-        `${show(id)} is the id of no run; take that of JobService.runs, like 'Reports.nightly@2026-12-20T03:00:00Z'.`,
+        `${show(id)} is not a run id; use an id from JobService.runs, such as 'Reports.nightly@2026-12-20T03:00:00Z'.`,
       );
     const state = await this.known(job);
     const isOpen = state.order(id) !== undefined || state.run(id)?.outcome === undefined;
@@ -136,19 +136,21 @@ export class JobRecords {
   /** @throws LockError when no replica has ever had such a job */
   private async known(job: string): Promise<JobState> {
     if (typeof job !== 'string' || job === '')
-      throw new LockConfigurationError(`The job is ${show(job)}; give its name, like 'Reports.nightly'.`);
+      throw new LockConfigurationError(
+        `The job name is ${show(job)}; expected a string such as 'Reports.nightly'.`,
+      );
     const state = await this.ledger.read(job);
     if (state.seen.plan) return state;
-    throw new LockError(
-      `No replica has a job ${quote(job)}, nor had one; JobService.list says which there are.`,
-    );
+    throw new LockError(`No replica has registered the job ${quote(job)}; use a name from JobService.list.`);
   }
 
   private actorOf(actor: JobActor): string {
     refuseUnknown('option', actor, ACTOR);
     const { by = this.access.settings.identity } = actor;
     if (typeof by === 'string' && by.length > 0 && by.length <= LONGEST_ACTOR) return by;
-    throw new LockConfigurationError(`by is ${show(by)}; give a name of 1 to ${LONGEST_ACTOR} characters.`);
+    throw new LockConfigurationError(
+      `by is ${show(by)}; expected a name of 1 to ${LONGEST_ACTOR} characters.`,
+    );
   }
 }
 

@@ -162,7 +162,7 @@ export class JobState {
     const next = nextAttempt(run);
     if (this.run(next.id)) {
       // somebody else does it again by now, and that counts
-      return this.change(run, { error: `${run.error ?? ''} It said "${outcome}" later.`.trim() });
+      return this.change(run, { error: `${run.error ?? ''} It later reported "${outcome}".`.trim() });
     }
     this.facts.orders = this.facts.orders.filter((order) => order.id !== next.id);
     const { error: _, ...rest } = run;
@@ -188,7 +188,7 @@ export class JobState {
   private bury(atMs: number, { id, by, retryInMs }: Entry<'died'>): void {
     const run = this.run(id);
     if (!run || run.outcome !== undefined) return;
-    const error = `Its replica was not heard of any more, as ${nameOf(by)} found.`;
+    const error = `Its replica stopped sending heartbeats (detected by ${nameOf(by)}).`;
     this.replace(run, { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by });
     this.noteParts(run, 'died', retryInMs !== undefined);
     if (retryInMs !== undefined) this.facts.orders.push({ ...nextAttempt(run), dueMs: atMs + retryInMs });
@@ -208,9 +208,9 @@ export class JobState {
     }
     const id = runId(job, latestMs);
     if (lost === 0 || this.run(id)) return;
-    const since = firstMs === undefined ? '' : `, from ${dateOf(firstMs)} on`;
+    const since = firstMs === undefined ? '' : `, starting at ${dateOf(firstMs)}`;
     const others =
-      lost === 1 ? '' : `, nor ${lost === 2 ? 'the one' : `the ${lost - 1} ticks`} before it${since}`;
+      lost === 1 ? '' : ` or ${lost === 2 ? 'the one' : `the ${lost - 1} ticks`} before it${since}`;
     const error = `No replica ran it${others}.`;
     const note = {
       id,
@@ -235,7 +235,7 @@ export class JobState {
       if (facts.paused) return;
       this.account(order.tickMs, nextMs);
       for (const older of facts.orders)
-        if (older.cause === order.cause) this.leaveOut(atMs, older, 'The next tick came first.');
+        if (older.cause === order.cause) this.leaveOut(atMs, older, 'Superseded by the next tick.');
     }
     facts.orders.push({ ...order, dueMs: atMs });
   }

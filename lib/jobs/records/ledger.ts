@@ -48,7 +48,7 @@ export class Ledger {
    */
   open(): Promise<Journal> {
     this.opening ??= this.access
-      .link('Records of jobs', JOURNAL_KINDS)
+      .link('Job records', JOURNAL_KINDS)
       .then((link) => journalAt(link, this.access.settings.prefix));
     this.opening.catch(() => (this.opening = undefined));
     return this.opening;
@@ -87,23 +87,23 @@ export class Ledger {
   /** Tells that a replica lives, or is gone, and hears what is new about some jobs. */
   async tell(entry: ReplicaEntry, jobs: readonly string[]): Promise<void> {
     const marks = jobs.map((job) => this.knownOf(job).mark);
-    await this.exchange('tell which replicas live', postOf(this.fleet, entry), marks);
+    await this.exchange('exchange replica heartbeats', postOf(this.fleet, entry), marks);
   }
 
   /** Hears all that there is; of jobs and replicas that nobody here has, too. */
   async readAll(): Promise<void> {
-    await this.exchange('read the records of jobs', undefined, 'all');
+    await this.exchange('read the job records', undefined, 'all');
   }
 
   /** Hears what is new of the jobs and replicas that are known here, which costs the server less. */
   async readNews(): Promise<void> {
     const marks = [...this.jobs.values(), this.fleet].map(({ mark }) => mark);
-    await this.exchange('read the records of jobs', undefined, marks);
+    await this.exchange('read the job records', undefined, marks);
   }
 
   async read(job: string): Promise<JobState> {
     const known = this.knownOf(job);
-    await this.exchange('read the records of jobs', undefined, [known.mark, this.fleet.mark]);
+    await this.exchange('read the job records', undefined, [known.mark, this.fleet.mark]);
     return known.state;
   }
 

@@ -98,9 +98,9 @@ export class Recorder {
       });
       if (waits) {
         this.listener?.changed(job);
-        return { why: waits.seen.paused ? 'the job is paused' : `it begins after ${after}` };
+        return { why: waits.seen.paused ? 'the job is paused' : `it is waiting for ${after}` };
       }
-      return { why: `it begins after ${after}, and the lock server does not say whether that is done` };
+      return { why: `it depends on ${after}, whose status could not be read from the lock server` };
     }
     const begun = await this.begin(job, order, call);
     if ('why' in begun) return begun;
@@ -169,7 +169,7 @@ export class Recorder {
     const run = state?.run(order.id);
     if (run) return { why: `it has been run by ${nameOf(run.replica)}` };
     // what was asked for waits until somebody knows who runs it
-    return order.cause === 'cron' ? { order, isNoted: false } : { why: 'nobody asks for it any more' };
+    return order.cause === 'cron' ? { order, isNoted: false } : { why: 'the run is no longer requested' };
   }
 
   private async carryOut<T>(job: KnownJob, { order, isNoted }: Begun, work: () => Promise<T>): Promise<T> {
@@ -243,7 +243,7 @@ export class Recorder {
     } catch (error) {
       this.isAway = true;
       this.runner.warn(
-        `The record of ${job.name} cannot be written, and is made up for later; jobs run all the same: ${errorMessage(error)}`,
+        `Could not write the job record of ${job.name}; jobs keep running and the record will be written later: ${errorMessage(error)}`,
         error,
       );
       return undefined;

@@ -19,7 +19,7 @@ export class RedisJournal implements Journal {
     const marks = [...(post ? [post.known] : []), ...(wanted === 'all' ? [] : wanted)];
     const known = marks.flatMap(({ log, no, length }) => [log, String(no), String(length)]);
     const [nowMs, ...parts] = (await this.link.run({
-      what: post ? 'record a job' : 'read the records of jobs',
+      what: post ? 'record a job' : 'read the job records',
       script: scripts.exchange,
       keys: [this.key],
       given: [String(KEPT_MS), ...added, ...(wanted === 'all' ? ['*'] : known)],

@@ -76,7 +76,8 @@ export class SqlJournal implements Journal {
     const text = tableText(this.table, JOBS, this.link.kind);
     for (let attempt = 1; !this.isMade; attempt++) {
       try {
-        if (this.link.creates) await this.link.ask({ what: 'make the table of jobs', text, values: [] });
+        if (this.link.creates)
+          await this.link.ask({ what: 'create the job records table', text, values: [] });
         this.isMade = this.link.creates;
       } catch {
         // somebody else may be making it
@@ -84,7 +85,7 @@ export class SqlJournal implements Journal {
       if (this.isMade || (this.link.creates && attempt < TRIES)) continue;
       const why = refusal.said ?? refusal.message;
       throw new BackendError(
-        `jobs run, but have no records: ${why}. Have this run once, or give LockModule { records: false }: ${text}`,
+        `jobs run but are not recorded: ${why}. Pass { records: false } to LockModule, or run this SQL once: ${text}`,
         'denied',
         { cause: refusal, said: refusal.said },
       );
@@ -96,10 +97,10 @@ export class SqlJournal implements Journal {
     const { prefix } = this;
     const values = { prefix, known, ...(post && valuesOf(post)) };
     const read = `SELECT ${now} UNION ALL SELECT ${PAGE} FROM ${this.table} WHERE prefix = :prefix AND ${IS_NEWS}`;
-    if (!post) return this.ask('read the records of jobs', read, values);
+    if (!post) return this.ask('read the job records', read, values);
     if (!returns) {
       await this.ask('record a job', this.adding, values);
-      return this.ask('read the records of jobs', read, values);
+      return this.ask('read the job records', read, values);
     }
     // what was there when the statement began is read of the others, so the changed log comes from the change
     const text = `WITH added AS (${this.adding} RETURNING name, nth, base, tail) ${read} AND name <> :name UNION ALL SELECT ${PAGE} FROM added`;

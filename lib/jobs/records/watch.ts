@@ -111,7 +111,7 @@ export class Watch {
   /** A server that refuses will do so for a while: whoever looks after it has to change something. */
   private despair(error: unknown): number {
     this.recorder.isAway = true;
-    this.warn('The jobs', error);
+    this.warn('the jobs', error);
     if (isOutage(error)) return LOOK_MS;
     const pauseMs = this.refusedPauseMs;
     this.refusedPauseMs = Math.min(2 * pauseMs, REFUSED_PAUSE.longestMs);
@@ -120,7 +120,7 @@ export class Watch {
 
   /** An outage has its own line in the log; anything else is told once. */
   private warn(what: string, error: unknown): void {
-    const message = `${what} cannot be looked after, which is repeated: ${errorMessage(error)}`;
+    const message = `Could not monitor ${what}; retrying: ${errorMessage(error)}`;
     const isAway = isOutage(error);
     if (!isAway && this.told.has(message)) return;
     if (this.told.size >= MOST_TOLD) this.told.clear();
@@ -279,13 +279,13 @@ export class Watch {
     const { ledger } = this.recorder;
     if (!job.isMine() || (ledger.job(job.name).seen.paused && order.cause !== 'manual')) return;
     if (job.refusal !== undefined)
-      return void this.recorder.drop(job, order, `It cannot be asked for: ${job.refusal}.`);
+      return void this.recorder.drop(job, order, `It cannot be triggered: ${job.refusal}.`);
     const { after } = job.policy;
     const standing =
       order.cause === 'after' && after !== undefined ? standingOf(ledger.job(after), order.tickMs) : 'done';
     if (standing === 'open') return;
     if (standing === 'done') return void runner.work.run(() => this.recorder.take(job, order));
-    const why = `It begins after ${after}, which was not done.`;
+    const why = `It depends on ${after}, which did not complete.`;
     void this.recorder.drop(job, order, why);
   }
 }

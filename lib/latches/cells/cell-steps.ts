@@ -24,7 +24,7 @@ export class CellSteps implements Steps {
   }
 
   lookAtLatch(key: string, topic: string): Promise<LatchState | undefined> {
-    return this.cells.change('look at the latch', `latch:${key}`, lookAtLatch(this.cells.earOf(topic)));
+    return this.cells.change('read the latch', `latch:${key}`, lookAtLatch(this.cells.earOf(topic)));
   }
 
   arrive(key: string, arrival: Arrival, topic: string): Promise<Standing> {

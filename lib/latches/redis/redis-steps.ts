@@ -119,7 +119,7 @@ export class RedisSteps implements Steps {
 const WORDS: Readonly<Record<keyof typeof SCRIPTS, string>> = {
   openLatch: 'open the latch',
   countDown: 'count down the latch',
-  lookAtLatch: 'look at the latch',
+  lookAtLatch: 'read the latch',
   arrive: 'arrive at the barrier',
   leave: 'leave the barrier',
   reset: 'reset the barrier',

@@ -101,7 +101,7 @@ export class CellTable {
   /** Never rejects: the next one will do. */
   private async sweep(): Promise<void> {
     const { link, table } = this;
-    const what = 'sweep the cells';
+    const what = 'delete expired latches and barriers';
     const isOver = `expires < ${this.now}`;
     // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
     const text = `SELECT name FROM ${table} WHERE ${isOver} LIMIT ${SWEPT_EVERY}`;

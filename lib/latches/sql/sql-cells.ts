@@ -110,7 +110,10 @@ export class SqlCells implements Cells {
       }
       await pause(this.clock, Math.random() * LONGEST_PAUSE_MS);
     }
-    throw new BackendError(`others were faster ${TRIES} times (${what}); nothing was done`, 'denied');
+    throw new BackendError(
+      `could not ${what}: ${TRIES} attempts conflicted with concurrent updates; nothing was changed`,
+      'denied',
+    );
   }
 
   /** Never rejects: who hears nothing asks. */
@@ -122,6 +125,6 @@ export class SqlCells implements Cells {
     const text = `SELECT CASE WHEN pg_notify(split_part(ear, '|', 1), substr(ear, strpos(ear, '|') + 1) || $2) IS NULL THEN '' ELSE '' END
       FROM regexp_split_to_table($1, ' ') AS ear`;
     const values = [others.join(' '), ` ${version}`];
-    await this.link.ask({ what: 'tell those who wait', text, values }).catch(() => undefined);
+    await this.link.ask({ what: 'notify waiters', text, values }).catch(() => undefined);
   }
 }

@@ -21,7 +21,10 @@ export class Steps {
     const done = this.latest.get(sender);
     if (done?.number === number) return done.answer as T;
     if (done && done.number > number)
-      throw new BackendError('The memory server did not do it: a later step was done before.', 'denied');
+      throw new BackendError(
+        'The memory server rejected an out-of-order request: a newer one was already applied.',
+        'denied',
+      );
     const answer = step();
     // the one that was silent for longest is the first
     this.latest.delete(sender);

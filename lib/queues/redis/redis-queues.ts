@@ -90,7 +90,7 @@ export class RedisQueues implements QueueStore {
     ];
     for (const { how, id, fence, delayMs, reason } of endings)
       given.push(how, id, fence, how === 'nack' ? String(delayMs) : encodeURIComponent(reason));
-    const what = `${take > 0 ? 'take from' : 'end a delivery of'} the queue ${name}`;
+    const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
     const reply = await this.run(what, serveScript, name, given, endings.length > 0);
     refuseLate(reply);
     return servedBy(reply as readonly string[]);
@@ -104,7 +104,7 @@ export class RedisQueues implements QueueStore {
       fence,
       String(visibilityMs),
     ]);
-    const step = { what: 'prolong deliveries', script: keepScript, given };
+    const step = { what: 'renew visibility timeouts', script: keepScript, given };
     const answer = await this.link.run({ ...step, keys: queues.flatMap((queue) => this.keysOf(queue)) });
     return Array.from(String(answer), (sign) => (sign === '1' ? 'renewed' : 'gone'));
   }
@@ -119,7 +119,7 @@ export class RedisQueues implements QueueStore {
   }
 
   async count(queue: string): Promise<QueueCounts> {
-    const reply = await this.run(`look at the queue ${queue}`, countScript, queue, []);
+    const reply = await this.run(`inspect the queue ${queue}`, countScript, queue, []);
     const facts = reply as readonly unknown[];
     const [inside = 0, delayed = 0, inFlight = 0, dead = 0, paused = 0, oldestAgeMs = 0] = facts.map(Number);
     const waiting = inside - delayed - inFlight;
@@ -198,7 +198,10 @@ function optionsOf({ key, priority, delayMs, ttlMs, dedupe }: Arrival): string {
 
 function refuseLate(answer: unknown): void {
   if (answer === 'late')
-    throw new BackendError('Redis did not do it: a later step was done before.', 'denied');
+    throw new BackendError(
+      'Redis rejected an out-of-order request: a newer one was already applied.',
+      'denied',
+    );
 }
 
 /** @param answer only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */

@@ -55,7 +55,7 @@ export class QueueRoutines {
       if (said === undefined || message.includes(REFUSALS.starting))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
-      const advice = `If something is missing, run this: ${this.script}`;
+      const advice = `If a table or routine is missing, run this: ${this.script}`;
       throw new BackendError(`${message} ${advice}`, 'denied', { cause });
     }
     await this.sweep();
@@ -136,7 +136,7 @@ export class QueueRoutines {
   /** Never rejects: the next one will do. */
   private async sweep(): Promise<void> {
     const { link, names } = this;
-    const what = 'sweep the notes of queues';
+    const what = 'delete expired queue metadata';
     const isOver = `until < ${DIALECTS[link.kind].now} - ${OVER_US}`;
     // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
     const text = `SELECT name FROM ${names.notes} WHERE ${isOver} ORDER BY until LIMIT ${SWEPT}`;

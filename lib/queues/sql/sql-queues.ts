@@ -93,7 +93,7 @@ export class SqlQueues implements QueueStore {
       micros(delayMs),
       encodeURIComponent(reason),
     ]);
-    const what = `${take > 0 ? 'take from' : 'end a delivery of'} the queue ${name}`;
+    const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
     const served = await this.step(
       'serve',
       what,
@@ -108,7 +108,7 @@ export class SqlQueues implements QueueStore {
     const outcomes: RenewOutcome[] = [];
     for (const { queue, id, fence, visibilityMs } of deliveries) {
       const endings = [['keep', id, Number(fence), micros(visibilityMs), '']];
-      const { ended } = await this.step('keep', `prolong a delivery of the queue ${queue}`, queue, {
+      const { ended } = await this.step('keep', `renew a visibility timeout in the queue ${queue}`, queue, {
         endings,
       });
       outcomes.push(ended[0] ? 'renewed' : 'gone');
@@ -127,12 +127,12 @@ export class SqlQueues implements QueueStore {
   }
 
   count(queue: string): Promise<QueueCounts> {
-    return this.routines.count(`look at the queue ${queue}`, this.nameOf(queue), this.nameOf(deadOf(queue)));
+    return this.routines.count(`inspect the queue ${queue}`, this.nameOf(queue), this.nameOf(deadOf(queue)));
   }
 
   async *names(): AsyncGenerator<readonly string[]> {
     const ours = this.nameOf('');
-    for await (const page of this.routines.namesOf('look for queues', ours))
+    for await (const page of this.routines.namesOf('list the queues', ours))
       yield page.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
   }
 
@@ -227,7 +227,10 @@ function ascii(json: string): string {
 
 function refuseLate(answer: string | undefined): void {
   if (answer === 'late')
-    throw new BackendError('The database did not do it: a later step was done before.', 'denied');
+    throw new BackendError(
+      'The database rejected an out-of-order request: a newer one was already applied.',
+      'denied',
+    );
 }
 
 /** @param answer only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */

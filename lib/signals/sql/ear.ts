@@ -45,7 +45,7 @@ export class Ear {
   async leave(): Promise<void> {
     if (this.id === '') return;
     this.isLeaving = true;
-    await this.room.forget('wait no more', [this.id]);
+    await this.room.forget('unsubscribe from signals', [this.id]);
     this.id = '';
   }
 
@@ -78,7 +78,7 @@ export class Ear {
       const keys = some.map((name) => waitKey(this.prefix, name));
       const deletion = `DELETE FROM ${this.room.tables.waits} WHERE ear = `;
       await this.room.ask(
-        'wait no more',
+        'unsubscribe from signals',
         (at) => `${deletion}${at(this.id)} AND name IN ${listOf(keys, at)}`,
       );
     }
@@ -89,7 +89,7 @@ export class Ear {
     const { room } = this;
     if (this.id === '') return [];
     const look = `SELECT content FROM ${room.tables.mail} WHERE box = `;
-    return (await room.ask('look for signals', (at) => look + at(this.id))).map(unsealed);
+    return (await room.ask('poll for signals', (at) => look + at(this.id))).map(unsealed);
   }
 
   /** What is remembered, the latest first, by the names that it was looked for by. */
@@ -97,7 +97,7 @@ export class Ear {
     const { room, prefix } = this;
     const kept = new Map<string, readonly string[]>();
     const wanted = looks.filter(({ most }) => most > 0);
-    const what = 'look for signals';
+    const what = 'poll for signals';
     const isKept = (at: At): string =>
       `FROM ${room.tables.mail} WHERE expires > ${room.now} AND box = ${at(keptBox(prefix))}`;
     const single = wanted.filter(({ name }) => !name.includes('*'));
@@ -132,7 +132,7 @@ export class Ear {
   async answer(listener: string, answers: Visit['answers']): Promise<void> {
     const { room } = this;
     const { mail } = room.tables;
-    const what = 'answer signals';
+    const what = 'acknowledge signals';
     for (const some of slicesOf(answers)) {
       const told = some.filter(({ to }) => to.channel !== '');
       const asking = some.filter(({ to }) => to.channel === '');

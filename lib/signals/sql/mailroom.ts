@@ -82,7 +82,7 @@ export class Mailroom {
   /** Never rejects: the next one will do. */
   private async sweep(): Promise<void> {
     const { tables, now } = this;
-    const what = 'sweep the signals';
+    const what = 'delete expired signals';
     try {
       const dead = `SELECT ear FROM ${tables.ears} WHERE expires < ${now} - ${2 * GRACE_MS} LIMIT 1000`;
       const ears = await this.ask(what, () => dead);

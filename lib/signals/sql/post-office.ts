@@ -26,7 +26,7 @@ export class PostOffice {
     const content = sealed(letter);
     if (rememberMs > 0) await this.remember(names[0] ?? '', content, rememberMs);
     const { isFull, isAsleep, ears } = await this.whoWaits(names, patienceMs);
-    if (isFull.size > 0) await this.room.forget('give up those who hear nothing', [...isFull]);
+    if (isFull.size > 0) await this.room.forget('remove unresponsive subscribers', [...isFull]);
     const reached = ears.filter((ear) => !isFull.has(ear));
     if (reached.length === 0) return [];
     await this.deliver(id, content, reached, isForOne);
@@ -43,7 +43,7 @@ export class PostOffice {
   async collect(): Promise<readonly string[]> {
     const { room, address } = this;
     const { mail } = room.tables;
-    const what = 'look for answers';
+    const what = 'read signal acknowledgements';
     const rows = await room.ask(
       what,
       (at) => `SELECT CONCAT(id, ' ', content) FROM ${mail} WHERE box = ${at(address.mark)} LIMIT 1000`,
@@ -117,7 +117,7 @@ export class PostOffice {
     );
     const unless = isPostgres ? 'ON CONFLICT (box, id) DO UPDATE SET' : 'ON DUPLICATE KEY UPDATE';
     await this.room.ask(
-      'remember a signal',
+      'retain a signal',
       (at) => `INSERT INTO ${tables.mail} (box, id, content, sent, expires)
         VALUES (${at(keptBox(this.prefix))}, ${at(plain(name))}, ${at(content)}, ${now}, ${now} + ${Math.ceil(forMs)})
         ${unless} ${values.join(', ')}`,

@@ -68,7 +68,7 @@ export class SqlSignals implements SignalServer {
     const turn = ++this.visits;
     const reception = this.visiting.then(() => {
       if (turn === this.visits) return this.visitNow(visit);
-      throw new BackendError('another visit has taken its place', 'denied');
+      throw new BackendError('a newer subscription update superseded this one', 'denied');
     });
     this.visiting = reception.catch(() => undefined);
     return reception;

@@ -54,7 +54,7 @@ export class Takings {
   private async takeAll(ids: readonly string[], taker: string): Promise<ReadonlyMap<string, string>> {
     const { room, box } = this;
     const { mail } = room.tables;
-    const what = 'take a signal';
+    const what = 'claim a signal';
     const areThese = (at: At): string =>
       `box = ${at(box)} AND id IN ${listOf(ids, at)} AND expires > ${room.now}`;
     // several who want the same ones lock them in the same order; MySQL goes by the index anyhow

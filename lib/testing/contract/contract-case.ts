@@ -4,17 +4,17 @@ import type { Trial } from './trial.js';
 
 export const ALL_MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
 
-/** One thing that a backend must do. */
+/** One test case of the backend contract. */
 export interface ContractCase {
-  /** Unique, and the same from version to version. */
+  /** Unique and stable across versions. Use it, rather than `name`, to identify a case. */
   readonly id: string;
-  /** What it is a part of, like 'waiting'. */
+  /** The group that the case belongs to, such as 'waiting'. */
   readonly theme: string;
   /** The full name of the test. */
   readonly name: string;
-  /** The numbers of the behaviours that it covers; none when it is a rule of the seam alone. */
+  /** The numbers of the requirements that the case covers; empty for a rule of the backend interface only. */
   readonly lines: readonly number[];
-  /** The modes that it needs; a backend without one of them is ruled out. */
+  /** The lock modes that the case needs. It is ruled out for a backend that lacks any of them. */
   readonly modes: readonly LockMode[];
   /** Whether a backend with these traits has to pass it. */
   appliesTo(traits: ClaimedTraits): boolean;

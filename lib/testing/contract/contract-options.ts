@@ -4,9 +4,12 @@ import type { TestRunner } from './runner.js';
 
 /** The traits that decide which cases a backend has to pass. */
 export type ClaimedTraits = Pick<BackendTraits, 'modes' | 'fence' | 'wakeUp' | 'lockDelayMs'> & {
-  /** Whether it shows life for many places in one step: has the optional `stay`. Default false. */
+  /** Whether the backend implements the optional `stay`: one heartbeat for many queue entries. Default false. */
   readonly stay?: boolean;
-  /** Whether it keeps fences for a holder: has the optional `reserve`. Default false. */
+  /**
+   * Whether the backend implements the optional `reserve`, which reserves fencing tokens for a holder. Default
+   * false.
+   */
   readonly reserve?: boolean;
 };
 
@@ -16,44 +19,49 @@ export interface ContractOptions {
   readonly runner?: TestRunner;
 
   /**
-   * What the backend is expected to be able to do. It is said here once more, so that a backend that loses a trait
-   * fails instead of being asked less.
+   * The capabilities that the backend is expected to have. They are declared separately so that a backend that
+   * loses a trait fails instead of running fewer cases.
    */
   readonly traits: ClaimedTraits;
 
-  /** Makes a backend that is not started yet; each one is another client of the same server and keyspace. */
+  /**
+   * Creates a backend that has not been started. Each call must return a new client of the same server and
+   * keyspace.
+   */
   create(): LockBackend | Promise<LockBackend>;
 
-  /** What all keys begin with; default `contract:`. Out of the canonical characters. */
+  /** The prefix of all keys; default `contract:`. Use only characters that are valid in canonical keys. */
   readonly keyspace?: string;
 
-  /** The clock that the backends are started with; default: the machine's. */
+  /** The clock passed to the backends; default: the system clock. */
   readonly clock?: Clock;
 
   /**
-   * Lets time pass, for the server as well. Default: sleeps. With a manual clock:
-   * `(ms) => clock.advance(ms)`.
+   * Advances time for both the clients and the server. Default: sleeps.
+   * With a manual clock: `(ms) => clock.advance(ms)`.
    */
   wait?(ms: number): Promise<void>;
 
   /**
-   * The length in milliseconds of the leases that the suite lets expire; default 300. Longer for servers with a
-   * coarse sense of time.
+   * The TTL in milliseconds of leases that the suite lets expire; default 300. Increase it for servers with
+   * coarse expiry.
    */
   readonly shortTtlMs?: number;
 
   /**
-   * How many cases are under way at a time; default 1. Most of them wait most of the time, and each has keys of its
-   * own, so a server that tells clients apart is through the suite much sooner. Not with a clock that `wait` drives.
+   * The number of cases that run concurrently; default 1. Cases mostly wait and use separate keys, so
+   * concurrency shortens the suite considerably on a server that isolates its clients. Do not combine it with a
+   * clock driven by `wait`.
    */
   readonly sideBySide?: number;
 
   /**
-   * The names of what is on the server and ought not to be: nothing, after each test. Leave out documented marks. With
-   * `sideBySide`, a case counts only names that contain a key of its own; all others are counted after the last one.
+   * Lists leftover data on the server by name, excluding documented markers. The list must be empty after each
+   * test. With `sideBySide`, a case checks only names that contain its own keys; the rest are checked after the
+   * last case.
    */
   leftovers?(): Promise<readonly string[]>;
 
-  /** Called after each test, whatever came of it. */
+  /** Called after each test, whether it passed or failed. */
   cleanup?(): Promise<void>;
 }

@@ -34,26 +34,26 @@ const runnable: readonly RunnableCase[] = [
   ...fences,
 ];
 
-/** Everything that a backend can be asked, so that a test can check that each one was asked or ruled out. */
+/** All cases of the contract, so that a test can check that each was run or ruled out. */
 export const contractCases: readonly ContractCase[] = runnable;
 
-/** What became of the contract's cases; complete when the tests have run. */
+/** The cases that were run or ruled out. Complete once the tests have finished. */
 export interface ContractRun {
-  /** The ids of those that were run, whether they passed or failed. */
+  /** The ids of the cases that ran, whether they passed or failed. */
   readonly ran: ReadonlySet<string>;
-  /** The ids of those that the traits rule out. */
+  /** The ids of the cases that the traits rule out. */
   readonly ruledOut: ReadonlySet<string>;
 }
 
 /**
- * Registers the contract of {@link LockBackend} as tests: what every backend must do, as far as its traits reach.
- * The last test fails when a case was neither run nor ruled out by the traits, so a combination that is missing does
- * not pass in silence.
+ * Registers the conformance tests of {@link LockBackend} that apply to the backend's traits. A final test fails
+ * if a case was neither run nor ruled out by the traits, so no case is skipped silently.
  *
- * The tests take at most five minutes each; what fails while the machine was too busy is tried again. A server's suite takes about half a minute altogether.
+ * Each test has a five-minute timeout, and is retried if it fails while the machine is overloaded. The whole
+ * suite takes about half a minute against a real server.
  *
- * @param name what the backend is called in the names of the tests
- * @throws TypeError when no runner is given, and none is global
+ * @param name the backend's name in the test titles
+ * @throws TypeError if no runner is passed and there is no global one
  *
  * @example
  * const clock = new ManualClock();

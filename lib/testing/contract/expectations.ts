@@ -4,26 +4,30 @@ import { isGrant, type Grant, type Place } from '../../seam/lock-backend.js';
 
 export function expectGrant(answer: Grant | Place): Grant {
   if (isGrant(answer)) return answer;
-  assert.fail(`expected a grant, and was told to wait: ${JSON.stringify(answer.busy)}`);
+  assert.fail(`expected a grant, but the key was busy: ${JSON.stringify(answer.busy)}`);
 }
 
 export function expectPlace(answer: Grant | Place): Place {
   if (!isGrant(answer)) return answer;
-  assert.fail(`expected to have to wait, and was granted fence ${answer.fence}`);
+  assert.fail(`expected the key to be busy, but got a grant with fencing token ${answer.fence}`);
 }
 
 /** Expects a rejection with a BackendError, of that certainty unless any will do. */
 export async function expectBackendError(call: Promise<unknown>, certainty?: Certainty): Promise<void> {
   const reason = await call.then(
-    (value: unknown) => assert.fail(`expected a rejection, and got ${describe(value)}`),
+    (value: unknown) => assert.fail(`expected a rejection, but got ${describe(value)}`),
     (error: unknown) => error,
   );
-  assert(reason instanceof Error, 'it rejects with an Error');
+  assert(reason instanceof Error, 'the call must reject with an Error');
   // by name: the package may be loaded twice
-  assert.equal(reason.name, 'BackendError', `it rejects with a BackendError, not with ${String(reason)}`);
+  assert.equal(
+    reason.name,
+    'BackendError',
+    `the call must reject with a BackendError, not with ${String(reason)}`,
+  );
   const said = (reason as Error & { certainty?: unknown }).certainty;
-  if (certainty) assert.equal(said, certainty, `the outcome is ${certainty}`);
-  else assert(said === 'denied' || said === 'unknown', 'the error says how certain it is');
+  if (certainty) assert.equal(said, certainty, `the error's certainty must be ${certainty}`);
+  else assert(said === 'denied' || said === 'unknown', "the error's certainty must be 'denied' or 'unknown'");
 }
 
 function describe(value: unknown): string {

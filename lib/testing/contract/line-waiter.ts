@@ -21,7 +21,7 @@ export class LineWaiter {
     let answer: Grant | Place = place;
     while (!isGrant(answer)) {
       await this.hintOrPoll(answer);
-      assert(!this.over, 'the test ended while somebody was waiting');
+      assert(!this.over, 'the test ended while a waiter was still pending');
       answer = await answer.retry();
     }
     return answer;

@@ -1,6 +1,6 @@
-/** What the suite needs of a test runner; Jest, Vitest, Mocha and node:test all fit. */
+/** The test runner functions that the suite needs. Jest, Vitest, Mocha and node:test are all compatible. */
 export interface TestRunner {
-  /** A group of tests; `body` defines them at once. */
+  /** Declares a group of tests, which `body` defines synchronously. */
   describe(name: string, body: () => void): unknown;
   /** `timeoutMs` may be ignored. */
   it(name: string, body: () => Promise<void>, timeoutMs?: number): unknown;

@@ -21,7 +21,7 @@ export async function patiently(attempt: (strain: Strain) => Promise<void>): Pro
       if (!strain.isFelt || strain.excusesNothing || tries === TRIES || performance.now() > endMs)
         throw error;
       process.emitWarning(
-        `Tried again, because the machine stood still for ${Math.round(strain.sumMs)} ms: ${String(error)}`,
+        `Retrying the test because the machine stalled for ${Math.round(strain.sumMs)} ms: ${String(error)}`,
       );
     } finally {
       strain.stop();

@@ -81,7 +81,7 @@ export class Trial {
 
   get first(): Client {
     const [first] = this.clients;
-    assert(first, 'the trial has been opened');
+    assert(first, 'a client must be connected');
     return first;
   }
 
@@ -105,7 +105,7 @@ export class Trial {
       this.waiter.stop();
       // what a failed trial has under way must not be granted behind the tidying: later tests would find it
       const isAnswered = (): boolean => this.clients.every(({ backend }) => backend.asking === 0);
-      await this.until(isAnswered, 'the last answer').catch(() => undefined);
+      await this.until(isAnswered, 'the last response').catch(() => undefined);
       await this.tidy().catch(() => undefined);
       await this.stop().catch(() => undefined);
       await this.options.cleanup?.();
@@ -182,7 +182,7 @@ export class Trial {
 
   async snapshot(key: string = this.key): Promise<LockSnapshot> {
     const snapshot = await this.backend.inspect(key);
-    assert(snapshot, 'the key is held or waited for');
+    assert(snapshot, 'inspect() must report a key that is held or has waiters');
     return snapshot;
   }
 
@@ -194,7 +194,7 @@ export class Trial {
   }
 
   async hinted(hints: Hints, who: string): Promise<void> {
-    await this.until(() => hints.count > 0, `a hint for ${who}`);
+    await this.until(() => hints.count > 0, `a wake-up notification to ${who}`);
   }
 
   /** Asserts what holds on any machine, however busy. */
@@ -227,7 +227,7 @@ export class Trial {
   async until(reached: () => boolean, what: string, limitMs = PROMPT_MS): Promise<void> {
     const endMs = this.clock.now() + limitMs;
     while (!reached()) {
-      assert(this.clock.now() < endMs, `${what} did not come within ${limitMs} ms`);
+      assert(this.clock.now() < endMs, `timed out after ${limitMs} ms waiting for ${what}`);
       await this.wait(STEP_MS);
     }
   }
@@ -282,12 +282,13 @@ export class Trial {
 
   private async checkNothingIsLeft(): Promise<void> {
     await sideBySide([...this.keys], async (key) => {
-      assert.equal(await this.backend.inspect(key), null, `nothing is left of ${key}`);
+      assert.equal(await this.backend.inspect(key), null, `no state may remain for ${key}`);
     });
     const { leftovers, sideBySide: atOnce = 1 } = this.options;
     const left = ((await leftovers?.()) ?? []).filter((name) => atOnce === 1 || name.includes(this.token));
-    assert.deepEqual(left, [], 'nothing is left on the server');
-    for (const { reports } of this.clients) assert.deepEqual(reports, [], 'nothing was reported');
+    assert.deepEqual(left, [], 'no data may remain on the server');
+    for (const { reports } of this.clients)
+      assert.deepEqual(reports, [], 'the backend must not report errors');
   }
 }
 

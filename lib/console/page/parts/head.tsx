@@ -22,7 +22,7 @@ function MissedRun({ run }: { readonly run: RunRow }): JSX.Element {
           <Text text={run.error} limit={120} />
         </span>
       )}
-      <Step action={{ type: 'trigger-job', job: run.job }} says="Run now …" of={run.job} />
+      <Step action={{ type: 'trigger-job', job: run.job }} says="Run now…" of={run.job} />
     </li>
   );
 }
@@ -31,11 +31,11 @@ function MissedRun({ run }: { readonly run: RunRow }): JSX.Element {
 function Missed({ state }: { readonly state: ConsoleState }): JSX.Element {
   const { missed = [] } = state;
   const isCalm = missed.length === 0;
-  const calm = state.missed ? 'Everything that was due has run.' : 'The console is up to date.';
+  const calm = state.missed ? 'No missed runs.' : 'The console is up to date.';
   return (
     <section class={isCalm ? 'calm' : 'missed'} aria-labelledby="missed-title">
       <h2 id="missed-title" aria-live="polite">
-        {isCalm ? calm : `${count(missed.length, 'run was', 'runs were')} due and did not happen`}
+        {isCalm ? calm : count(missed.length, 'missed run')}
       </h2>
       {!isCalm && (
         <Rows of={missed} name="runs" limit={5} row={(run) => <MissedRun key={run.id} run={run} />} />
@@ -52,15 +52,15 @@ export function Head({ state }: { readonly state: ConsoleState }): JSX.Element {
       {concerns.length > 0 && (
         <Rows
           of={concerns}
-          name="of these"
+          name="warnings"
           look="concerns"
           limit={8}
           row={({ part, says }) => (
             <li key={says}>
               <Text text={says} limit={160} />
               {part !== undefined && (
-                <a href={`#${part}`} aria-label={`See ${part}`}>
-                  see
+                <a href={`#${part}`} aria-label={`View ${part}`}>
+                  View
                 </a>
               )}
             </li>

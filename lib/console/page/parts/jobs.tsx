@@ -34,7 +34,7 @@ function Next({ paused, pausedBy, replicas, nextMs }: JobRow): JSX.Element | nul
         )}
       </span>
     );
-  if (replicas.length === 0) return <span class="label">no replica has it</span>;
+  if (replicas.length === 0) return <span class="label">no live replica</span>;
   return nextMs === undefined ? null : <Until atMs={nextMs} />;
 }
 
@@ -62,11 +62,11 @@ function Job({ job, nowMs }: { readonly job: JobRow; readonly nowMs: number }): 
         <Next {...job} />
       </span>
       <span class="steps">
-        <Step action={{ type: 'trigger-job', job: job.job }} says="Run …" of={job.job} />
+        <Step action={{ type: 'trigger-job', job: job.job }} says="Run…" of={job.job} />
         {job.paused ? (
-          <Step action={{ type: 'resume-job', job: job.job }} says="Resume …" of={job.job} />
+          <Step action={{ type: 'resume-job', job: job.job }} says="Resume…" of={job.job} />
         ) : (
-          <Step action={{ type: 'pause-job', job: job.job }} says="Pause …" of={job.job} />
+          <Step action={{ type: 'pause-job', job: job.job }} says="Pause…" of={job.job} />
         )}
       </span>
       {isOpen && (
@@ -85,11 +85,11 @@ interface JobsProps {
 
 export function Jobs({ jobs, nowMs }: JobsProps): JSX.Element {
   const running = jobs.flatMap(({ runs }) => runs.filter(({ outcome }) => outcome === 'running')).length;
-  const sum = running > 0 ? `${count(running, 'run')} going on` : `${count(jobs.length, 'job')}`;
+  const sum = running > 0 ? `${count(running, 'run')} in progress` : `${count(jobs.length, 'job')}`;
   return (
     <Section part="jobs" title="Jobs" sum={sum}>
       {jobs.length === 0 ? (
-        <p class="quiet">There are none yet.</p>
+        <p class="quiet">None yet.</p>
       ) : (
         <Rows
           of={jobs}

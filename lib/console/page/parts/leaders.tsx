@@ -14,12 +14,10 @@ function Leader({ row }: { readonly row: LeaderRow }): JSX.Element {
     <li>
       <span class="name">
         <Text text={group} />
-        <small>
-          {others > 0 ? `${number(others)} more ${others === 1 ? 'stands' : 'stand'} by` : 'nobody stands by'}
-        </small>
+        <small>{others > 0 ? `${number(others)} on standby` : 'no standby'}</small>
       </span>
       {leader === undefined ? (
-        <strong class="bad">nobody</strong>
+        <strong class="bad">no leader</strong>
       ) : (
         <span>
           <Replica replica={leader} />
@@ -39,9 +37,7 @@ function Leader({ row }: { readonly row: LeaderRow }): JSX.Element {
         </span>
       )}
       <span class="steps">
-        {leader !== undefined && (
-          <Step action={{ type: 'resign-leader', group }} says="Change …" of={group} />
-        )}
+        {leader !== undefined && <Step action={{ type: 'resign-leader', group }} says="Change…" of={group} />}
       </span>
     </li>
   );
@@ -51,7 +47,7 @@ export function Leaders({ leaders }: { readonly leaders: readonly LeaderRow[] })
   return (
     <Section part="leaders" title="Leaders">
       {leaders.length === 0 ? (
-        <p class="quiet">There are none yet.</p>
+        <p class="quiet">None yet.</p>
       ) : (
         <Rows
           of={leaders}

@@ -19,9 +19,9 @@ function Line({ waiting, line = [] }: LockRow): JSX.Element {
   const shown = line.slice(0, SHOWN_IN_LINE);
   return (
     <span class="line">
-      <small>{count(waiting, 'waits', 'wait')}</small>
+      <small>{count(waiting, 'waiter')}</small>
       {shown.length > 0 && (
-        <ol aria-label="In this order">
+        <ol aria-label="Wait queue">
           {shown.map((replica, place) => (
             <li key={place}>
               <Badge replica={replica} />
@@ -49,12 +49,12 @@ function Lock({ row }: { readonly row: LockRow }): JSX.Element {
       </span>
       <ul class="holders">
         {holders.map(({ replica, fence, sinceMs, expiresMs }) => (
-          <li key={fence} title={`Fence ${fence}`}>
+          <li key={fence} title={`Fencing token ${fence}`}>
             <Replica replica={replica} />
             <small>
               {sinceMs === undefined ? (
                 <>
-                  ends <Until atMs={expiresMs} /> unless it is renewed
+                  expires <Until atMs={expiresMs} /> unless renewed
                 </>
               ) : (
                 <>
@@ -68,7 +68,7 @@ function Lock({ row }: { readonly row: LockRow }): JSX.Element {
       </ul>
       <Line {...row} />
       <span class="steps">
-        {holders.length > 0 && <Step action={{ type: 'release-lock', key }} says="Release …" of={key} />}
+        {holders.length > 0 && <Step action={{ type: 'release-lock', key }} says="Release…" of={key} />}
       </span>
     </li>
   );
@@ -82,7 +82,7 @@ export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element 
   const sum = (
     <>
       {number(locks.count)} in use
-      {locks.waitedFor > 0 && `, ${number(locks.waitedFor)} waited for`}
+      {locks.waitedFor > 0 && `, ${number(locks.waitedFor)} contended`}
       {locks.ageMs > OLD_MS && (
         <>
           , counted <Ago atMs={atMs - locks.ageMs} />
@@ -98,7 +98,7 @@ export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element 
           <input
             type="search"
             value={pattern}
-            placeholder="Search by key, as in seat:*"
+            placeholder="Search by key, e.g. seat:*"
             autocomplete="off"
             autocapitalize="off"
             spellcheck={false}
@@ -111,7 +111,7 @@ export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element 
       {problem !== undefined && <p role="alert">{problem}</p>}
       {page?.rows.length === 0 && (
         <p class="quiet">
-          {pattern === '' ? 'No lock is held at the moment.' : 'No lock in use has such a key.'}
+          {pattern === '' ? 'No lock is held at the moment.' : 'No locks match this pattern.'}
         </p>
       )}
       <ul class="rows locks" aria-busy={found.isLoading}>
@@ -122,10 +122,10 @@ export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element 
       {(found.back || found.on) && (
         <nav aria-label="Pages of locks">
           <button type="button" disabled={!found.back} onClick={found.back}>
-            Back
+            Previous
           </button>
           <button type="button" disabled={!found.on} onClick={found.on}>
-            More
+            Next
           </button>
         </nav>
       )}

@@ -28,25 +28,25 @@ function Queue({ row }: { readonly row: QueueRow }): JSX.Element {
           {paused && <span class="label">paused</span>}{' '}
           {oldestMs !== undefined && (
             <>
-              the oldest waits for <Since atMs={oldestMs} />
+              oldest waiting for <Since atMs={oldestMs} />
             </>
           )}
-          {!paused && oldestMs === undefined && 'nothing waits'}
+          {!paused && oldestMs === undefined && 'no messages ready'}
         </small>
       </span>
       <Trail of={`queue ${queue}`} atLeast={NOTABLE_LENGTH} />
       <span class="measures">
         <Figure value={waiting} of="waiting" />
-        <Figure value={taken} of="in work" />
-        <Figure value={delayed} of="for later" />
+        <Figure value={taken} of="in flight" />
+        <Figure value={delayed} of="delayed" />
         <Figure value={dead} of="dead" look="bad" />
       </span>
       <span class="steps">
-        {dead > 0 && <Step action={{ type: 'redrive-queue', queue }} says="Put back …" of={queue} />}
+        {dead > 0 && <Step action={{ type: 'redrive-queue', queue }} says="Redrive…" of={queue} />}
         {paused ? (
-          <Step action={{ type: 'resume-queue', queue }} says="Resume …" of={queue} />
+          <Step action={{ type: 'resume-queue', queue }} says="Resume…" of={queue} />
         ) : (
-          <Step action={{ type: 'pause-queue', queue }} says="Pause …" of={queue} />
+          <Step action={{ type: 'pause-queue', queue }} says="Pause…" of={queue} />
         )}
       </span>
     </li>
@@ -57,7 +57,7 @@ export function Queues({ queues }: { readonly queues: readonly QueueRow[] }): JS
   return (
     <Section part="queues" title="Queues">
       {queues.length === 0 ? (
-        <p class="quiet">There are none yet.</p>
+        <p class="quiet">None yet.</p>
       ) : (
         <Rows
           of={queues}

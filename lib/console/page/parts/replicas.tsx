@@ -17,7 +17,7 @@ export function Replicas({ replicas }: { readonly replicas: readonly ReplicaRow[
   const usual = usualVersion(replicas);
   const living = replicas.filter(({ isAlive }) => isAlive);
   const versions = new Set(living.flatMap(({ version }) => version ?? [])).size;
-  const sum = `${living.length} alive${versions > 1 ? `, in ${versions} versions` : ''}`;
+  const sum = `${living.length} alive${versions > 1 ? `, ${versions} versions` : ''}`;
   const row = ({ replica, isAlive, startedMs, heardMs, version }: ReplicaRow): JSX.Element => (
     <li key={replica} class={isAlive ? '' : 'bad'}>
       <Replica replica={replica} />
@@ -30,12 +30,12 @@ export function Replicas({ replicas }: { readonly replicas: readonly ReplicaRow[
         {isAlive ? (
           startedMs !== undefined && (
             <>
-              alive for <Since atMs={startedMs} />
+              up for <Since atMs={startedMs} />
             </>
           )
         ) : (
           <>
-            last heard of <Ago atMs={heardMs} />
+            last heartbeat <Ago atMs={heardMs} />
           </>
         )}
       </span>
@@ -44,7 +44,7 @@ export function Replicas({ replicas }: { readonly replicas: readonly ReplicaRow[
   return (
     <Section part="replicas" title="Replicas" sum={sum}>
       {replicas.length === 0 ? (
-        <p class="quiet">None has said anything yet.</p>
+        <p class="quiet">No heartbeats yet.</p>
       ) : (
         <Rows
           of={[...living, ...replicas.filter(({ isAlive }) => !isAlive)]}

@@ -11,9 +11,9 @@ import { exact, took } from '../words.js';
 
 const CAUSES: Readonly<Record<string, string>> = {
   cron: '',
-  manual: 'by hand',
-  retry: 'tried again',
-  misfire: 'made up for',
+  manual: 'triggered manually',
+  retry: 'retry',
+  misfire: 'catch-up',
   after: 'after another job',
 };
 
@@ -25,8 +25,7 @@ function storyOf({ cause, attempt, by, cancelledBy }: RunRow): string {
     cancelledBy === undefined ? '' : `cancelled by ${cancelledBy}`,
   ]
     .filter((part) => part !== '')
-    .join(', ')
-    .replace('by hand by', 'by hand, by');
+    .join(', ');
 }
 
 function Run({ run }: { readonly run: RunRow }): JSX.Element {
@@ -53,7 +52,7 @@ function Run({ run }: { readonly run: RunRow }): JSX.Element {
         </span>
       )}
       {outcome === 'running' && cancelledBy === undefined && (
-        <Step action={{ type: 'cancel-run', run: id }} says="Cancel …" of={id} />
+        <Step action={{ type: 'cancel-run', run: id }} says="Cancel…" of={id} />
       )}
     </li>
   );
@@ -78,7 +77,7 @@ export function Runs({ job, version }: RunsProps): JSX.Element {
         setProblem(undefined);
       },
       (error: unknown) => {
-        if (isWanted) setProblem(error instanceof CallError ? error.message : 'It cannot be read.');
+        if (isWanted) setProblem(error instanceof CallError ? error.message : 'Could not load the runs.');
       },
     );
     return () => {
@@ -87,8 +86,8 @@ export function Runs({ job, version }: RunsProps): JSX.Element {
   }, [job, version]);
 
   if (problem !== undefined) return <p role="alert">{problem}</p>;
-  if (!runs) return <p class="quiet">One moment …</p>;
-  if (runs.length === 0) return <p class="quiet">It has not run yet.</p>;
+  if (!runs) return <p class="quiet">Loading…</p>;
+  if (runs.length === 0) return <p class="quiet">No runs yet.</p>;
   return (
     <ul class="runs">
       {runs.map((run) => (

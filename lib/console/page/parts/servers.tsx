@@ -37,7 +37,7 @@ function Server({ server }: { readonly server: ServerRow }): JSX.Element {
 
 export function Servers({ servers }: { readonly servers: readonly ServerRow[] }): JSX.Element {
   const up = servers.filter(({ isUp }) => isUp).length;
-  const sum = up === servers.length ? 'all answer' : `${up} of ${servers.length} answer`;
+  const sum = up === servers.length ? 'all up' : `${up} of ${servers.length} up`;
   return (
     <Section part="servers" title="Servers" sum={sum}>
       <Rows

@@ -22,7 +22,7 @@ function Group({ group, replicas }: ShardRow): JSX.Element {
       </span>
       <div class="map" aria-hidden="true">
         {replicas.map((replica, shard) => (
-          <span key={shard} title={`Shard ${shard}: ${replica ?? 'nobody'}`}>
+          <span key={shard} title={`Shard ${shard}: ${replica ?? 'unassigned'}`}>
             {replica === null ? <i class="badge nobody">–</i> : <Badge replica={replica} />}
           </span>
         ))}
@@ -30,7 +30,7 @@ function Group({ group, replicas }: ShardRow): JSX.Element {
       <ul class="legend">
         {shares.map(([replica, shards]) => (
           <li key={replica} title={`Shards ${shards.join(', ')}`}>
-            {replica === null ? <strong class="bad">nobody</strong> : <Replica replica={replica} />}{' '}
+            {replica === null ? <strong class="bad">unassigned</strong> : <Replica replica={replica} />}{' '}
             <span class="quiet">{count(shards.length, 'shard')}</span>
           </li>
         ))}
@@ -43,7 +43,7 @@ export function Shards({ shards }: { readonly shards: readonly ShardRow[] }): JS
   return (
     <Section part="shards" title="Shards">
       {shards.length === 0 ? (
-        <p class="quiet">There are none yet.</p>
+        <p class="quiet">None yet.</p>
       ) : (
         <Rows
           of={shards}

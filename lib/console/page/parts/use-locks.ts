@@ -45,7 +45,7 @@ export function useLocks(wanted: string, version: number): FoundLocks {
           setProblem(undefined);
         },
         (error: unknown) => {
-          if (isWanted) setProblem(error instanceof CallError ? error.message : 'The locks cannot be read.');
+          if (isWanted) setProblem(error instanceof CallError ? error.message : 'Could not load the locks.');
         },
       )
       .finally(() => {

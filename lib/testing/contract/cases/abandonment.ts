@@ -9,9 +9,9 @@ async function givesUpThePlace(t: Trial): Promise<void> {
   const claim = t.claim('exclusive', { queue: true });
   await t.busy(claim);
   await t.backend.abandon(claim);
-  assert.equal((await t.snapshot()).waiting, 0, 'nobody stands in the line');
+  assert.equal((await t.snapshot()).waiting, 0, 'the wait queue must be empty');
   await t.backend.release(holder);
-  assert.equal(await t.backend.inspect(t.key), null, 'nor is the key kept for anybody');
+  assert.equal(await t.backend.inspect(t.key), null, 'the key must not stay reserved');
   await t.expectFree();
 }
 
@@ -30,7 +30,7 @@ async function wakesTheNext(t: Trial): Promise<void> {
   const place = await t.queued();
   const hints = t.listen(place);
   await t.backend.abandon(claim);
-  await t.hinted(hints, 'the next in the line');
+  await t.hinted(hints, 'the next waiter');
   expectGrant(await place.retry());
 }
 
@@ -41,9 +41,9 @@ async function headLeavesForTheNext(t: Trial): Promise<void> {
   const place = await t.queued();
   const hints = t.listen(place);
   await t.backend.release(holder);
-  await t.hinted(headHints, 'the head of the line');
+  await t.hinted(headHints, 'the head of the wait queue');
   await t.backend.abandon(head);
-  await t.hinted(hints, 'the one behind the head that left');
+  await t.hinted(hints, 'the waiter behind the head that left');
   expectGrant(await place.retry());
 }
 
@@ -61,7 +61,7 @@ async function inFlight(mode: LockMode, t: Trial): Promise<void> {
   const asked = grantedOrDenied(t.backend.claim(claim));
   await t.backend.abandon(claim);
   await asked;
-  assert.equal(await t.backend.inspect(t.key), null, 'nothing of that owner remains');
+  assert.equal(await t.backend.inspect(t.key), null, 'no state of the abandoned claim may remain');
   await t.granted(t.rival(mode));
 }
 
@@ -72,7 +72,7 @@ async function retryInFlight(t: Trial): Promise<void> {
   const released = t.backend.release(holder);
   const asked = grantedOrDenied(place.retry());
   await Promise.all([released, asked, t.backend.abandon(claim)]);
-  assert.equal(await t.backend.inspect(t.key), null, 'nothing of that owner remains');
+  assert.equal(await t.backend.inspect(t.key), null, 'no state of the abandoned claim may remain');
   await t.expectFree();
 }
 
@@ -113,7 +113,7 @@ async function isIdempotent(t: Trial): Promise<void> {
   await t.backend.abandon(claim);
   const successor = await t.granted(t.claim());
   await t.backend.abandon(claim);
-  assert.deepEqual(await t.backend.renew([successor]), ['renewed'], 'a successor is left alone');
+  assert.deepEqual(await t.backend.renew([successor]), ['renewed'], 'the next holder must be unaffected');
   await t.busy(t.claim());
 }
 
@@ -133,39 +133,39 @@ export const abandonment = cases('abandonment', [
   {
     id: 'abandon-place',
     lines: [10],
-    title: 'leaves no entry of a waiter who gives up',
+    title: 'removes the queue entry of a waiter that abandons its claim',
     run: givesUpThePlace,
   },
   {
     id: 'abandon-grant',
     lines: [11],
-    title: 'gives back what was granted to an owner who gives up',
+    title: 'releases the grant of an abandoned claim',
     runIn: givesUpTheGrant,
   },
   {
     id: 'abandon-wakes',
     lines: [11],
-    title: 'wakes who comes next when a holder gives up',
+    title: 'wakes the next waiter when a holder abandons its claim',
     wakeUp: ['queue', 'notify'],
     run: wakesTheNext,
   },
   {
     id: 'abandon-at-grant',
     lines: [11, 13],
-    title: 'wakes the one behind when the head gives up at the moment of its grant',
+    title: 'wakes the next waiter when the head abandons its claim just as it is granted',
     wakeUp: ['queue'],
     run: headLeavesForTheNext,
   },
   {
     id: 'abandon-in-flight',
     lines: [10, 11],
-    title: 'leaves nothing of a claim abandoned in flight',
+    title: 'leaves no state for a claim abandoned in flight',
     runIn: inFlight,
   },
   {
     id: 'abandon-retry',
     lines: [11],
-    title: 'leaves nothing of a retry abandoned in flight',
+    title: 'leaves no state for a retry abandoned in flight',
     run: retryInFlight,
   },
   {
@@ -189,13 +189,13 @@ export const abandonment = cases('abandonment', [
   {
     id: 'abandon-again',
     lines: [29],
-    title: 'does no harm when an abandonment is repeated',
+    title: 'abandons a claim idempotently',
     run: isIdempotent,
   },
   {
     id: 'abandon-alone',
     lines: [13],
-    title: 'touches no other key and no other owner',
+    title: 'does not affect other keys or owners',
     run: touchesNobodyElse,
   },
 ]);

@@ -15,12 +15,12 @@ async function grantsAFreeKey(mode: 'exclusive' | 'shared' | 'permits', t: Trial
   const claim = t.claim(mode);
   const beforeMs = t.clock.now();
   const grant = await t.granted(claim);
-  assert.deepEqual(grant.claim, claim, 'the grant names its claim');
+  assert.deepEqual(grant.claim, claim, 'the grant must contain its claim');
   assert.equal(typeof grant.fence, 'bigint');
-  assert(grant.fence > 0n, 'a fence is positive');
+  assert(grant.fence > 0n, 'the fencing token must be positive');
   assert(
     grant.sentAtMs >= beforeMs && grant.sentAtMs <= t.clock.now(),
-    'sentAtMs is by the clock of the context',
+    'sentAtMs must come from the clock of the backend context',
   );
   assert.equal(await t.backend.release(grant), 'released');
 }
@@ -28,17 +28,20 @@ async function grantsAFreeKey(mode: 'exclusive' | 'shared' | 'permits', t: Trial
 async function tellsWhoIsInTheWay(mode: 'exclusive' | 'shared' | 'permits', t: Trial): Promise<void> {
   const holder = await t.granted(t.claim(mode));
   const { busy } = await t.busy(t.rival(mode));
-  assert.equal(busy.holder, holder.claim.owner, 'busy names the holder');
-  assert(busy.expiresInMs !== undefined, 'busy says when the lease ends');
-  assert(busy.expiresInMs > 0 && busy.expiresInMs <= LONG_TTL_MS + t.lockDelayMs, 'that is within the ttl');
+  assert.equal(busy.holder, holder.claim.owner, 'busy.holder must be the current holder');
+  assert(busy.expiresInMs !== undefined, 'busy.expiresInMs must be set');
+  assert(
+    busy.expiresInMs > 0 && busy.expiresInMs <= LONG_TTL_MS + t.lockDelayMs,
+    'busy.expiresInMs must be within the TTL',
+  );
 }
 
 async function leavesNoTrace(t: Trial): Promise<void> {
   const holder = await t.granted(t.claim());
   const place = await t.busy(t.claim());
-  assert.equal((await t.snapshot()).waiting, 0, 'nobody stands in the line');
+  assert.equal((await t.snapshot()).waiting, 0, 'the wait queue must be empty');
   await place.retry();
-  assert.equal((await t.snapshot()).waiting, 0, 'nor after a retry');
+  assert.equal((await t.snapshot()).waiting, 0, 'the wait queue must be empty after a retry');
   await t.backend.release(holder);
   assert.equal(await t.backend.inspect(t.key), null);
   await t.expectFree();
@@ -50,7 +53,7 @@ async function isFreeAfterRelease(mode: 'exclusive' | 'shared' | 'permits', t: T
   assert.equal(await t.backend.release(first), 'released');
   const second = await t.granted(t.rival(mode));
   await t.backend.release(second);
-  assert.equal(await t.backend.inspect(t.key), null, 'a free key has no state');
+  assert.equal(await t.backend.inspect(t.key), null, 'a free key must have no state');
 }
 
 async function keepsHostileKeysApart(t: Trial): Promise<void> {
@@ -103,14 +106,14 @@ async function admitsAHundredInTurn(t: Trial): Promise<void> {
   const contend = async (n: number): Promise<void> => {
     const backend = backends[n % 2] ?? t.backend;
     const grant = await t.acquire(t.claim('exclusive', { queue: true }), backend);
-    t.always(++inside === 1, 'never two inside');
+    t.always(++inside === 1, 'mutual exclusion was violated');
     await t.sleep(1);
     inside--;
     entered++;
     assert.equal(await backend.release(grant), 'released');
   };
   const all = Promise.all(Array.from({ length: 100 }, (_, n) => contend(n)));
-  await t.drive(all, 'a hundred turns');
+  await t.drive(all, '100 acquisitions');
   assert.equal(entered, 100);
 }
 
@@ -124,16 +127,16 @@ async function refusesWorkAfterStop(t: Trial): Promise<void> {
 
 async function namesItsNodes(t: Trial): Promise<void> {
   const nodes = await t.backend.nodes();
-  assert(nodes.length > 0, 'there is a server');
+  assert(nodes.length > 0, 'nodes() must return at least one node');
   for (const { node, role, state, latencyMs } of nodes) {
-    assert(node !== '' && role !== '', 'a node says what it is');
-    assert(!/\/\/[^/]*@/.test(node), 'a node has no credentials in its name');
+    assert(node !== '' && role !== '', 'each node must have a name and a role');
+    assert(!/\/\/[^/]*@/.test(node), 'a node name must not contain credentials');
     assert.equal(state, 'up');
     assert(latencyMs === undefined || latencyMs >= 0);
   }
   const stopped = await t.connect();
   await stopped.backend.stop();
-  assert(Array.isArray(await stopped.backend.nodes()), 'nodes does not reject');
+  assert(Array.isArray(await stopped.backend.nodes()), 'nodes() must resolve after stop()');
 }
 
 const definitions: (CaseDefinition | ModalDefinition)[] = [
@@ -141,31 +144,31 @@ const definitions: (CaseDefinition | ModalDefinition)[] = [
   {
     id: 'busy-key',
     lines: [1],
-    title: 'answers a held key with a place that says who holds it',
+    title: 'returns a Place that names the holder of a held key',
     runIn: tellsWhoIsInTheWay,
   },
   {
     id: 'no-trace',
     lines: [1],
-    title: 'answers a held key with a place, and leaves no trace of a claim that does not queue',
+    title: 'returns a Place for a held key, and stores nothing for a claim that does not queue',
     run: leavesNoTrace,
   },
   {
     id: 'released-key',
     lines: [2],
-    title: 'grants a released key to the next at once',
+    title: 'grants a released key to the next caller immediately',
     runIn: isFreeAfterRelease,
   },
   {
     id: 'hostile-keys',
     lines: [2, 4],
-    title: 'keeps odd keys apart, and meets equal ones',
+    title: 'distinguishes unusual keys and matches identical ones',
     run: keepsHostileKeysApart,
   },
   {
     id: 'long-keys',
     lines: [4],
-    title: 'tells the longest keys and owners apart',
+    title: 'distinguishes keys and owners of maximum length',
     run: takesLongKeysAndOwners,
   },
   {
@@ -177,11 +180,11 @@ const definitions: (CaseDefinition | ModalDefinition)[] = [
   {
     id: 'hundred-contenders',
     lines: [6],
-    title: 'lets a hundred contenders in, one at a time',
+    title: 'grants a key to 100 contenders, one at a time',
     run: admitsAHundredInTurn,
   },
-  { id: 'stop-twice', title: 'may be stopped twice, and refuses work after it', run: refusesWorkAfterStop },
-  { id: 'nodes', title: 'names its nodes, with no credentials', run: namesItsNodes },
+  { id: 'stop-twice', title: 'stops idempotently and rejects claims afterwards', run: refusesWorkAfterStop },
+  { id: 'nodes', title: 'lists its nodes without credentials', run: namesItsNodes },
 ];
 
 export const basics = cases('basics', definitions);

@@ -6,7 +6,7 @@ import type { Trial } from '../trial.js';
 function rises(grants: readonly Grant[]): void {
   const fences = grants.map(({ fence }) => fence);
   const risen = fences.every((fence, n) => n === 0 || fence > (fences[n - 1] ?? 0n));
-  assert(risen, `fences rise strictly: ${fences.join(', ')}`);
+  assert(risen, `fencing tokens must strictly increase: ${fences.join(', ')}`);
 }
 
 async function overReleases(mode: LockMode, t: Trial): Promise<void> {
@@ -77,7 +77,7 @@ async function overTheLine(t: Trial): Promise<void> {
   for (let n = 0; n < 5; n++) places.push(await t.queued());
   for (const place of places) {
     await t.backend.release(grants.at(-1) ?? assert.fail());
-    grants.push(await t.drive(t.waitFor(place), 'the next turn'));
+    grants.push(await t.drive(t.waitFor(place), 'the next handoff'));
   }
   rises(grants);
 }
@@ -92,61 +92,76 @@ async function overReservations(t: Trial): Promise<void> {
     const grant = await t.granted(t.claim(), next);
     assert(
       grant.fence > newest,
-      `${grant.fence} is above ${newest}, the last that was kept for the one before`,
+      `fencing token ${grant.fence} must exceed ${newest}, the last token reserved for the previous holder`,
     );
     const first = await reserve(grant);
-    assert(first !== undefined && first > grant.fence, `${first} is above ${grant.fence}`);
+    assert(
+      first !== undefined && first > grant.fence,
+      `reserved token ${first} must exceed the grant's token ${grant.fence}`,
+    );
     newest = first + BigInt(COUNT - 1);
     const more = await reserve(grant);
-    assert(more !== undefined && more > newest, `${more} is above ${newest}, which was kept before`);
+    assert(
+      more !== undefined && more > newest,
+      `reserved token ${more} must exceed the previously reserved ${newest}`,
+    );
     newest = more + BigInt(COUNT - 1);
-    assert.deepEqual(await backend.renew([grant]), ['renewed'], 'it is held as before');
+    assert.deepEqual(
+      await backend.renew([grant]),
+      ['renewed'],
+      'the lock must still be held after reserve()',
+    );
     assert.equal(await backend.release(grant), 'released');
-    assert.equal(await reserve(grant), undefined, 'nothing is kept for one who gave it back');
+    assert.equal(await reserve(grant), undefined, 'reserve() must return undefined after release');
   }
 }
 
 export const fences = cases('fences', [
-  { id: 'fence', lines: [47], title: 'raises the fence from holder to holder', runIn: overReleases },
+  { id: 'fence', lines: [47], title: 'increases the fencing token with each holder', runIn: overReleases },
   {
     id: 'fence-ends',
     lines: [47],
-    title: 'raises the fence over release, eviction, abandonment and expiry',
+    title: 'increases the fencing token across release, eviction, abandonment and expiry',
     run: overEveryEnd,
   },
   {
     id: 'fence-readers',
     lines: [47],
-    title: 'gives readers who are in together a fence each',
+    title: 'gives each concurrent reader its own fencing token',
     modes: ['shared'],
     run: amongHolders,
   },
   {
     id: 'fence-permits',
     lines: [47],
-    title: 'gives permit holders a fence each',
+    title: 'gives each permit holder its own fencing token',
     modes: ['permits'],
     run: amongPermits,
   },
   {
     id: 'fence-modes',
     lines: [47],
-    title: 'raises the fence when the mode changes',
+    title: 'increases the fencing token when the mode changes',
     modes: ['exclusive', 'shared', 'permits'],
     run: overModes,
   },
   {
     id: 'fence-clients',
     lines: [47],
-    title: 'raises the fence over clients that come and go',
+    title: 'increases the fencing token across clients that connect and disconnect',
     run: overClients,
   },
   {
     id: 'fence-reserve',
     lines: [47],
-    title: 'keeps fences for a holder, and gives later ones to all others',
+    title: 'reserves fencing tokens for a holder and gives higher ones to later holders',
     reserve: true,
     run: overReservations,
   },
-  { id: 'fence-line', lines: [36, 47], title: 'raises the fence in the order of the line', run: overTheLine },
+  {
+    id: 'fence-line',
+    lines: [36, 47],
+    title: 'increases the fencing token in wait queue order',
+    run: overTheLine,
+  },
 ]);

@@ -30,8 +30,8 @@ async function setsTheRemainingLease(mode: LockMode, t: Trial): Promise<void> {
   await t.expire();
   await t.busy(t.rival(mode));
   const [holder] = (await t.snapshot()).holders;
-  assert(holder && holder.expiresInMs > LONG_TTL_MS / 2, 'the longer lease counts');
-  assert.equal(holder.fence, grant.fence, 'a renewal mints no fence');
+  assert(holder && holder.expiresInMs > LONG_TTL_MS / 2, 'the longer TTL must apply');
+  assert.equal(holder.fence, grant.fence, 'a renewal must not change the fencing token');
   assert.deepEqual(await t.backend.renew([grant]), ['renewed']);
   await t.expire();
   await t.granted(t.rival(mode));
@@ -41,7 +41,7 @@ async function staysReleased(mode: LockMode, t: Trial): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.release(grant), 'released');
   assert.deepEqual(await t.backend.renew([grant]), ['gone']);
-  assert.equal(await t.backend.inspect(t.key), null, 'a renewal does not revive a released key');
+  assert.equal(await t.backend.inspect(t.key), null, 'a renewal must not revive a released key');
   await t.granted(t.rival(mode));
 }
 
@@ -62,7 +62,7 @@ async function renewsInOneCall(t: Trial): Promise<void> {
   assert.equal(outcomes.length, BATCH);
   assert(
     outcomes.every((outcome) => outcome === 'renewed'),
-    'every lease was renewed',
+    'every lease must be renewed',
   );
 }
 
@@ -91,50 +91,50 @@ async function givesNoMoreThanTheServer(mode: LockMode, t: Trial): Promise<void>
   const grant = await t.granted(t.claim(mode));
   const localMs = grant.sentAtMs + LONG_TTL_MS - t.clock.now();
   const [holder] = (await t.snapshot()).holders;
-  assert(holder, 'there is a holder');
+  assert(holder, 'inspect() must report a holder');
   // the server may round to whole milliseconds, and some time passes while it is asked
-  assert(holder.expiresInMs <= LONG_TTL_MS, 'the server grants the ttl, not more');
-  assert(holder.expiresInMs >= localMs - 5_000, 'nor much less');
+  assert(holder.expiresInMs <= LONG_TTL_MS, 'the lease must not exceed the requested TTL');
+  assert(holder.expiresInMs >= localMs - 5_000, 'the lease must not be much shorter than the requested TTL');
 }
 
 export const lease = cases('lease', [
-  { id: 'expiry', lines: [17], title: 'lets a lease expire that is not renewed', runIn: expires },
+  { id: 'expiry', lines: [17], title: 'expires a lease that is not renewed', runIn: expires },
   { id: 'renewal', lines: [17], title: 'keeps a lease that is renewed', runIn: isKeptByRenewal },
   {
     id: 'renewal-ttl',
     lines: [27],
-    title: 'sets the remaining lease to the ttl that a renewal names, longer or shorter',
+    title: 'sets the remaining lease to the TTL of a renewal, whether longer or shorter',
     runIn: setsTheRemainingLease,
   },
   {
     id: 'no-revival',
     lines: [19],
-    title: 'does not revive a released key by a renewal',
+    title: 'does not revive a released key on renewal',
     runIn: staysReleased,
   },
   {
     id: 'no-revival-in-flight',
     lines: [19],
-    title: 'does not revive a key that is released while a renewal is on its way',
+    title: 'does not revive a key that is released while a renewal is in flight',
     run: staysReleasedInFlight,
   },
   { id: 'renew-batch', lines: [28], title: 'renews a thousand leases in one call', run: renewsInOneCall },
   {
     id: 'renew-order',
     lines: [28],
-    title: 'answers a batch in its order, for each lease by itself',
+    title: 'returns one result per lease of a renewal batch, in order',
     run: answersInOrder,
   },
   {
     id: 'evicted-gone',
     lines: [21, 32],
-    title: 'says that an evicted lease is gone',
+    title: "reports an evicted lease as 'gone'",
     runIn: isGoneAfterEviction,
   },
   {
     id: 'validity',
     lines: [26],
-    title: 'grants the ttl that was asked for',
+    title: 'grants the requested TTL',
     runIn: givesNoMoreThanTheServer,
   },
 ]);

@@ -16,14 +16,21 @@ async function endsByItself(mode: LockMode, t: Trial): Promise<void> {
   const releasedAtMs = t.clock.now();
   assert.equal(await t.backend.release(grant, t.shortTtlMs), 'released');
   const next = t.acquire(t.rival(mode, { queue: true }));
-  await t.drive(next, 'the end of a lingering release', 10_000);
-  assert(t.clock.now() >= releasedAtMs + t.shortTtlMs - 5, 'not before its time');
+  await t.drive(next, 'the end of the linger period', 10_000);
+  assert(
+    t.clock.now() >= releasedAtMs + t.shortTtlMs - 5,
+    'the key must not be granted before the linger period ends',
+  );
 }
 
 async function isNobodys(t: Trial): Promise<void> {
   const grant = await t.granted(t.claim());
   await t.backend.release(grant, t.shortTtlMs);
-  assert.deepEqual(await t.backend.renew([grant]), ['gone'], 'its owner cannot renew it');
+  assert.deepEqual(
+    await t.backend.renew([grant]),
+    ['gone'],
+    'the former holder must not be able to renew a lingering key',
+  );
   assert(['released', 'gone'].includes(await t.backend.release(grant, t.shortTtlMs)));
   await t.expire();
   await t.expectFree();
@@ -58,37 +65,37 @@ async function keepsTheLine(t: Trial): Promise<void> {
   const first = t.waitFor(await t.queued());
   const second = t.waitFor(await t.queued());
   await t.backend.release(grant, t.shortTtlMs);
-  const winner = await t.drive(first, 'the head of the line', 10_000);
+  const winner = await t.drive(first, 'the grant to the first waiter', 10_000);
   await t.backend.release(winner);
-  const next = await t.drive(second, 'the second in the line', 10_000);
+  const next = await t.drive(second, 'the grant to the second waiter', 10_000);
   assert(winner.fence > grant.fence && next.fence > winner.fence);
 }
 
 export const lingering = cases('lingering', [
   {
     id: 'linger',
-    title: 'keeps a key busy that is released with a linger, until it is evicted',
+    title: 'keeps a key released with a linger period busy until it is evicted',
     runIn: keepsTheKeyBusy,
   },
-  { id: 'linger-ends', title: 'frees a lingering key at its time', runIn: endsByItself },
-  { id: 'linger-owner', lines: [19], title: 'lets nobody renew a lingering key', run: isNobodys },
+  { id: 'linger-ends', title: 'frees a key when its linger period ends', runIn: endsByItself },
+  { id: 'linger-owner', lines: [19], title: 'does not renew a lingering key', run: isNobodys },
   {
     id: 'linger-again',
     lines: [30],
     title: 'keeps lingering when the release is repeated',
     run: survivesARepeatedRelease,
   },
-  { id: 'linger-shortens', title: 'lingers for less than the ttl when told so', run: shortensALease },
+  { id: 'linger-shortens', title: 'supports a linger period shorter than the TTL', run: shortensALease },
   {
     id: 'linger-outlasts',
     lines: [54],
-    title: 'lingers for longer than the ttl when told so',
+    title: 'supports a linger period longer than the TTL',
     runIn: outlastsTheLease,
   },
   {
     id: 'linger-line',
     lines: [36],
-    title: 'serves the line after a linger',
+    title: 'serves the wait queue after a linger period',
     wakeUp: ['queue'],
     run: keepsTheLine,
   },

@@ -17,12 +17,18 @@ async function closesAfterADeath(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   await t.die();
   const { busy } = await t.busy(t.rival(mode));
-  assert.equal(busy.holder, undefined, 'nobody holds it any more');
+  assert.equal(busy.holder, undefined, 'busy.holder must be unset during the lock delay');
   const { expiresInMs = NaN } = busy;
-  assert(expiresInMs >= 0 && expiresInMs <= mostOf(t), `busy says until when: ${expiresInMs}`);
-  await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the delay');
+  assert(
+    expiresInMs >= 0 && expiresInMs <= mostOf(t),
+    `busy.expiresInMs must be within the lock delay, but is ${expiresInMs}`,
+  );
+  await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the lock delay');
   const closedMs = t.clock.now() - startMs - t.shortTtlMs;
-  assert(closedMs >= t.lockDelayMs - GRAIN_MS, `it was closed for ${closedMs} ms`);
+  assert(
+    closedMs >= t.lockDelayMs - GRAIN_MS,
+    `the key must be blocked for the whole lock delay, but was blocked for ${closedMs} ms`,
+  );
 }
 
 async function opensAtARelease(mode: LockMode, t: Trial): Promise<void> {
@@ -40,16 +46,16 @@ async function countsFromTheLastRenewal(mode: LockMode, t: Trial): Promise<void>
   const startMs = t.clock.now();
   assert.deepEqual(await t.backend.renew([shorter]), ['renewed']);
   const { expiresInMs = NaN } = (await t.snapshot()).holders[0] ?? {};
-  assert(expiresInMs <= t.shortTtlMs, 'what is left of a lease does not count the delay');
-  await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the delay');
+  assert(expiresInMs <= t.shortTtlMs, 'the remaining lease must not include the lock delay');
+  await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the lock delay');
   assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - GRAIN_MS);
 }
 
 async function isNotTheDead(mode: LockMode, t: Trial): Promise<void> {
   const dead = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   await t.die();
-  assert.deepEqual(await t.backend.renew([dead]), ['gone'], 'they cannot renew');
-  assert.equal(await t.backend.release(dead), 'gone', 'nor release');
+  assert.deepEqual(await t.backend.renew([dead]), ['gone'], 'an expired holder must not be able to renew');
+  assert.equal(await t.backend.release(dead), 'gone', 'an expired holder must not be able to release');
   expectPlace(await t.backend.claim(dead.claim));
   await t.backend.abandon(dead.claim);
   await t.busy(t.rival(mode));
@@ -65,13 +71,20 @@ async function isEvicted(mode: LockMode, t: Trial): Promise<void> {
 
 async function isSeen(mode: LockMode, t: Trial): Promise<void> {
   const { claim, fence } = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
-  assert.equal((await t.snapshot()).holders[0]?.state, undefined, 'a lease has no state');
+  assert.equal(
+    (await t.snapshot()).holders[0]?.state,
+    undefined,
+    'the state of a live holder must be undefined',
+  );
   await t.die();
   const { holders, mode: seen } = await t.snapshot();
   const { expiresInMs = NaN, ...holder } = holders[0] ?? {};
   assert.equal(seen, mode);
   assert.deepEqual(holder, { owner: claim.owner, take: claim.take, fence, state: 'delayed' });
-  assert(expiresInMs > 0 && expiresInMs <= mostOf(t), `until when: ${expiresInMs}`);
+  assert(
+    expiresInMs > 0 && expiresInMs <= mostOf(t),
+    `expiresInMs must be within the lock delay, but is ${expiresInMs}`,
+  );
   await t.wait(t.lockDelayMs + GRAIN_MS);
   assert.equal(await t.backend.inspect(t.key), null);
 }
@@ -108,23 +121,26 @@ async function keepsTheLine(t: Trial): Promise<void> {
   const dead = await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs }));
   const first = t.waitFor(await t.queued());
   const second = t.waitFor(await t.queued());
-  const winner = await t.drive(first, 'the head of the line');
+  const winner = await t.drive(first, 'the grant to the first waiter');
   assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - GRAIN_MS);
   await t.backend.release(winner);
-  const next = await t.drive(second, 'the second in the line');
-  assert(winner.fence > dead.fence && next.fence > winner.fence, 'fences rise over a delay');
+  const next = await t.drive(second, 'the grant to the second waiter');
+  assert(
+    winner.fence > dead.fence && next.fence > winner.fence,
+    'fencing tokens must increase across a lock delay',
+  );
 }
 
 export const lockDelay = cases('the lock delay', [
   {
     id: 'delay-closes',
-    title: 'keeps a key closed after the death of its holder, and says until when',
+    title: 'blocks a key after its lease expires and reports the remaining delay',
     delayed: true,
     runIn: closesAfterADeath,
   },
   {
     id: 'delay-release',
-    title: 'opens at once when it is released or abandoned',
+    title: 'frees a key immediately when it is released or abandoned',
     delayed: true,
     runIn: opensAtARelease,
   },
@@ -137,34 +153,34 @@ export const lockDelay = cases('the lock delay', [
   {
     id: 'delay-owner',
     lines: [29],
-    title: 'gives a dead holder no power over a key that is closed after it',
+    title: 'does not let an expired holder renew, release or reacquire during the delay',
     delayed: true,
     runIn: isNotTheDead,
   },
   {
     id: 'delay-evict',
     lines: [32],
-    title: 'opens a closed key by an eviction',
+    title: 'ends the delay on eviction',
     delayed: true,
     runIn: isEvicted,
   },
   {
     id: 'delay-inspect',
     lines: [32],
-    title: 'shows that a key is closed, after whom, and until when',
+    title: 'reports a delayed key with its last holder and the remaining delay',
     delayed: true,
     runIn: isSeen,
   },
   {
     id: 'delay-linger',
-    title: 'adds no delay to a linger',
+    title: 'adds no delay to a linger period',
     delayed: true,
     runIn: doesNotFollowALinger,
   },
   {
     id: 'delay-readers',
     lines: [41],
-    title: 'lets readers in beside a dead reader, and no writer',
+    title: 'admits readers but not writers during the delay of an expired reader',
     modes: ['shared', 'exclusive'],
     delayed: true,
     run: keepsWritersOut,
@@ -172,7 +188,7 @@ export const lockDelay = cases('the lock delay', [
   {
     id: 'delay-permits',
     lines: [42],
-    title: 'keeps the permits of a dead holder taken, and no others',
+    title: 'blocks only the permits of the expired holder',
     modes: ['permits'],
     delayed: true,
     run: keepsAShare,
@@ -180,7 +196,7 @@ export const lockDelay = cases('the lock delay', [
   {
     id: 'delay-line',
     lines: [36, 47],
-    title: 'serves the line in order after a delay, with higher fences',
+    title: 'serves the wait queue in order after a delay, with higher fencing tokens',
     wakeUp: ['queue'],
     delayed: true,
     run: keepsTheLine,

@@ -27,7 +27,7 @@ async function firstComeFirstServed(t: Trial): Promise<void> {
     waiting.push(serve());
   }
   await t.backend.release(holder);
-  await t.drive(Promise.all(waiting), 'ten turns');
+  await t.drive(Promise.all(waiting), '10 handoffs');
   assert.deepEqual(served, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
 }
 
@@ -39,10 +39,10 @@ async function nobodyBarges(t: Trial): Promise<void> {
   const head = await t.queued('exclusive', { firm: true });
   await t.backend.release(holder);
   const { busy } = await t.busy(t.claim());
-  assert.notEqual(busy.holder, holder.claim.owner, 'the key is kept for the head of the line');
+  assert.notEqual(busy.holder, holder.claim.owner, 'the key must be reserved for the head of the wait queue');
   assert(
     busy.expiresInMs !== undefined && busy.expiresInMs > 0,
-    'busy says when a silent head would be skipped',
+    'busy.expiresInMs must report when an unresponsive head will be skipped',
   );
   // nor does one who comes by another client, which has had the key, and has not heard that anybody waits
   await t.busy(t.claim(), another);
@@ -74,7 +74,7 @@ async function takesTurns(t: Trial): Promise<void> {
   for (let n = 0; n < REGULARS; n++)
     regulars.push(regular(n, await t.queued('exclusive', {}, clients[n % 2])));
   await t.backend.release(holder);
-  await t.drive(Promise.all(regulars), `${HAND_OFFS} hand-offs`, TRIAL_LIMIT_MS);
+  await t.drive(Promise.all(regulars), `${HAND_OFFS} handoffs`, TRIAL_LIMIT_MS);
   checkTurns(turns, waits);
 }
 
@@ -86,11 +86,20 @@ interface Wait {
 function checkTurns(turns: readonly number[], waits: readonly Wait[]): void {
   const all = Array.from({ length: REGULARS }, (_, n) => n);
   const counts = all.map((n) => turns.filter((turn) => turn === n).length);
-  assert(Math.max(...counts) <= 1.5 * Math.min(...counts), `nobody starves: ${counts.join(', ')}`);
-  assert(waits.length > HAND_OFFS / 2, `there was a line: ${waits.length} had to wait`);
+  assert(
+    Math.max(...counts) <= 1.5 * Math.min(...counts),
+    `no client may starve; acquisitions per client: ${counts.join(', ')}`,
+  );
+  assert(
+    waits.length > HAND_OFFS / 2,
+    `most acquisitions must be contended, but only ${waits.length} had to wait`,
+  );
   for (const { who, over } of waits) {
     const most = Math.max(...all.map((n) => over.filter((turn) => turn === n).length));
-    assert(most <= 2, `nobody is overtaken more than once by the same: ${who} waited over ${over.join('')}`);
+    assert(
+      most <= 2,
+      `no waiter may be overtaken twice by the same client: client ${who} waited through ${over.join('')}`,
+    );
   }
 }
 
@@ -99,7 +108,7 @@ async function skipsADeadHead(t: Trial): Promise<void> {
   await t.leaveDead();
   const second = t.waitFor(await t.queued());
   await t.backend.release(holder);
-  await t.drive(second, 'the turn of the one behind a dead head', SKIP_LIMIT_MS);
+  await t.drive(second, 'the grant to the waiter behind a crashed head', SKIP_LIMIT_MS);
 }
 
 async function keepsALiveHead(t: Trial): Promise<void> {
@@ -131,7 +140,7 @@ async function droppedLeavesNothing(t: Trial): Promise<void> {
   await t.queued();
   await t.queued();
   await t.wait(DEAD_MS);
-  assert.equal((await t.snapshot()).waiting, 0, 'the silent are not counted');
+  assert.equal((await t.snapshot()).waiting, 0, 'waiters without a heartbeat must not be counted');
   await t.backend.release(holder);
   await t.expectFree();
 }
@@ -158,7 +167,10 @@ async function ignoresWrongClocks(t: Trial): Promise<void> {
     await t.busy(t.claim(), wrong.backend);
     await t.backend.release(holder);
     const grant = await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs }), wrong.backend);
-    assert(Math.abs(grant.sentAtMs - t.clock.now() - skewMs) < HOUR_MS / 2, 'sentAtMs is by its own clock');
+    assert(
+      Math.abs(grant.sentAtMs - t.clock.now() - skewMs) < HOUR_MS / 2,
+      "sentAtMs must come from the client's own clock",
+    );
     await t.busy(t.claim());
     await t.expire();
     await t.expectFree();
@@ -180,69 +192,69 @@ export const order = cases('order', [
   {
     id: 'first-come',
     lines: [36],
-    title: 'serves first who came first, over two clients',
+    title: 'serves waiters in FIFO order across two clients',
     wakeUp: ['queue'],
     run: firstComeFirstServed,
   },
   {
     id: 'no-barging',
     lines: [36, 38],
-    title: 'keeps a free key for the head of the line',
+    title: 'reserves a free key for the head of the wait queue',
     wakeUp: ['queue'],
     run: nobodyBarges,
   },
   {
     id: 'turns',
     lines: [36, 38],
-    title: 'starves nobody over a thousand hand-offs to clients who ask again at once',
+    title: 'starves no client over 1,000 handoffs between clients that requeue immediately',
     wakeUp: ['queue'],
     run: takesTurns,
   },
   {
     id: 'dead-head',
     lines: [37],
-    title: 'skips a dead head of the line',
+    title: 'skips a crashed waiter at the head of the wait queue',
     wakeUp: ['queue'],
     run: skipsADeadHead,
   },
   {
     id: 'live-head',
     lines: [37],
-    title: 'keeps the place of a head that shows life',
+    title: 'keeps the queue position of a head that sends heartbeats',
     wakeUp: ['queue'],
     run: keepsALiveHead,
   },
   {
     id: 'dropped-joins-end',
     lines: [37],
-    title: 'lets a waiter who was dropped join the end of the line',
+    title: 'requeues a dropped waiter at the end of the wait queue',
     wakeUp: ['queue'],
     run: droppedJoinsTheEnd,
   },
   {
     id: 'dropped-no-trace',
     lines: [37],
-    title: 'leaves nothing of waiters who died',
+    title: 'leaves no state for crashed waiters',
     wakeUp: ['queue'],
     run: droppedLeavesNothing,
   },
   {
     id: 'leaver-shifts-nobody',
     lines: [37],
-    title: 'shifts nobody when a waiter leaves',
+    title: 'preserves the queue order when a waiter leaves',
     wakeUp: ['queue'],
     run: leaverShiftsNobody,
   },
   {
     id: 'wrong-clocks',
     lines: [38],
-    title: 'does not care for the clocks of clients',
+    title: 'is unaffected by client clock skew',
     run: ignoresWrongClocks,
   },
   {
     id: 'wrong-clocks-line',
     lines: [38],
-    title: 'keeps the order of the line whatever the clocks of clients say',
+    title: 'preserves the queue order despite client clock skew',
     wakeUp: ['queue'],
     run: wrongClocksKeepTheLine,
   },

@@ -12,8 +12,8 @@ async function staleOwnerIsPowerless(mode: LockMode, t: Trial): Promise<void> {
   assert.equal(await t.backend.release(stale), 'gone');
   await t.backend.abandon(stale.claim);
   await t.busy(t.rival(mode));
-  assert.deepEqual(await t.backend.renew([owner]), ['renewed'], 'the new owner can extend');
-  assert.equal(await t.backend.release(owner), 'released', 'and release');
+  assert.deepEqual(await t.backend.renew([owner]), ['renewed'], 'the new holder must be able to renew');
+  assert.equal(await t.backend.release(owner), 'released', 'the new holder must be able to release');
 }
 
 async function releaseAfterExpiry(mode: LockMode, t: Trial): Promise<void> {
@@ -27,9 +27,12 @@ async function releaseTwice(t: Trial): Promise<void> {
   const grant = await t.granted(t.claim());
   assert.equal(await t.backend.release(grant), 'released');
   const successor = await t.granted(t.claim());
-  assert(['released', 'gone'].includes(await t.backend.release(grant)), 'a repeated release does not throw');
+  assert(
+    ['released', 'gone'].includes(await t.backend.release(grant)),
+    "a repeated release must return 'released' or 'gone'",
+  );
   await t.busy(t.claim());
-  assert.deepEqual(await t.backend.renew([successor]), ['renewed'], 'a successor is left alone');
+  assert.deepEqual(await t.backend.renew([successor]), ['renewed'], 'the next holder must be unaffected');
 }
 
 async function handleWorksElsewhere(mode: LockMode, t: Trial): Promise<void> {
@@ -64,7 +67,7 @@ async function evictFrees(mode: LockMode, t: Trial): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.evict(t.key), true);
   assert.equal(await t.backend.inspect(t.key), null);
-  assert.equal(await t.backend.evict(t.key), false, 'nobody holds it any more');
+  assert.equal(await t.backend.evict(t.key), false, 'evict() must return false for a free key');
   const next = await t.granted(t.rival(mode));
   assert(next.fence > grant.fence);
 }
@@ -84,7 +87,7 @@ async function evictDoubts(t: Trial): Promise<void> {
   doubts.length = 0;
   await t.backend.evict(t.key);
   const told = (): boolean => doubts.includes(grant.claim.owner) || doubts.includes(undefined);
-  await t.until(told, 'a doubt about the evicted lease');
+  await t.until(told, 'a doubt() call for the evicted lease');
 }
 
 async function evictEverybody(t: Trial): Promise<void> {
@@ -99,7 +102,7 @@ async function evictNobody(t: Trial): Promise<void> {
   assert.equal(await t.backend.inspect(t.key), null);
   await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs }));
   await t.expire();
-  assert.equal(await t.backend.evict(t.key), false, 'an expired lease is nobody');
+  assert.equal(await t.backend.evict(t.key), false, 'evict() must return false for an expired lease');
 }
 
 async function inspects(mode: LockMode, t: Trial): Promise<void> {
@@ -111,7 +114,7 @@ async function inspects(mode: LockMode, t: Trial): Promise<void> {
   const [holder] = snapshot.holders;
   assert.deepEqual([snapshot.key, snapshot.mode, snapshot.of], [t.key, mode, claim.of]);
   assert.equal(snapshot.holders.length, 1);
-  assert(holder, 'there is a holder');
+  assert(holder, 'inspect() must report a holder');
   assert.deepEqual([holder.owner, holder.take, holder.fence], [claim.owner, claim.take, grant.fence]);
   assert(holder.expiresInMs > 0 && holder.expiresInMs <= claim.ttlMs);
 }
@@ -128,45 +131,45 @@ export const ownership = cases('ownership', [
   {
     id: 'stale-owner',
     lines: [29],
-    title: 'lets a stale owner neither release nor extend after a take-over, and the new owner both',
+    title: 'lets only the new holder renew and release after a takeover',
     runIn: staleOwnerIsPowerless,
   },
   {
     id: 'release-expired',
     lines: [30],
-    title: "answers 'gone' to a release after expiry",
+    title: "returns 'gone' for a release after expiry",
     runIn: releaseAfterExpiry,
   },
   {
     id: 'release-again',
     lines: [29, 30],
-    title: 'does no harm when a release is repeated',
+    title: 'releases idempotently',
     run: releaseTwice,
   },
   {
     id: 'handle',
     lines: [31],
-    title: 'lets another client renew and release by a handle',
+    title: 'lets another client renew and release through a handle',
     runIn: handleWorksElsewhere,
   },
   {
     id: 'owner-identity',
     lines: [34],
-    title: 'tells owners apart, within one client as well',
+    title: 'distinguishes owners, even within one client',
     run: ownersExclude,
   },
-  { id: 'evict', lines: [32], title: 'frees a key by eviction', runIn: evictFrees },
+  { id: 'evict', lines: [32], title: 'frees a key on eviction', runIn: evictFrees },
   {
     id: 'evict-wakes',
     lines: [32],
-    title: 'wakes the waiters by eviction',
+    title: 'wakes waiters on eviction',
     wakeUp: ['queue', 'notify'],
     run: evictWakes,
   },
   {
     id: 'evict-doubts',
     lines: [32],
-    title: 'casts doubt on the lease that is evicted',
+    title: 'requests revalidation of an evicted lease through doubt()',
     wakeUp: ['queue', 'notify'],
     run: evictDoubts,
   },
@@ -177,12 +180,17 @@ export const ownership = cases('ownership', [
     modes: ['exclusive', 'shared'],
     run: evictEverybody,
   },
-  { id: 'evict-nobody', lines: [32], title: 'says that there was nobody to evict', run: evictNobody },
+  {
+    id: 'evict-nobody',
+    lines: [32],
+    title: 'returns false when there is no holder to evict',
+    run: evictNobody,
+  },
   {
     id: 'inspect',
     lines: [32],
-    title: 'tells mode, owner, permits, fence and expiry of a held key',
+    title: 'reports the mode, owner, permits, fencing token and expiry of a held key',
     runIn: inspects,
   },
-  { id: 'inspect-all', lines: [32], title: 'tells all holders', modes: ['shared'], run: inspectsSeveral },
+  { id: 'inspect-all', lines: [32], title: 'reports all holders', modes: ['shared'], run: inspectsSeveral },
 ]);

@@ -26,7 +26,7 @@ async function sumsWhatIsTaken(t: Trial): Promise<void> {
   assert.deepEqual(
     holders.map((holder) => holder.take),
     [3],
-    'a refused request takes nothing',
+    'a refused request must not consume permits',
   );
   const two = await t.granted(take(t, 2, 5));
   await t.busy(take(t, 1, 5));
@@ -72,15 +72,15 @@ async function wakesAllWhoFit(t: Trial): Promise<void> {
   await t.backend.release(all);
   const [first, second, third, fourth] = places;
   assert(first && second && third && fourth);
-  await t.hinted(first.hints, 'the first');
+  await t.hinted(first.hints, 'the first waiter');
   expectGrant(await first.place.retry());
-  await t.hinted(second.hints, 'the second, who fits beside the first');
+  await t.hinted(second.hints, 'the second waiter, whose permits are also available');
   expectGrant(await second.place.retry());
   await t.quiet();
   assert.deepEqual(
     [third.hints.count, fourth.hints.count],
     [0, 0],
-    'nobody who does not fit, nor behind them',
+    'a waiter that lacks permits, and those behind it, must not be notified',
   );
   expectPlace(await third.place.retry());
   expectPlace(await fourth.place.retry());
@@ -110,9 +110,9 @@ async function neverTooManyInside(t: Trial): Promise<void> {
     inside -= permits;
     await backend.release(grant);
   };
-  await t.drive(Promise.all(Array.from({ length: 60 }, (_, n) => contend(n))), 'sixty turns');
-  t.always(most <= 5, `never more than 5 permits taken, and there were ${most}`);
-  assert(most > 3, 'several hold at once');
+  await t.drive(Promise.all(Array.from({ length: 60 }, (_, n) => contend(n))), '60 acquisitions');
+  t.always(most <= 5, `at most 5 permits may be held at once, but ${most} were`);
+  assert(most > 3, 'several holders must hold permits concurrently');
 }
 
 async function oneOfOneIsAlone(t: Trial): Promise<void> {
@@ -125,32 +125,38 @@ async function oneOfOneIsAlone(t: Trial): Promise<void> {
 const modes = ['permits'] as const;
 
 export const permits = cases('permits', [
-  { id: 'permits-alone', lines: [42], title: 'excludes others by one of one', modes, run: oneOfOneIsAlone },
+  {
+    id: 'permits-alone',
+    lines: [42],
+    title: 'treats a semaphore with one permit as exclusive',
+    modes,
+    run: oneOfOneIsAlone,
+  },
   {
     id: 'permits-maximum',
     lines: [42],
-    title: 'never gives out more permits than there are',
+    title: 'never grants more permits than the limit',
     modes,
     run: neverMoreThanThereAre,
   },
   {
     id: 'permits-weighted',
     lines: [42],
-    title: 'grants a weighted request whole or not at all',
+    title: 'grants a weighted request in full or not at all',
     modes,
     run: sumsWhatIsTaken,
   },
   {
     id: 'permits-smallest',
     lines: [42],
-    title: 'counts by the smallest number of permits that a holder knows',
+    title: 'applies the smallest permit limit among the holders',
     modes,
     run: smallestNumberCounts,
   },
   {
     id: 'permits-large',
     lines: [42],
-    title: 'does not starve a large request by small ones',
+    title: 'does not let small requests starve a large one',
     modes,
     wakeUp: ['queue'],
     run: largeRequestsAreNotStarved,
@@ -158,7 +164,7 @@ export const permits = cases('permits', [
   {
     id: 'permits-woken',
     lines: [15, 42],
-    title: 'wakes who fits, in order',
+    title: 'wakes, in order, the waiters whose permits are available',
     modes,
     wakeUp: ['queue'],
     run: wakesAllWhoFit,
@@ -166,14 +172,14 @@ export const permits = cases('permits', [
   {
     id: 'permits-expiry',
     lines: [42],
-    title: 'takes back the permits of a dead holder at expiry',
+    title: 'reclaims the permits of a crashed holder at expiry',
     modes,
     run: returnAtExpiry,
   },
   {
     id: 'permits-contended',
     lines: [6, 42],
-    title: 'keeps within the permits under contention',
+    title: 'stays within the permit limit under contention',
     modes,
     run: neverTooManyInside,
   },

@@ -37,7 +37,7 @@ async function leavingWriterLetsReadersIn(t: Trial): Promise<void> {
   const reader = await t.queued('shared');
   const hints = t.listen(reader);
   await t.backend.abandon(writer);
-  await t.hinted(hints, 'the reader whom the writer held back');
+  await t.hinted(hints, 'the reader that the writer blocked');
   expectGrant(await reader.retry());
 }
 
@@ -49,10 +49,10 @@ async function wakesAllReadersAtTheHead(t: Trial): Promise<void> {
     places.push({ place, hints: t.listen(place) });
   }
   await t.backend.release(writer);
-  for (const { hints } of places.slice(0, 3)) await t.hinted(hints, 'a reader at the head of the line');
+  for (const { hints } of places.slice(0, 3)) await t.hinted(hints, 'a reader at the head of the wait queue');
   await t.quiet();
   const counts = places.map(({ hints }) => hints.count);
-  assert.deepEqual(counts, [1, 1, 1, 0, 0], 'the readers at the head are woken, and nobody behind them');
+  assert.deepEqual(counts, [1, 1, 1, 0, 0], 'only the readers at the head of the wait queue may be notified');
   const [first, second, third, next, last] = places.map(({ place }) => place);
   assert(first && second && third && next && last);
   // in any order: they come in together
@@ -70,7 +70,7 @@ async function deadReaderChangesNothing(t: Trial): Promise<void> {
   assert.deepEqual(
     holders.map(({ owner }) => owner),
     [alive.claim.owner],
-    'the dead reader is gone',
+    'the expired reader must be removed',
   );
   await t.backend.release(alive);
   await t.expectFree();
@@ -96,7 +96,10 @@ async function neitherStarves(t: Trial): Promise<void> {
     for (let round = 0; round < 10; round++) {
       const grant = await t.acquire(t.claim(mode, { queue: true }), backend);
       inside[who]++;
-      t.always(inside.writers === 0 || (inside.writers === 1 && inside.readers === 0), 'a writer is alone');
+      t.always(
+        inside.writers === 0 || (inside.writers === 1 && inside.readers === 0),
+        'a writer must be the only holder',
+      );
       together = Math.max(together, inside.readers);
       await t.sleep(2);
       inside[who]--;
@@ -106,7 +109,7 @@ async function neitherStarves(t: Trial): Promise<void> {
   const readers = [0, 1, 2, 3].map((n) => visit('shared', n));
   const writers = [0, 1].map((n) => visit('exclusive', n));
   await t.drive(Promise.all([...readers, ...writers]), 'all readers and writers');
-  assert(together > 1, 'readers were in together');
+  assert(together > 1, 'readers must hold the lock concurrently');
 }
 
 async function modesNeverMix(t: Trial): Promise<void> {
@@ -127,14 +130,14 @@ export const sharing = cases('sharing', [
   {
     id: 'readers-together',
     lines: [39],
-    title: 'lets readers in together, and a writer alone',
+    title: 'admits concurrent readers or a single writer',
     modes: both,
     run: readersTogether,
   },
   {
     id: 'writer-holds-back',
     lines: [39],
-    title: 'holds back new readers while a writer waits',
+    title: 'blocks new readers while a writer waits',
     modes: both,
     wakeUp: ['queue'],
     run: writerHoldsBackReaders,
@@ -142,7 +145,7 @@ export const sharing = cases('sharing', [
   {
     id: 'writer-leaves',
     lines: [13, 39],
-    title: 'lets in the readers behind a writer who leaves',
+    title: 'admits the readers queued behind a writer that leaves',
     modes: both,
     wakeUp: ['queue'],
     run: leavingWriterLetsReadersIn,
@@ -158,14 +161,14 @@ export const sharing = cases('sharing', [
   {
     id: 'dead-reader',
     lines: [41],
-    title: 'frees nothing for the others when one reader dies',
+    title: 'keeps the lock held by the other readers when one reader expires',
     modes: both,
     run: deadReaderChangesNothing,
   },
   {
     id: 'reader-renewal',
     lines: [41],
-    title: 'prolongs no other reader by a renewal',
+    title: "renews a reader's lease without extending the others",
     modes: both,
     run: renewalProlongsNobodyElse,
   },
@@ -179,7 +182,7 @@ export const sharing = cases('sharing', [
   {
     id: 'modes-apart',
     lines: [39, 42],
-    title: 'never lets holders of different modes in together',
+    title: 'never grants different modes concurrently',
     modes: ['exclusive', 'shared', 'permits'],
     run: modesNeverMix,
   },

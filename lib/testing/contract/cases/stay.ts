@@ -15,7 +15,7 @@ async function show(
   backend: LockBackend = t.backend,
 ): Promise<boolean[]> {
   const answers = await backend.stay?.(claims);
-  assert.equal(answers?.length, claims.length, 'an answer for each');
+  assert.equal(answers?.length, claims.length, 'stay() must return one result per claim');
   return [...answers];
 }
 
@@ -39,7 +39,7 @@ async function keepsPlaces(mode: LockMode, t: Trial): Promise<void> {
   for (const claim of claims) places.push(await t.busy(claim));
   assert.deepEqual(await showUntilAsked(t, LONG_MS, claims), [false, false, false]);
   for (const key of keys) {
-    assert.equal((await t.snapshot(key)).waiting, 1, 'the place is kept');
+    assert.equal((await t.snapshot(key)).waiting, 1, 'the queue entry must be kept');
     await t.busy(t.rival(mode, { key, queue: true }));
   }
   await Promise.all(holders.map((holder) => t.backend.release(holder)));
@@ -57,7 +57,7 @@ async function tellsWhenItIsFree(mode: LockMode, t: Trial): Promise<void> {
   const owners = async (): Promise<string[]> => (await t.snapshot()).holders.map(({ owner }) => owner);
   const before = await owners();
   assert.deepEqual(await show(t, claims), [true, false]);
-  assert.deepEqual(await owners(), before, 'a sign of life takes nothing');
+  assert.deepEqual(await owners(), before, 'a heartbeat must not acquire the lock');
   expectGrant(await first.retry());
 }
 
@@ -70,7 +70,7 @@ async function tellsWhoLostTheirPlace(t: Trial): Promise<void> {
   assert.deepEqual(await show(t, [silent]), [true]);
   const never = t.claim('exclusive', { queue: true });
   assert.deepEqual(await show(t, [never]), [true]);
-  assert.equal((await t.snapshot()).waiting, 1, 'a sign of life makes no place');
+  assert.equal((await t.snapshot()).waiting, 1, 'a heartbeat must not create a queue entry');
 }
 
 async function skipsADeadHead(t: Trial): Promise<void> {
@@ -87,7 +87,7 @@ async function skipsADeadHead(t: Trial): Promise<void> {
       await t.sleep(100);
     }
   })();
-  await t.drive(granted, 'the turn of the one behind a dead head', SKIP_LIMIT_MS);
+  await t.drive(granted, 'the grant to the waiter behind a crashed head', SKIP_LIMIT_MS);
 }
 
 async function revivesNobody(t: Trial): Promise<void> {
@@ -113,7 +113,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-keeps',
     lines: [15, 37],
-    title: 'keeps the places of many keys by one sign of life for all',
+    title: 'keeps the queue entries of many keys alive with one heartbeat',
     wakeUp: ['queue'],
     stay: true,
     runIn: keepsPlaces,
@@ -121,7 +121,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-free',
     lines: [14],
-    title: 'tells those whose key is free to ask, and only those',
+    title: 'requests a retry only from waiters whose key is free',
     wakeUp: ['queue'],
     stay: true,
     runIn: tellsWhenItIsFree,
@@ -129,7 +129,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-expiry',
     lines: [16],
-    title: 'tells those whose holder died to ask',
+    title: "requests a retry from waiters when the holder's lease expires",
     wakeUp: ['queue'],
     stay: true,
     runIn: noticesALeaseThatRanOut,
@@ -137,7 +137,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-lost',
     lines: [37],
-    title: 'tells those who have no place to ask, and gives them none',
+    title: 'requests a retry from waiters without a queue entry, and creates none',
     wakeUp: ['queue'],
     stay: true,
     run: tellsWhoLostTheirPlace,
@@ -145,7 +145,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-dead-head',
     lines: [37],
-    title: 'skips a dead head for those who only show life',
+    title: 'skips a crashed head for waiters that only send heartbeats',
     wakeUp: ['queue'],
     stay: true,
     run: skipsADeadHead,
@@ -153,7 +153,7 @@ export const stay = cases('signs of life', [
   {
     id: 'stay-abandoned',
     lines: [10],
-    title: 'shows no life for those who gave up',
+    title: 'ignores heartbeats for abandoned claims',
     wakeUp: ['queue'],
     stay: true,
     run: revivesNobody,

@@ -5,24 +5,29 @@ import type { Trial } from '../trial.js';
 
 async function hasPlausibleTraits(t: Trial): Promise<void> {
   const { traits } = t.backend;
-  assert(traits.name !== '', 'a backend has a name');
+  assert(traits.name !== '', 'traits.name must not be empty');
   assert(traits.pollMs > 0 && Number.isFinite(traits.pollMs));
   assert.deepEqual(
     [...traits.modes].sort(),
     [...t.claimedTraits.modes].sort(),
-    'the modes are those expected',
+    'traits.modes must match the declared traits',
   );
-  assert.equal(traits.fence, t.claimedTraits.fence, 'the fence is as expected');
-  assert.equal(traits.wakeUp, t.claimedTraits.wakeUp, 'the wake-up is as expected');
-  assert.equal(t.backend.stay !== undefined, t.claimedTraits.stay === true, 'it has stay if that is claimed');
-  if (t.claimedTraits.reserve) assert(t.backend.reserve, 'it has reserve, as is claimed');
-  assert.equal(traits.lockDelayMs ?? 0, t.lockDelayMs, 'the lockDelay is as expected');
+  assert.equal(traits.fence, t.claimedTraits.fence, 'traits.fence must match the declared traits');
+  assert.equal(traits.wakeUp, t.claimedTraits.wakeUp, 'traits.wakeUp must match the declared traits');
+  assert.equal(
+    t.backend.stay !== undefined,
+    t.claimedTraits.stay === true,
+    'stay() must be implemented if and only if the traits declare it',
+  );
+  if (t.claimedTraits.reserve)
+    assert(t.backend.reserve, 'reserve() must be implemented if the traits declare it');
+  assert.equal(traits.lockDelayMs ?? 0, t.lockDelayMs, 'traits.lockDelayMs must match the declared traits');
 }
 
 const asClaimed: RunnableCase = {
   id: 'traits',
   theme: 'traits',
-  name: '[seam] has the traits that are expected of it',
+  name: '[seam] has the declared traits',
   lines: [],
   modes: [],
   appliesTo: () => true,
@@ -33,7 +38,7 @@ const asClaimed: RunnableCase = {
 const refusals = ALL_MODES.map((mode): RunnableCase => ({
   id: `refuses/${mode}`,
   theme: 'traits',
-  name: `[seam] denies a claim in a mode that it has not, and leaves no trace (${mode})`,
+  name: `[seam] denies a claim in an unsupported mode and stores nothing (${mode})`,
   lines: [],
   modes: [],
   appliesTo: (traits) => !traits.modes.includes(mode),

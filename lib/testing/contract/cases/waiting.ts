@@ -9,7 +9,7 @@ async function hearsOfAReleaseBeforeListening(t: Trial): Promise<void> {
   const place = await t.queued();
   await t.backend.release(holder);
   const hints = t.listen(place);
-  await t.hinted(hints, 'a waiter who began to listen after the release');
+  await t.hinted(hints, 'a waiter that started listening after the release');
   expectGrant(await place.retry());
 }
 
@@ -29,7 +29,7 @@ async function keepsTheOthersListening(t: Trial): Promise<void> {
   const hints = t.listen(place);
   await t.backend.abandon(leaver);
   await t.backend.release(holder);
-  await t.hinted(hints, 'the waiter who stayed');
+  await t.hinted(hints, 'the remaining waiter');
   expectGrant(await place.retry());
 }
 
@@ -42,13 +42,13 @@ async function hintsOnlyWhoComesNext(t: Trial): Promise<void> {
   }
   for (const [n, { place, hints }] of line.slice(0, 3).entries()) {
     await t.backend.release(holder);
-    await t.hinted(hints, `number ${n} in the line`);
+    await t.hinted(hints, `the waiter at queue position ${n}`);
     await t.quiet();
     const counts: number[] = line.map((waiter) => waiter.hints.count);
     assert.deepEqual(
       counts,
       line.map((_, i) => (i <= n ? 1 : 0)),
-      'one hint for each hand-off',
+      'each handoff must send exactly one notification',
     );
     holder = expectGrant(await place.retry());
   }
@@ -59,7 +59,7 @@ async function wakesSomebody(t: Trial): Promise<void> {
   const holder = await t.granted(t.claim(), other.backend);
   const hints = [t.listen(await t.queued()), t.listen(await t.queued())];
   await other.backend.release(holder);
-  await t.until(() => hints.some(({ count }) => count > 0), 'a hint for one of the waiters');
+  await t.until(() => hints.some(({ count }) => count > 0), 'a wake-up notification to one of the waiters');
 }
 
 async function hintsAcrossClients(t: Trial): Promise<void> {
@@ -68,7 +68,7 @@ async function hintsAcrossClients(t: Trial): Promise<void> {
   const place = await t.queued('exclusive', {}, other.backend);
   const hints = t.listen(place);
   await t.backend.release(holder);
-  await t.hinted(hints, 'a waiter at another client');
+  await t.hinted(hints, 'a waiter on another client');
   expectGrant(await place.retry());
 }
 
@@ -78,8 +78,8 @@ async function replacesTheCallback(t: Trial): Promise<void> {
   const earlier = t.listen(place);
   const later = t.listen(place);
   await t.backend.release(holder);
-  await t.hinted(later, 'the callback given last');
-  assert.equal(earlier.count, 0, 'the one before is not called any more');
+  await t.hinted(later, 'the latest onHint callback');
+  assert.equal(earlier.count, 0, 'a replaced onHint callback must not be called');
 }
 
 async function hintsNobodyAfterwards(t: Trial): Promise<void> {
@@ -96,8 +96,8 @@ async function hintsNobodyAfterwards(t: Trial): Promise<void> {
   await t.backend.release(grant);
   await t.expectFree();
   await t.quiet();
-  assert.equal(won.count, before, 'no hint after the grant');
-  assert.equal(left.count, 0, 'no hint after the abandonment');
+  assert.equal(won.count, before, 'no notification may follow the grant');
+  assert.equal(left.count, 0, 'no notification may follow abandon()');
 }
 
 async function outlastsASilentHolder(mode: LockMode, t: Trial): Promise<void> {
@@ -106,25 +106,28 @@ async function outlastsASilentHolder(mode: LockMode, t: Trial): Promise<void> {
   const { expiresInMs } = place.busy;
   assert(
     expiresInMs !== undefined && expiresInMs > 0 && expiresInMs <= t.shortTtlMs + t.lockDelayMs,
-    'busy says when to ask again',
+    'busy.expiresInMs must report when to retry',
   );
-  await t.drive(t.waitFor(place), 'the key of a silent holder', 10_000);
-  assert(t.clock.now() >= holder.sentAtMs + t.shortTtlMs - 5, 'but not before its ttl');
+  await t.drive(t.waitFor(place), 'the key of an unresponsive holder', 10_000);
+  assert(
+    t.clock.now() >= holder.sentAtMs + t.shortTtlMs - 5,
+    "the key must not be granted before the holder's TTL expires",
+  );
 }
 
 async function claimAgainIsTheSameGrant(mode: LockMode, t: Trial): Promise<void> {
   const claim = t.claim(mode);
   const first = await t.granted(claim);
   const again = await t.granted(claim);
-  assert.equal(again.fence, first.fence, 'the same fence');
+  assert.equal(again.fence, first.fence, 'a repeated claim must return the same fencing token');
   const { holders } = await t.snapshot();
   assert.deepEqual(
     holders.map(({ owner, take }) => [owner, take]),
     [[claim.owner, claim.take]],
-    'one holder',
+    'a repeated claim must not add a holder',
   );
   assert.equal(await t.backend.release(again), 'released');
-  assert.equal(await t.backend.inspect(t.key), null, 'one release frees it');
+  assert.equal(await t.backend.inspect(t.key), null, 'one release must free the key');
 }
 
 async function claimAgainCountsTheLeaseAnew(t: Trial): Promise<void> {
@@ -134,7 +137,7 @@ async function claimAgainCountsTheLeaseAnew(t: Trial): Promise<void> {
   await t.wait(ttlMs / 2);
   const again = await t.granted(claim);
   assert.equal(again.fence, first.fence);
-  assert(again.sentAtMs >= first.sentAtMs + ttlMs / 2 - 5, 'sentAtMs is that of the later request');
+  assert(again.sentAtMs >= first.sentAtMs + ttlMs / 2 - 5, 'sentAtMs must be the time of the later request');
   await t.wait(ttlMs * 0.6);
   await t.busy(t.claim());
 }
@@ -145,7 +148,7 @@ async function claimAgainKeepsThePlace(t: Trial): Promise<void> {
   await t.busy(first);
   const second = await t.queued();
   const again = await t.busy(first);
-  assert.equal((await t.snapshot()).waiting, 2, 'a claim stands in the line once');
+  assert.equal((await t.snapshot()).waiting, 2, 'a repeated claim must not add a queue entry');
   await t.backend.release(holder);
   expectPlace(await second.retry());
   expectGrant(await again.retry());
@@ -157,8 +160,16 @@ async function retryFindsItsGrant(t: Trial): Promise<void> {
   const place = await t.busy(claim);
   await t.backend.release(holder);
   const lost = expectGrant(await place.retry());
-  assert.equal(expectGrant(await place.retry()).fence, lost.fence, 'by a retry');
-  assert.equal((await t.granted(claim)).fence, lost.fence, 'by a claim');
+  assert.equal(
+    expectGrant(await place.retry()).fence,
+    lost.fence,
+    'a repeated retry must return the same fencing token',
+  );
+  assert.equal(
+    (await t.granted(claim)).fence,
+    lost.fence,
+    'a repeated claim must return the same fencing token',
+  );
   assert.equal((await t.snapshot()).waiting, 0);
 }
 
@@ -166,7 +177,7 @@ async function countsThoseAhead(t: Trial): Promise<void> {
   await t.granted(t.claim());
   for (let n = 0; n < 3; n++) {
     const { busy } = await t.queued();
-    if (busy.ahead !== undefined) assert.equal(busy.ahead, n, 'those who stand before it');
+    if (busy.ahead !== undefined) assert.equal(busy.ahead, n, 'busy.ahead must count the waiters ahead');
     assert.equal((await t.snapshot()).waiting, n + 1);
   }
 }
@@ -175,90 +186,90 @@ export const waiting = cases('waiting', [
   {
     id: 'retry-decides',
     lines: [9, 12],
-    title: 'grants a retry after the release, hint or no hint',
+    title: 'grants a retry after a release, with or without a notification',
     run: retryDecidesWithoutHint,
   },
   {
     id: 'release-before-listening',
     lines: [12],
-    title: 'does not miss a release between the failed try and the start of listening',
+    title: 'does not miss a release between a failed attempt and the start of listening',
     wakeUp: ['queue'],
     run: hearsOfAReleaseBeforeListening,
   },
   {
     id: 'leaver-deafens-nobody',
     lines: [13],
-    title: 'goes on hinting the others when one waiter leaves',
+    title: 'keeps notifying the other waiters when one leaves',
     wakeUp: ['queue'],
     run: keepsTheOthersListening,
   },
   {
     id: 'one-hint-a-hand-off',
     lines: [15],
-    title: 'hints only who comes next, once for each hand-off',
+    title: 'notifies only the next waiter, once per handoff',
     wakeUp: ['queue'],
     run: hintsOnlyWhoComesNext,
   },
   {
     id: 'hint',
     lines: [15],
-    title: 'hints a waiter at a release',
+    title: 'notifies a waiter on release',
     wakeUp: ['queue', 'notify'],
     run: wakesSomebody,
   },
   {
     id: 'hint-across-clients',
     lines: [15],
-    title: 'hints a waiter who came by another client',
+    title: 'notifies a waiter on another client',
     wakeUp: ['queue', 'notify'],
     run: hintsAcrossClients,
   },
   {
     id: 'hint-callback-replaced',
-    title: 'hints the callback given last, and no other',
+    title: 'calls only the latest onHint callback',
     wakeUp: ['queue'],
     run: replacesTheCallback,
   },
   {
     id: 'no-hint-afterwards',
     lines: [10],
-    title: 'hints nobody after a grant or an abandonment',
+    title: 'sends no notification after a claim is granted or abandoned',
     run: hintsNobodyAfterwards,
   },
   {
     id: 'silent-holder',
     lines: [16, 17],
-    title: 'gives a waiter the key of a silent holder at its ttl, not before',
+    title: "grants an unresponsive holder's key to a waiter when the TTL expires, not before",
     runIn: outlastsASilentHolder,
   },
   {
     id: 'claim-again',
     lines: [30],
-    title: 'answers a repeated claim with the same grant',
+    title: 'returns the same grant for a repeated claim',
     runIn: claimAgainIsTheSameGrant,
   },
   {
     id: 'claim-again-lease',
-    title: 'counts the lease anew when a claim is repeated',
+    title: 'restarts the lease when a claim is repeated',
     run: claimAgainCountsTheLeaseAnew,
   },
   {
     id: 'claim-again-place',
     lines: [36],
-    title: 'keeps the place of a waiter who repeats the claim',
+    title: 'keeps the queue position of a waiter that repeats its claim',
     wakeUp: ['queue'],
     run: claimAgainKeepsThePlace,
   },
   {
     id: 'retry-finds-grant',
     lines: [11],
-    title: 'lets a waiter whose grant was lost find it again',
+    title: 'returns the same grant to a waiter whose response was lost',
     run: retryFindsItsGrant,
   },
   {
     id: 'waiters-counted',
     lines: [32],
-    title: 'counts those who wait',
+    title: 'counts waiters',
     wakeUp: ['queue'],
     run: countsThoseAhead,
   },
