@@ -143,7 +143,7 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
 
 function errorOf(name: string, parties: number, { kind, round, number }: Standing, waitedMs: number): Error {
   const barrier = `the barrier ${quote(name)}`;
-  const missing = `${number} of ${parties} parties were missing in round ${round}`;
+  const missing = `${number} of ${parties} were missing in round ${round}`;
   switch (kind) {
     case 'other':
       return new LockConfigurationError(

@@ -182,11 +182,9 @@ export class FaultyBackend implements LockBackend {
       case undefined:
         return step();
       case 'before':
-        return Promise.reject(
-          new BackendError(`Injected fault: ${what} is denied before it is sent.`, 'denied'),
-        );
+        return Promise.reject(new BackendError(`Planned: ${what} is denied before it is sent.`, 'denied'));
       case 'after':
-        return lose(step, new BackendError(`Injected fault: the reply to ${what} is lost.`, 'unknown'));
+        return lose(step, new BackendError(`Planned: the reply to ${what} is lost.`, 'unknown'));
       case 'hang':
         return silence();
       case 'hang-after':
@@ -194,10 +192,10 @@ export class FaultyBackend implements LockBackend {
         return silence();
       case 'rubbish':
         return Promise.reject(
-          new TypeError(`Injected fault: ${what} rejects with an error that is not a BackendError.`),
+          new TypeError(`Planned: ${what} rejects with an error that is not a BackendError.`),
         );
       case 'throw':
-        throw new TypeError(`Injected fault: ${what} throws synchronously.`);
+        throw new TypeError(`Planned: ${what} throws synchronously.`);
     }
   }
 

@@ -160,7 +160,7 @@ function latches(scene: Scene): void {
     expect(await failure(one.wait('import', { timeout: 0 }))).toMatchObject({
       name: 'LockTimeoutError',
       key: 'import',
-      message: expect.stringContaining('nobody has opened it'),
+      message: expect.stringContaining('it was never opened'),
     });
     expect(await failure(one.countDown('import'))).toMatchObject({
       name: 'LatchNotOpenError',
@@ -262,7 +262,7 @@ function latches(scene: Scene): void {
     for (const error of await Promise.all(waits))
       expect(error).toMatchObject({
         name: 'LockUnavailableError',
-        message: expect.stringContaining('closing'),
+        message: expect.stringContaining('shutting down'),
       });
   });
 
@@ -271,7 +271,7 @@ function latches(scene: Scene): void {
     const wrong: [() => Promise<unknown>, RegExp][] = [
       [() => one.open('', { count: 1 }), /^The name of a latch is ""/],
       [() => one.open(undefined as never, { count: 1 }), /^The name of a latch is undefined/],
-      [() => one.open('a', {} as never), /^count is undefined; give a whole number from 0/],
+      [() => one.open('a', {} as never), /^count is undefined; expected an integer from 0/],
       [() => one.open('a', { count: -1 }), /^count is -1/],
       [() => one.open('a', { count: 1.5 }), /^count is 1.5/],
       [() => one.open('a', { count: 1, ttl: 1 }), /^ttl is 1; it must be between 1000 ms/],
@@ -282,7 +282,7 @@ function latches(scene: Scene): void {
       [() => two.wait('a', {} as never), /^parties is undefined/],
       [() => two.wait('a', { parties: 2, ttl: '1 week' }), /^ttl is "1 week"/],
       [() => two.reset('a', 0), /^round is 0/],
-      [() => three.reserve('a', 10_001), /^count is 10001; give a whole number from 1 to 10000/],
+      [() => three.reserve('a', 10_001), /^count is 10001; expected an integer from 1 to 10000/],
       [() => three.add('a', 0.5), /^by is 0.5/],
       [() => three.add('a', 1, { fence: undefined as never }), /^fence is undefined/],
       [() => three.add('a', 1, { fence: 7 as never }), /^fence is 7; .* a bigint/],
@@ -392,7 +392,7 @@ function barriers(scene: Scene): void {
     await stage.settled();
     expect(await failure(two.barriers.wait('phase', { parties: 3 }))).toMatchObject({
       name: 'LockConfigurationError',
-      message: expect.stringMatching(/^parties is 3, but those who wait .* are of 2/),
+      message: expect.stringMatching(/^parties is 3, but the callers already waiting .* passed 2/),
     });
     expect(await two.barriers.wait('phase', { parties: 2 })).toEqual({ round: 1 });
     expect(await first).toEqual({ round: 1 });

@@ -23,7 +23,7 @@ describe('a console that nobody guards', () => {
     expect(() => LockConsoleModule.forRoot({ guards: [] })).toThrow(/has no guards/);
     expect(() => LockConsoleModule.forRoot({ open: false as never })).toThrow('open is false');
     expect(() => LockConsoleModule.forRoot({ open: true })).not.toThrow();
-    expect(() => LockConsoleModule.forRoot({ open: true, guards: [StaffGuard] })).toThrow(/leave one/);
+    expect(() => LockConsoleModule.forRoot({ open: true, guards: [StaffGuard] })).toThrow(/remove one/);
   });
 
   it('refuses options that it does not know', () => {
@@ -49,7 +49,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     expect(state).toMatchObject({ write: false, title: 'interlock', locks: { count: 1 }, problems: [] });
     const refused = await act('reader', { type: 'release-lock', key: 'seat:1' });
     expect(refused.status).toBe(403);
-    expect(await refused.json()).toEqual({ done: false, says: 'You may look, and change nothing.' });
+    expect(await refused.json()).toEqual({ done: false, says: 'You have read-only access to this console.' });
     expect(lease.held).toBe(true);
     expect((await (await ask('/state', { staff: 'admin' })).json()) as ConsoleState).toMatchObject({
       write: true,
@@ -64,14 +64,14 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     service.events$.subscribe((event) => events.push(event));
     const lease = await service.acquire('seat:1');
     const answer = await act('admin', { type: 'release-lock', key: 'seat:1' });
-    expect(await answer.json()).toEqual({ done: true, says: '"seat:1" was taken from its holder.' });
+    expect(await answer.json()).toEqual({ done: true, says: '"seat:1" was force-released.' });
     expect(events).toContainEqual({
       type: 'steered',
       by: 'admin',
       action: 'release-lock',
       subject: 'seat:1',
       done: true,
-      says: '"seat:1" was taken from its holder.',
+      says: '"seat:1" was force-released.',
     });
     await expect(service.inspect('seat:1')).resolves.toBeNull();
     await lease.release();

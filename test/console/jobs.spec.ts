@@ -87,7 +87,7 @@ describe('the console of an application with jobs', () => {
     const state = await stateWhen(app, (now) => now.queues?.[0]?.dead === 1);
     expect(state.queues).toMatchObject([{ queue: 'mail', waiting: 0, taken: 0, dead: 1, paused: false }]);
     const answer = await app.act('admin', { type: 'redrive-queue', queue: 'mail' });
-    expect(await answer.json()).toEqual({ done: true, says: 'Put 1 dead letter of "mail" back.' });
+    expect(await answer.json()).toEqual({ done: true, says: 'Moved 1 dead letter back to "mail".' });
     await expect(queues.inspect('mail')).resolves.toMatchObject({ waiting: 1, dead: 0 });
   });
 });

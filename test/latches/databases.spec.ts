@@ -57,7 +57,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     expect(
       await failure(replicas[0]?.latches.open('huge', { count: 10_001 }) as Promise<unknown>),
     ).toMatchObject({
-      message: 'count is 10001; give a whole number from 0 to 10000.',
+      message: 'count is 10001; expected an integer from 0 to 10000.',
     });
   });
 

@@ -151,7 +151,7 @@ describe('on a Redis server in trouble,', () => {
     wire.audible();
     expect(await wait).toMatchObject({
       name: 'BarrierBrokenError',
-      message: expect.stringContaining('went on without this process'),
+      message: expect.stringContaining('ended without this process'),
     });
   });
 

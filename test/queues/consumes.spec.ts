@@ -78,7 +78,7 @@ describe('@Consumes', () => {
     expect(mails.sent).toEqual(['1:1', '2:1', '3:1']);
     expect(queues.held).toBe(0);
     await expect(queues.push('mail', 'late')).rejects.toThrow(
-      'Could not push to the queue mail: the application is closed, and with it its queues.',
+      'Could not push to the queue mail: the queues are closed because the application has shut down.',
     );
   });
 
@@ -131,7 +131,7 @@ describe('@Consumes', () => {
       const descriptor = Object.getOwnPropertyDescriptor(Wrong.prototype, 'send');
       decorate()(Wrong.prototype, 'send', descriptor ?? {});
     };
-    expect(on(() => Consumes('mail', { concurrency: 0 }))).toThrow('concurrency is 0; give a whole number');
+    expect(on(() => Consumes('mail', { concurrency: 0 }))).toThrow('concurrency is 0; expected an integer');
     expect(on(() => Consumes('a b'))).toThrow('The name of a queue is "a b"');
     expect(on(() => Consumes('mail', { speed: 1 } as object))).toThrow(
       'There is no option "speed" of @Consumes on Wrong.send',

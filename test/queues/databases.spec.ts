@@ -62,7 +62,7 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
     const { message } = (await failure(
       replica(backend(server.url, { name: 'migrated', create: false })),
     )) as Error;
-    const [, script = ''] = /If something is missing, run this: (.*)$/s.exec(message) ?? [];
+    const [, script = ''] = /If a table or routine is missing, run this: (.*)$/s.exec(message) ?? [];
     // as the command line clients take it
     const statements = script.includes('DELIMITER')
       ? script.replace(/DELIMITER \S+/g, '').split('//')

@@ -98,24 +98,24 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       );
       expect((await b.takeMany(queue, { max: 10 })).map(({ data }) => data)).toEqual(values);
       await expect(a.push(queue, undefined)).rejects.toThrow(
-        'The message is undefined, which JSON does not have',
+        'The message is undefined, which JSON cannot represent',
       );
       for (const [wrong, why] of [
-        [['anna'], 'One of the messages is "anna"; put what it says into data'],
+        [['anna'], 'One of the messages is "anna"; put its payload in a data property'],
         [[{ data: 1 }, null], 'One of the messages is null; put'],
-        ['anna', 'The messages are "anna"; give a list'],
+        ['anna', 'The messages are "anna"; expected an array'],
       ] as const)
         await expect(a.pushAll(queue, wrong as never)).rejects.toThrow(why);
-      await expect(a.push(queue, 1n)).rejects.toThrow('cannot be written as JSON');
-      await expect(a.push(queue, 'x'.repeat(1_000_001))).rejects.toThrow('1000000 are allowed');
+      await expect(a.push(queue, 1n)).rejects.toThrow('cannot be serialized as JSON');
+      await expect(a.push(queue, 'x'.repeat(1_000_001))).rejects.toThrow('over the limit of 1000000');
       await expect(a.push('a b', 1)).rejects.toThrow('The name of a queue is "a b"');
       await expect(a.push(queue, 1, { delya: 1 } as object)).rejects.toThrow(
         'There is no option "delya" of push',
       );
-      await expect(a.push(queue, 1, { key: '' })).rejects.toThrow('key is ""; give a text');
+      await expect(a.push(queue, 1, { key: '' })).rejects.toThrow('key is ""; expected a string');
       await expect(a.take(queue, { wait: -1 })).rejects.toThrow('wait is -1');
       await expect(a.takeMany(queue, { max: 0 })).rejects.toThrow(
-        'max is 0; give a whole number from 1 to 100',
+        'max is 0; expected an integer from 1 to 100',
       );
     });
 
@@ -179,7 +179,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(late?.signal.reason).toBeInstanceOf(LockLostError);
       expect(late?.signal.reason).toMatchObject({
         key: queue,
-        message: expect.stringMatching(/Stop the work/),
+        message: expect.stringMatching(/Stop processing it/),
       });
       expect(await late?.extend('1m')).toBe(false);
       expect(await late?.ack()).toBe(false);
@@ -271,7 +271,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
         )
         .catch((error: unknown) => error);
       expect(full).toBeInstanceOf(QueueFullError);
-      expect(full).toMatchObject({ queue, message: expect.stringContaining('it has room for 2 messages') });
+      expect(full).toMatchObject({ queue, message: expect.stringContaining('its maxLength is 2,') });
       expect(await a.inspect(queue)).toMatchObject({ waiting: 0 });
     });
 

@@ -81,7 +81,7 @@ describe('a job that follows another one', () => {
     await apps.pass(10_000);
     expect(ran).toEqual(['load', 'load']);
     expect(await jobsOf(one).runs('Reports.nightly')).toMatchObject([
-      { outcome: 'skipped', error: 'It begins after Imports.load, which was not done.' },
+      { outcome: 'skipped', error: 'It depends on Imports.load, which did not complete.' },
     ]);
   });
 

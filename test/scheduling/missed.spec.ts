@@ -66,7 +66,7 @@ describe('a tick at which no replica lived', () => {
     expect(told).toMatchObject([
       {
         outcome: 'missed',
-        error: 'No replica ran it, nor the 2 ticks before it, from 2026-06-01T01:00:00Z on.',
+        error: 'No replica ran it or the 2 ticks before it, starting at 2026-06-01T01:00:00Z.',
       },
     ]);
   });

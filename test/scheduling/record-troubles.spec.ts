@@ -59,7 +59,7 @@ describe('records that cannot be written', () => {
       '03:02:00 cron 1 done',
     ]);
     const lines = warned.mock.calls.map(([line]) => String(line)).filter((line) => !line.includes('was due'));
-    expect(lines).toEqual([expect.stringMatching(/jobs cannot be looked after, which is repeated/)]);
+    expect(lines).toEqual([expect.stringMatching(/Could not monitor the jobs; retrying/)]);
     warned.mockRestore();
   });
 
@@ -76,7 +76,7 @@ describe('records that cannot be written', () => {
     refused.mockRestore();
     warned.mockRestore();
     expect([ran, length]).toEqual([1, 8]);
-    expect(lines).toEqual([expect.stringMatching(/^The jobs cannot be looked after/)]);
+    expect(lines).toEqual([expect.stringMatching(/^Could not monitor the jobs/)]);
     await apps.pass(8 * 60_000);
     expect(await story(one, 'Reports.often')).toContain('02:59:00 cron 1 done');
   });

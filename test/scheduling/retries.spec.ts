@@ -164,7 +164,7 @@ describe('a job that is tried again', () => {
     expect(ran.slice(2).sort()).toEqual(['back, and not held', 'back, and still held']);
     expect(await story(two, 'Reports.hanging')).toEqual(['03:00:00 cron 1 died', '03:00:00 retry 2 done']);
     const [, first] = await jobsOf(two).runs('Reports.hanging');
-    expect(first?.error).toMatch(/not heard of any more.* It said "done" later\./);
+    expect(first?.error).toMatch(/stopped sending heartbeats.* It later reported "done"\./);
     expect(told).toEqual([]);
   });
 });

@@ -204,7 +204,7 @@ describe('a run by hand', () => {
         'Reports.parts cannot be run by hand: its shards are with several replicas, each of which runs it by its schedule.',
     });
     expect(await failureOf(jobs.trigger('Report.nightly'))).toMatchObject({
-      message: 'No replica has a job "Report.nightly", nor had one; JobService.list says which there are.',
+      message: 'No replica has registered the job "Report.nightly"; use a name from JobService.list.',
     });
   });
 });
@@ -232,7 +232,7 @@ describe('a cancelled run', () => {
     expect(await jobsOf(two).runs('Reports.slow')).toMatchObject([{ outcome: 'done', cancelledBy: 'anna' }]);
     expect(await jobsOf(two).cancel(slow!.id)).toBe(false);
     expect(await failureOf(jobsOf(two).cancel('nightly'))).toMatchObject({
-      message: expect.stringMatching(/^"nightly" is the id of no run/),
+      message: expect.stringMatching(/^"nightly" is not a run id/),
     });
   });
 

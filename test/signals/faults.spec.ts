@@ -141,7 +141,7 @@ describe('signals on a Redis server in trouble', () => {
     const startMs = performance.now();
     await expect(one.signals.tryWait('x', { timeout: 100 })).rejects.toMatchObject({
       name: 'LockUnavailableError',
-      message: expect.stringContaining('it did not answer in time'),
+      message: expect.stringContaining('the server did not respond in time'),
     });
     expect(performance.now() - startMs).toBeLessThan(1_000);
     one.wire.audible();
@@ -156,7 +156,10 @@ describe('signals on a Redis server in trouble', () => {
     await expect(two.signals.broadcast('x')).rejects.toMatchObject({ name: 'LockUnavailableError' });
     const [settled] = await outcome;
     expect(settled).toMatchObject({
-      reason: { name: 'LockUnavailableError', message: expect.stringContaining('Nobody knows whether') },
+      reason: {
+        name: 'LockUnavailableError',
+        message: expect.stringContaining('Could not determine whether'),
+      },
     });
     expect(performance.now() - startMs).toBeLessThan(5_000);
     for (const { wire } of [one, two]) wire.audible();

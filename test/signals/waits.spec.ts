@@ -40,7 +40,7 @@ describe('a wait for a signal', () => {
         key: 'x',
         waitedMs: 2_000,
         message:
-          'The signal "x" did not come within 2000 ms. Give more time with timeout, or use tryWait, which answers null.',
+          'The signal "x" did not arrive within 2000 ms. Increase timeout, or use tryWait, which returns null on timeout.',
       },
     });
     await clock.advance(3_600_000);
@@ -127,13 +127,13 @@ describe('a signal for one', () => {
 
 describe('a call that is wrong is refused, in a sentence', () => {
   it.each([
-    ['order.', 'a part of it is empty'],
-    ['', 'a part of it is empty'],
-    ['order.*', 'it has one name, and "*" is for those who wait'],
-    ['a.b.c.d.e.f.g.h.i', 'it has 9 parts, and 8 are possible'],
+    ['order.', 'it has an empty segment'],
+    ['', 'it has an empty segment'],
+    ['order.*', 'the wildcard "*" is only valid when waiting'],
+    ['a.b.c.d.e.f.g.h.i', 'it has 9 segments, over the limit of 8'],
     ['x'.repeat(201), 'it is longer than 200 characters'],
-    ['a\nb', 'it has control characters'],
-    [undefined as unknown as string, 'but is undefined'],
+    ['a\nb', 'it contains control characters'],
+    [undefined as unknown as string, 'The name of a signal is undefined'],
   ])('a signal cannot be called %j', async (name, why) => {
     const { signals } = await still();
     await expect(signals.broadcast(name)).rejects.toMatchObject({
@@ -146,14 +146,14 @@ describe('a call that is wrong is refused, in a sentence', () => {
     const { signals } = await still();
     await expect(signals.wait('album.<id>.ready')).rejects.toMatchObject({
       name: 'LockKeyError',
-      message: expect.stringContaining('"<id>" is for @OnSignal. Write "*" in its place'),
+      message: expect.stringContaining('"<id>" is only valid in @OnSignal. Use "*" to match any segment'),
     });
   });
 
   it('a * inside of a part, no name at all, and unknown options', async () => {
     const { signals } = await still();
-    await expect(signals.wait('ord*')).rejects.toThrow('"*" stands for a whole part');
-    await expect(signals.waitAny([])).rejects.toThrow('give a list with one at least');
+    await expect(signals.wait('ord*')).rejects.toThrow('"*" must be a whole segment');
+    await expect(signals.waitAny([])).rejects.toThrow('expected a non-empty array');
     await expect(signals.wait('x', { wait: 5 } as object)).rejects.toThrow(
       'There is no option "wait" of a wait; there are timeout, signal.',
     );
@@ -174,7 +174,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['bytes', { file: Buffer.from('x') }, '"file" is a Buffer'],
     ['a date that is none', [new Date(NaN)], '"0" is an invalid Date'],
     ['a circle', loop, 'circular structure'],
-    ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, and 65536 are possible'],
+    ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, over the limit of 65536'],
   ])('data cannot be %s', async (_what, data, why) => {
     const { signals } = await still();
     await expect(signals.broadcast('x', data)).rejects.toMatchObject({

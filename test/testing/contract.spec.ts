@@ -49,7 +49,7 @@ describe('describeLockBackend', () => {
   it('fails when a case was neither run nor ruled out', async () => {
     const runner = new CollectingRunner();
     describeLockBackend('memory', options(runner));
-    const results = await runner.run((name) => !name.includes('a hundred contenders'));
+    const results = await runner.run((name) => !name.includes('100 contenders'));
     const failed = results.filter(({ error }) => error !== undefined);
     expect(failed.map(({ name }) => name)).toEqual(['[seam] ran every case that the traits do not rule out']);
     expect(String(failed[0]?.error)).toContain('hundred-contenders');
@@ -78,7 +78,7 @@ describe('describeLockBackend', () => {
       cleanup: async () => void cleanups++,
     });
     const [result] = await runner.run((name) => name.includes('grants a free key (exclusive)'));
-    expect(String(result?.error)).toContain('nothing is left on the server');
+    expect(String(result?.error)).toContain('no data may remain on the server');
     expect(cleanups).toBe(1);
   });
 

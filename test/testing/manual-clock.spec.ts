@@ -113,7 +113,7 @@ describe('ManualClock', () => {
   it('does not go back', async () => {
     const clock = new ManualClock(100);
     await expect(clock.advance(-1)).rejects.toThrow(
-      'A clock cannot be moved by -1 ms; give a number of milliseconds from 0 on.',
+      'A clock cannot be moved by -1 ms; expected a finite, non-negative number of milliseconds.',
     );
     await expect(clock.jumpTo(99)).rejects.toThrow(RangeError);
     expect(() => clock.skip(Number.NaN)).toThrow(RangeError);

@@ -13,13 +13,13 @@ describe('The connection of the console', () => {
     stage.refuse = 503;
     stage.hangUp();
     await page.getByText('The connection to the console was lost.').waitFor();
-    await page.getByText('The console answers with an error (503).').waitFor();
+    await page.getByText('The console returned an error (503).').waitFor();
     // what was known is still there
     await page.getByRole('region', { name: 'Jobs' }).waitFor();
 
     stage.refuse = undefined;
     stage.show(troubled);
-    await page.getByRole('heading', { name: '1 run was due and did not happen' }).waitFor();
+    await page.getByRole('heading', { name: '1 missed run' }).waitFor();
     await page.getByText('live', { exact: true }).waitFor();
   });
 
@@ -30,16 +30,16 @@ describe('The connection of the console', () => {
     stage.refuse = 503;
     stage.hangUp();
     await until(() => stage.asked('state') >= 4, 'three attempts');
-    await page.getByText(/Again in [3-9] s\./).waitFor();
+    await page.getByText(/Retrying in [3-9] s\./).waitFor();
 
     stage.refuse = undefined;
-    await page.getByRole('button', { name: 'Now' }).click();
+    await page.getByRole('button', { name: 'Retry now' }).click();
     await page.getByText('live', { exact: true }).waitFor();
   });
 
   it.each([
-    [401, 'You are not signed in, or no longer. Sign in, and load this page again.'],
-    [403, 'You may not see this console.'],
+    [401, 'You are not signed in, or your session has expired. Sign in and reload this page.'],
+    [403, 'You do not have access to this console.'],
   ])('that is refused with %i is explained', async (status, says) => {
     const { page, stage } = await visit(calm, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();

@@ -41,7 +41,7 @@ describe('The console', () => {
     await page.getByText('seat:018').waitFor();
 
     expect(await barriers(page)).toEqual([]);
-    await page.getByRole('button', { name: 'Release …: seat:002' }).click();
+    await page.getByRole('button', { name: 'Release…: seat:002' }).click();
     await page.getByRole('dialog').waitFor();
     expect(await barriers(page)).toEqual([]);
   });
@@ -83,17 +83,17 @@ describe('The console', () => {
     await page.keyboard.press('Enter');
     await page.getByText('the last run goes on').first().waitFor();
 
-    await tabTo('Release …: seat:002');
+    await tabTo('Release…: seat:002');
     await page.keyboard.press('Enter');
     // the safe choice comes first
-    expect(await focused.innerText()).toBe('Leave it');
+    expect(await focused.innerText()).toBe('Dismiss');
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByText('It is done.').waitFor();
     expect(await focused.innerText()).toBe('Close');
     await page.keyboard.press('Enter');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
-    expect(await focused.getAttribute('aria-label')).toBe('Release …: seat:002');
+    expect(await focused.getAttribute('aria-label')).toBe('Release…: seat:002');
     expect(stage.actions).toHaveLength(1);
   });
 

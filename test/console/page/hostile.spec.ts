@@ -69,8 +69,8 @@ describe('A text from others', () => {
       for (const one of [key, ...holders.map(({ replica }) => replica)]) expect(text).toContain(one);
 
     stage.answer = { done: true, says: `${HOSTILE}answer` };
-    await page.getByRole('button', { name: `Release …: ${rows[0]?.key}`, exact: true }).click();
-    await page.getByRole('button', { name: 'Release it' }).click();
+    await page.getByRole('button', { name: `Release…: ${rows[0]?.key}`, exact: true }).click();
+    await page.getByRole('button', { name: 'Release lock' }).click();
     await page.getByText(`${HOSTILE}answer`).waitFor();
 
     expect(await page.locator('img').count()).toBe(0);
@@ -82,7 +82,7 @@ describe('A text from others', () => {
     const [first] = calm.jobs ?? [];
     const { page } = await visit({ ...calm, jobs: first ? [{ ...first, job }] : [] });
 
-    const cut = page.getByRole('region', { name: 'Jobs' }).getByTitle('Show all of it');
+    const cut = page.getByRole('region', { name: 'Jobs' }).getByTitle('Show full text');
     expect(await cut.innerText()).toMatch(/^Import\.x+…x+\.last$/);
     expect((await cut.innerText()).length).toBeLessThan(80);
     await cut.click();

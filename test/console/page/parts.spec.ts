@@ -16,23 +16,23 @@ describe('The page of the console', () => {
   it('begins with what was due and did not run, until it has', async () => {
     const { page, stage } = await visit(troubled);
 
-    const missed = part(page, '1 run was due and did not happen');
+    const missed = part(page, '1 missed run');
     await missed.waitFor();
     expect(await missed.innerText()).toMatch(/Reports\.nightly\s+was due 6 h ago\s+2 Mar 2026/);
-    expect(await page.getByRole('heading', { level: 2 }).first().innerText()).toContain('1 run was due');
+    expect(await page.getByRole('heading', { level: 2 }).first().innerText()).toContain('1 missed run');
 
     stage.show(calm);
-    await page.getByRole('heading', { name: 'Everything that was due has run.' }).waitFor();
+    await page.getByRole('heading', { name: 'No missed runs.' }).waitFor();
   });
 
   it('names what else needs somebody, and counts it in its title', async () => {
     const { page, stage } = await visit(troubled);
 
-    await page.getByText('Nobody leads exchange-rates').waitFor();
+    await page.getByText('exchange-rates has no leader').waitFor();
     for (const concern of [
-      'shop-5b6c4-h7rrw:1~c0de is not heard of any more',
-      'The server redis-2:6379 does not answer',
-      '2 shards of mailboxes have nobody',
+      'shop-5b6c4-h7rrw:1~c0de stopped sending heartbeats',
+      'The server redis-2:6379 is not responding',
+      '2 shards of mailboxes have no owner',
       '37 dead letters in mail',
     ])
       expect(await page.getByText(concern).count()).toBe(1);
@@ -46,17 +46,17 @@ describe('The page of the console', () => {
     const { page } = await visit(troubled);
 
     const replicas = await textOf(page, 'Replicas');
-    expect(replicas).toContain('3 alive, in 2 versions');
-    expect(replicas).toContain('A shop-7d9f8-k2x4p:1 4.12.0 alive for 3 days');
-    expect(replicas).toContain('C shop-7d9f8-zz1cd:1 4.13.0 alive for 4 min');
-    expect(replicas).toMatch(/D shop-5b6c4-h7rrw:1 4\.12\.0 last heard of 4\d s ago/);
+    expect(replicas).toContain('3 alive, 2 versions');
+    expect(replicas).toContain('A shop-7d9f8-k2x4p:1 4.12.0 up for 3 days');
+    expect(replicas).toContain('C shop-7d9f8-zz1cd:1 4.13.0 up for 4 min');
+    expect(replicas).toMatch(/D shop-5b6c4-h7rrw:1 4\.12\.0 last heartbeat 4\d s ago/);
   });
 
   it('shows how the servers are', async () => {
     const { page } = await visit(troubled);
 
     const servers = await textOf(page, 'Servers');
-    expect(servers).toContain('2 of 3 answer');
+    expect(servers).toContain('2 of 3 up');
     expect(servers).toContain('up redis-0:6379 master · Redis 7.2.4 · 21 connections 0.4 ms');
     expect(servers).toContain('down redis-2:6379 replica connect ECONNREFUSED 10.2.0.14:6379');
   });
@@ -68,20 +68,20 @@ describe('The page of the console', () => {
     const jobs = await textOf(page, 'Jobs');
     expect(jobs).toContain('Reports.nightly At 04:00, Europe/Berlin in 16 h');
     expect(jobs).toContain('Newsletter.weekly At 09:00, only on Monday, Europe/Berlin paused by anna');
-    expect(await page.getByRole('img', { name: 'The last 20 runs: done 18, failed 2' }).count()).toBe(1);
-    expect(await page.getByRole('img', { name: /done 17, was left out 2, runs 1/ }).count()).toBe(1);
+    expect(await page.getByRole('img', { name: 'The last 20 runs: Succeeded 18, Failed 2' }).count()).toBe(1);
+    expect(await page.getByRole('img', { name: /Succeeded 17, Skipped 2, Running 1/ }).count()).toBe(1);
 
     await page.getByRole('button', { name: 'Runs of Invoices.send' }).click();
     await part(page, 'Jobs').getByText('connect ETIMEDOUT 10.2.0.7:587').first().waitFor();
-    expect(await textOf(page, 'Jobs')).toMatch(/failed 1 h ago 2 Mar 2026, 08:00:20 UTC 1 min A shop-/);
+    expect(await textOf(page, 'Jobs')).toMatch(/Failed 1 h ago 2 Mar 2026, 08:00:20 UTC 1 min A shop-/);
   });
 
   it('shows who leads, for how long, and with which term', async () => {
     const { page } = await visit(troubled);
 
     const leaders = await textOf(page, 'Leaders');
-    expect(leaders).toContain('prices 2 more stand by B shop-7d9f8-qm8vt:1 for 3 days, term 1041');
-    expect(leaders).toContain('exchange-rates 2 more stand by nobody');
+    expect(leaders).toContain('prices 2 on standby B shop-7d9f8-qm8vt:1 for 3 days, term 1041');
+    expect(leaders).toContain('exchange-rates 2 on standby no leader');
   });
 
   it('draws shards as a map, and says who has how many', async () => {
@@ -89,15 +89,15 @@ describe('The page of the console', () => {
 
     const shards = await textOf(page, 'Shards');
     expect(shards).toContain('A A A A A A A A B B B B B B B B C C C C C C – –');
-    expect(shards).toContain('nobody 2 shards A shop-7d9f8-k2x4p:1 8 shards');
+    expect(shards).toContain('unassigned 2 shards A shop-7d9f8-k2x4p:1 8 shards');
   });
 
   it('shows the lengths of queues, and how long the oldest message waits', async () => {
     const { page } = await visit(troubled);
 
     const queues = await textOf(page, 'Queues');
-    expect(queues).toContain('mail the oldest waits for 26 min 4,210 waiting 4 in work 18 for later 37 dead');
-    expect(queues).toContain('photos paused the oldest waits for 3 h');
+    expect(queues).toContain('mail oldest waiting for 26 min 4,210 waiting 4 in flight 18 delayed 37 dead');
+    expect(queues).toContain('photos paused oldest waiting for 3 h');
   });
 
   it('leaves out what an application does not use', async () => {
@@ -135,9 +135,9 @@ describe('The locks of the console', () => {
     const lock = part(page, 'Locks').getByRole('listitem').filter({ hasText: 'seat:002' });
     await lock.waitFor();
     expect((await lock.innerText()).replaceAll(/\s+/g, ' ')).toMatch(
-      /^seat:002 C shop-7d9f8-zz1cd:1 for \d s 9 wait B shop-7d9f8-qm8vt:1 C shop-\S+ A shop-.* \+3 Release/,
+      /^seat:002 C shop-7d9f8-zz1cd:1 for \d s 9 waiters B shop-7d9f8-qm8vt:1 C shop-\S+ A shop-.* \+3 Release/,
     );
-    expect(await textOf(page, 'Locks')).toContain('1,284 in use, 2 waited for');
+    expect(await textOf(page, 'Locks')).toContain('1,284 in use, 2 contended');
   });
 
   it('are counted seldom when there are very many, and the page says when', async () => {
@@ -158,17 +158,17 @@ describe('The locks of the console', () => {
     ).toBe(1);
 
     await page.getByRole('searchbox').fill('nothing');
-    await page.getByText('No lock in use has such a key.').waitFor();
+    await page.getByText('No locks match this pattern.').waitFor();
   });
 
   it('come in pages, forth and back', async () => {
     const { page } = await visit(calm, { prepare });
 
     await page.getByText('seat:018').waitFor();
-    await page.getByRole('button', { name: 'More' }).click();
+    await page.getByRole('button', { name: 'Next' }).click();
     await page.getByText('seat:038').waitFor();
     expect(await page.getByText('seat:018').count()).toBe(0);
-    await page.getByRole('button', { name: 'Back' }).click();
+    await page.getByRole('button', { name: 'Previous' }).click();
     await page.getByText('seat:018').waitFor();
   });
 

@@ -66,9 +66,9 @@ describe.each(PLATFORMS)('The console on %s', (platform) => {
     await page.getByRole('heading', { name: '<img src=x onerror=alert(1)>' }).waitFor();
     // such keys are written in plain letters on the server
     await page.getByText('seat:_img_src_x_onerror').waitFor();
-    await page.getByRole('button', { name: /^Release …/ }).click();
-    await page.getByRole('button', { name: 'Release it' }).click();
-    await page.getByText('was taken from its holder').waitFor();
+    await page.getByRole('button', { name: /^Release…/ }).click();
+    await page.getByRole('button', { name: 'Release lock' }).click();
+    await page.getByText('was force-released').waitFor();
     expect(await locks.inspect(lease.key)).toBeNull();
     await page.getByRole('button', { name: 'Close' }).click();
     await page.getByText('No lock is held at the moment.').waitFor();

@@ -15,36 +15,31 @@ const RUN = calm.jobs?.find(({ job }) => job === 'Stock.import')?.runs.at(-1)?.i
 
 /** The button, what it asks, how it is confirmed, and what is sent. */
 const STEPS: readonly [button: string, asks: string, yes: string, action: ConsoleAction][] = [
-  ['Release …: seat:002', 'Release this lock?', 'Release it', { type: 'release-lock', key: 'seat:002' }],
+  ['Release…: seat:002', 'Release this lock?', 'Release lock', { type: 'release-lock', key: 'seat:002' }],
   [
-    'Change …: prices',
+    'Change…: prices',
     'Change the leader of this group?',
-    'Change the leader',
+    'Change leader',
     { type: 'resign-leader', group: 'prices' },
   ],
-  ['Run …: Carts.sweep', 'Run this job now?', 'Run it now', { type: 'trigger-job', job: 'Carts.sweep' }],
+  ['Run…: Carts.sweep', 'Run this job now?', 'Run job', { type: 'trigger-job', job: 'Carts.sweep' }],
   [
-    'Run now …: Reports.nightly',
+    'Run now…: Reports.nightly',
     'Run this job now?',
-    'Run it now',
+    'Run job',
     { type: 'trigger-job', job: 'Reports.nightly' },
   ],
-  ['Pause …: Carts.sweep', 'Pause this job?', 'Pause it', { type: 'pause-job', job: 'Carts.sweep' }],
+  ['Pause…: Carts.sweep', 'Pause this job?', 'Pause', { type: 'pause-job', job: 'Carts.sweep' }],
   [
-    'Resume …: Newsletter.weekly',
+    'Resume…: Newsletter.weekly',
     'Resume this job?',
-    'Resume it',
+    'Resume',
     { type: 'resume-job', job: 'Newsletter.weekly' },
   ],
-  [`Cancel …: ${RUN}`, 'Cancel this run?', 'Cancel the run', { type: 'cancel-run', run: RUN }],
-  [
-    'Put back …: mail',
-    'Put the dead letters back?',
-    'Put them back',
-    { type: 'redrive-queue', queue: 'mail' },
-  ],
-  ['Pause …: mail', 'Pause this queue?', 'Pause it', { type: 'pause-queue', queue: 'mail' }],
-  ['Resume …: photos', 'Resume this queue?', 'Resume it', { type: 'resume-queue', queue: 'photos' }],
+  [`Cancel…: ${RUN}`, 'Cancel this run?', 'Cancel run', { type: 'cancel-run', run: RUN }],
+  ['Redrive…: mail', 'Redrive the dead letters?', 'Redrive', { type: 'redrive-queue', queue: 'mail' }],
+  ['Pause…: mail', 'Pause this queue?', 'Pause', { type: 'pause-queue', queue: 'mail' }],
+  ['Resume…: photos', 'Resume this queue?', 'Resume', { type: 'resume-queue', queue: 'photos' }],
 ];
 
 describe('An operator', () => {
@@ -70,10 +65,10 @@ describe('An operator', () => {
   it('may think better of it', async () => {
     const { page, stage } = await visit(calm, { prepare });
 
-    await page.getByRole('button', { name: 'Release …: seat:002' }).click();
-    await page.getByRole('button', { name: 'Leave it' }).click();
+    await page.getByRole('button', { name: 'Release…: seat:002' }).click();
+    await page.getByRole('button', { name: 'Dismiss' }).click();
     await page.getByRole('dialog').waitFor({ state: 'detached' });
-    await page.getByRole('button', { name: 'Release …: seat:002' }).click();
+    await page.getByRole('button', { name: 'Release…: seat:002' }).click();
     await page.keyboard.press('Escape');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
     expect(stage.actions).toEqual([]);
@@ -82,28 +77,28 @@ describe('An operator', () => {
   it('does one thing by a double click', async () => {
     const { page, stage } = await visit(calm, { prepare });
 
-    await page.getByRole('button', { name: 'Run …: Carts.sweep' }).click();
-    await page.getByRole('button', { name: 'Run it now' }).dblclick();
+    await page.getByRole('button', { name: 'Run…: Carts.sweep' }).click();
+    await page.getByRole('button', { name: 'Run job' }).dblclick();
     await page.getByText('It is done.').waitFor();
     expect(stage.actions).toHaveLength(1);
   });
 
   it('hears that nothing was done, and why', async () => {
     const { page, stage } = await visit(calm, { prepare });
-    stage.answer = { done: false, says: 'Nobody holds "seat:002".' };
+    stage.answer = { done: false, says: '"seat:002" is not held.' };
 
-    await page.getByRole('button', { name: 'Release …: seat:002' }).click();
-    await page.getByRole('button', { name: 'Release it' }).click();
-    await page.getByRole('status').filter({ hasText: 'Nobody holds "seat:002".' }).waitFor();
+    await page.getByRole('button', { name: 'Release…: seat:002' }).click();
+    await page.getByRole('button', { name: 'Release lock' }).click();
+    await page.getByRole('status').filter({ hasText: '"seat:002" is not held.' }).waitFor();
   });
 
   it('is told that it is not known, when no answer comes', async () => {
     const { page, stage } = await visit(calm, { prepare, fails: true });
 
-    await page.getByRole('button', { name: 'Release …: seat:002' }).click();
+    await page.getByRole('button', { name: 'Release…: seat:002' }).click();
     stage.isDeaf = true;
-    await page.getByRole('button', { name: 'Release it' }).click();
-    await page.getByText('It may have been done, or not: look before you try again.').waitFor();
+    await page.getByRole('button', { name: 'Release lock' }).click();
+    await page.getByText('the outcome is unknown. Check the current state before retrying.').waitFor();
   });
 
   it('who may only look has no buttons to steer by', async () => {
@@ -115,7 +110,7 @@ describe('An operator', () => {
 
   it('loses the buttons with the right', async () => {
     const { page, stage } = await visit(calm, { prepare });
-    await page.getByRole('button', { name: 'Run …: Carts.sweep' }).waitFor();
+    await page.getByRole('button', { name: 'Run…: Carts.sweep' }).waitFor();
 
     stage.show({ ...calm, write: false });
     await until(async () => (await page.getByRole('button', { name: /…:/ }).count()) === 0, 'no buttons');
