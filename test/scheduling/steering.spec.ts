@@ -17,10 +17,12 @@ let apps: JobApps;
 let ran: string[];
 let gate: Gate;
 let quick = 0;
+let abortReason: unknown;
 
 beforeEach(() => {
   apps = new JobApps('2026-06-01T02:59:50Z');
   ran = [];
+  abortReason = undefined;
   gate = new Gate();
 });
 afterEach(() => apps[Symbol.asyncDispose]());
@@ -50,6 +52,7 @@ class Reports {
     await new Promise<void>((resolve) => {
       signal?.addEventListener('abort', () => resolve());
     });
+    abortReason = signal?.reason;
     signal?.throwIfAborted();
   }
 
@@ -204,6 +207,7 @@ describe('a run by hand', () => {
         'Reports.parts cannot be run by hand: its shards are with several replicas, each of which runs it by its schedule.',
     });
     expect(await failureOf(jobs.trigger('Report.nightly'))).toMatchObject({
+      code: 'JOB_NOT_FOUND',
       message: 'No replica has registered the job "Report.nightly"; use a name from JobService.list.',
     });
   });
@@ -224,6 +228,7 @@ describe('a cancelled run', () => {
     expect(await jobsOf(two).runs('Reports.polite')).toMatchObject([
       { outcome: 'failed', cancelledBy: 'anna', error: 'anna cancelled this run of Reports.polite.' },
     ]);
+    expect(abortReason).toMatchObject({ code: 'JOB_CANCELLED' });
     expect(await jobsOf(two).runs('Reports.slow')).toMatchObject([
       { outcome: 'running', cancelledBy: 'anna' },
     ]);

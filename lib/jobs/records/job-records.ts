@@ -141,7 +141,9 @@ export class JobRecords {
       );
     const state = await this.ledger.read(job);
     if (state.seen.plan) return state;
-    throw new LockError(`No replica has registered the job ${quote(job)}; use a name from JobService.list.`);
+    throw new LockError(`No replica has registered the job ${quote(job)}; use a name from JobService.list.`, {
+      code: 'JOB_NOT_FOUND',
+    });
   }
 
   private actorOf(actor: JobActor): string {

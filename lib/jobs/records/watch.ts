@@ -166,7 +166,9 @@ export class Watch {
       if (run.outcome !== undefined) continue;
       const own = this.recorder.running.get(run.id);
       if (own && run.cancelledBy !== undefined && !own.scope.cancelling.signal.aborted)
-        own.scope.cancelling.abort(new LockError(`${run.cancelledBy} cancelled this run of ${job.name}.`));
+        own.scope.cancelling.abort(
+          new LockError(`${run.cancelledBy} cancelled this run of ${job.name}.`, { code: 'JOB_CANCELLED' }),
+        );
       if (!own) await this.bury(job, run);
     }
     await this.account(job);
