@@ -82,11 +82,11 @@ describe('the command line', () => {
   it('says in a sentence that nobody has a job, and what is no run', async () => {
     expect(await run('trigger', 'Reports.daily')).toMatchObject({
       code: 1,
-      notes: 'No replica has a job "Reports.daily", nor had one; `jobs` says which there are.\n',
+      notes: 'No replica has registered the job "Reports.daily"; use a name from `jobs`.\n',
     });
     expect(await run('cancel', 'nightly')).toMatchObject({
       code: 2,
-      notes: expect.stringMatching(/^"nightly" is the id of no run; take that of `runs`, like /),
+      notes: expect.stringMatching(/^"nightly" is not a run id; use an id from `runs`, such as /),
     });
   });
 });

@@ -211,8 +211,8 @@ describe('@OnSignal', () => {
   it('refuses what cannot be meant', () => {
     const plain = (): void => undefined;
     expect(define('order.x<id>', plain)).toThrow('"x<id>" in the signal of Orders.paid is no placeholder');
-    expect(define('order..x', plain)).toThrow('a part of it is empty');
-    expect(define('', plain)).toThrow('a part of it is empty');
+    expect(define('order..x', plain)).toThrow('it has an empty segment');
+    expect(define('', plain)).toThrow('it has an empty segment');
     expect(define('order.<id>', (id: string) => id)).toThrow('Write (signal, id).');
     expect(define('<a>.<b>', (_signal: Signal, b: string, a: string) => a + b)).toThrow(
       'Write (signal, a, b).',

@@ -440,7 +440,7 @@ describe('driven', () => {
     await expect(driver.free('a')).rejects.toThrow(
       new LockError('"a" is not occupied; call occupy(\'a\') first.'),
     );
-    await expect(driver.lose('a')).rejects.toThrow('Nobody holds "a", so nobody can lose it.');
+    await expect(driver.lose('a')).rejects.toThrow('Cannot simulate the loss of "a" because it is not held');
     await driver.occupy('a');
     await expect(driver.occupy('a')).rejects.toThrow(LockTimeoutError);
     await expect(driver.advance(-1)).rejects.toThrow('time is -1');
@@ -476,16 +476,14 @@ describe('provideLocks', () => {
 
   test('serves a named service by its name only', async () => {
     expect(await provideLocks(new Bills(), passThroughLocks(), 'billing').pay()).toBe('paid');
-    expect(() => provideLocks(new Bills())).toThrow(
-      'Bills has no method that is guarded by @Locked without the option locks',
-    );
+    expect(() => provideLocks(new Bills())).toThrow('Bills has no @Locked method without the locks option');
     expect(() => provideLocks(new Orders(), passThroughLocks(), 'billing')).toThrow(
-      "Orders has no method that is guarded by @Locked with { locks: 'billing' }",
+      "Orders has no @Locked method with { locks: 'billing' }",
     );
   });
 
   test('refuses what is no instance, and what is no lock service', () => {
-    expect(() => provideLocks(null as never)).toThrow('provideLocks was given null; give the instance');
+    expect(() => provideLocks(null as never)).toThrow('provideLocks was given null; expected an instance');
     expect(() => provideLocks(new Orders(), {} as never)).toThrow('given an object as locks');
     expect(() => provideLocks(new Orders(), null as never)).toThrow('given null as locks');
   });
