@@ -1,22 +1,21 @@
 /**
- * `npm run bench [-- --rounds n --only name,name --quick --json --no-write --write-to file]`: us and the
- * incumbents, side by side, on servers of our own. A full run writes docs/benchmarks.md; `--update` puts the figures of
- * some disciplines into it.
+ * `npm run bench`: compares this library with others on local servers. A full run stores bench/results.json and
+ * regenerates docs/benchmarks.md. The options are described in docs/contributing/benchmarks.md.
  */
-import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { root } from '../scripts/run.mjs';
 import { choiceOf, countOf } from './choice.js';
 import { compare } from './compare.js';
 import { disciplines } from './disciplines/index.js';
 import type { Results } from './disciplines/discipline.js';
-import { updatePage, writePage } from './page.js';
+import { writePage } from './page.js';
 import { machine, print, sectionOf, type Report } from './report.js';
+import { mergeResults, readResults, RESULTS_FILE, resultsOf } from './results.js';
 import { Rig } from './rig.js';
 import { Servers, serversOf } from './server.js';
+import { versions } from './versions.js';
+import { writeFormatted } from './write-formatted.js';
 
 const ROUNDS = 9;
-const PAGE = join(root, 'docs', 'benchmarks.md');
 
 const { values: options } = parseArgs({
   options: {
@@ -26,21 +25,34 @@ const { values: options } = parseArgs({
     json: { type: 'boolean', default: false },
     'no-write': { type: 'boolean', default: false },
     update: { type: 'boolean', default: false },
+    render: { type: 'boolean', default: false },
     'write-to': { type: 'string' },
   },
 });
+if (options.render) {
+  await writePage(await readResults());
+  process.exit();
+}
+
 const rounds = countOf('--rounds', options.rounds ?? (options.quick ? 1 : ROUNDS));
 if (options.update && options['write-to'] === undefined && (options.quick || rounds < ROUNDS))
   throw new Error(
-    `--update keeps the figures of ${ROUNDS} rounds or more; leave out --quick, or name a page by --write-to.`,
+    `--update keeps the figures of ${ROUNDS} rounds or more; leave out --quick, or name a file with --write-to.`,
   );
 const chosen = choiceOf(options.only);
 
-/** Only a full run has figures that are worth to be kept. */
-function pageToWrite(): string | undefined {
+/** Partial runs are stored only on request. */
+function fileToWrite(): string | undefined {
   if (options['write-to'] !== undefined) return options['write-to'];
   const isFull = options.only.length === 0 && !options.quick && rounds >= ROUNDS;
-  return isFull && !options['no-write'] ? PAGE : undefined;
+  return (isFull || options.update) && !options['no-write'] ? RESULTS_FILE : undefined;
+}
+
+async function store(file: string, report: Report): Promise<void> {
+  const measured = resultsOf(report, await versions(), new Date().toISOString().slice(0, 10));
+  const results = options.update ? mergeResults(await readResults(file), measured) : measured;
+  await writeFormatted(file, JSON.stringify(results), 'json');
+  if (file === RESULTS_FILE) await writePage(results);
 }
 
 async function run(rig: Rig, title: string): Promise<Report> {
@@ -65,11 +77,10 @@ try {
   const title = machine(servers);
   if (!options.json) console.log(title);
   const report = await run(rig, title);
-  const page = pageToWrite();
-  if (options.update) await updatePage(page ?? PAGE, report, disciplines);
-  else if (page !== undefined) await writePage(page, report);
+  const file = fileToWrite();
+  if (file !== undefined) await store(file, report);
   if (options.json) console.log(JSON.stringify(report, undefined, 2));
-  else if (page !== undefined) console.log(`\nwritten to ${page}`);
+  else if (file !== undefined) console.log(`\nwritten to ${file}`);
 } finally {
   await rig.close();
   await servers.stop();

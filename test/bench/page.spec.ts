@@ -1,27 +1,57 @@
 import { readFile } from 'node:fs/promises';
 import { expect, test } from '@jest/globals';
 import { disciplines } from '../../bench/disciplines/index.js';
-import { findingsOf, places } from '../../bench/page.js';
+import { PAGE_TABLES } from '../../bench/page-tables.js';
+import { figureOf, PAGE_FILE, renderPage } from '../../bench/page.js';
+import { mergeResults, readResults, resultsOf } from '../../bench/results.js';
+import { tableOf, withoutPadding } from '../docs/pages.js';
 
-test('what an earlier run has found is read from the page, so that a part of it can be measured anew', async () => {
-  const page = await readFile('docs/benchmarks.md', 'utf8');
-  const { run, bars, figures } = findingsOf(page, disciplines);
-  expect(run).toMatch(/^- \d{4}-\d\d-\d\d\n- .*Redis/);
-  expect(figures.get('sequential')).toMatch(
-    /^One caller.*\.\n\n\| .*× bare.*\n[^]*\| node-redisson +\|[^\n]*$/,
-  );
-  expect(figures.get('herd-10')).toMatch(/\n- node-redisson: [^\n]*$/);
-  expect(bars.get('sequential')).toMatch(/^\| PASS \| sequential +\| one caller, × bare: [^\n]*$/);
-  expect(bars.get('herd-200')?.split('\n')).toHaveLength(2);
-  const rows = page.split('\n').filter((line) => /^\| (PASS|miss) /.test(line));
-  expect(
-    [...bars.values()]
-      .filter((text) => text !== '')
-      .join('\n')
-      .split('\n'),
-  ).toHaveLength(rows.length);
+const stored = await readResults();
+const table = {
+  head: ['', 'ms', 'max'],
+  rows: [
+    ['fast', '1.0', '2.0'],
+    ['slow', 'not finished within 10 s'],
+    ['broken', 'failed: deadlock'],
+  ],
+};
+const section = { name: 'start', title: 'Start', tookMs: 1, figures: {}, remarks: {}, table, bars: [] };
+const update = resultsOf({ machine: 'laptop', sections: [section] }, ['pg 8'], '2030-01-01');
+
+test('the benchmarks page matches the template and the stored results', async () => {
+  const page = await readFile(PAGE_FILE, 'utf8');
+  expect(withoutPadding(page)).toBe(withoutPadding(await renderPage(stored)));
+  expect(page).not.toMatch(/<!--|\{\{/);
 });
 
-test('the page has one place for the figures of each discipline', async () => {
-  expect((await places()).toSorted()).toEqual(disciplines.map(({ name }) => name).toSorted());
+test('the README quotes the stored results', () => {
+  const [libraries = [], ...rows] = tableOf('README.md', 'Performance').map((row) => row.slice(1));
+  const quoted = [
+    ['sequential', 'µs/cycle'],
+    ['hand-off-across', 'p50 ms'],
+    ['herd-200', 'calls/acquisition'],
+  ] as const;
+  expect(rows).toEqual(
+    quoted.map(([scenario, column]) => libraries.map((name) => figureOf(stored, scenario, name, column))),
+  );
+});
+
+test('the tables use only columns that the benchmark measures', () => {
+  const measured = disciplines.flatMap(({ name, columns }) =>
+    columns.map(({ title }) => `${name}: ${title}`),
+  );
+  for (const [, scenario, column] of Object.values(PAGE_TABLES).flatMap(({ columns }) => columns))
+    expect(measured).toContain(`${scenario}: ${column}`);
+});
+
+test('a partial update replaces only its scenarios and records their environment', () => {
+  const environment = { machine: 'laptop', packages: ['pg 8'] };
+  const start = { title: 'Start', date: '2030-01-01', table, targets: [], environment };
+  expect(mergeResults(stored, update)).toEqual({ ...stored, scenarios: { ...stored.scenarios, start } });
+});
+
+test('an entry without a figure shows the reason, and an unknown column throws', () => {
+  const shown = ['fast', 'slow', 'broken', 'absent'].map((entry) => figureOf(update, 'start', entry, 'max'));
+  expect(shown).toEqual(['2.0', 'timed out', 'failed', '–']);
+  expect(() => figureOf(update, 'start', 'fast', 'p99')).toThrow('p99');
 });

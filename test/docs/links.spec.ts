@@ -62,7 +62,7 @@ it('every page of docs can be reached from the README', () => {
   for (const page of reached) {
     for (const { to } of linksOf(page)) if (to.endsWith('.md') && existsSync(join(root, to))) reached.add(to);
   }
-  const docs = pages().filter((page) => /^docs[/\\](?!adr[/\\])/.test(page));
+  const docs = pages().filter((page) => /^docs[/\\]/.test(page));
   expect(docs.filter((page) => !reached.has(page))).toEqual([]);
 });
 

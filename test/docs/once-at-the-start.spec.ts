@@ -42,13 +42,13 @@ async function startReplica(): Promise<INestApplicationContext> {
   return app.init();
 }
 
-it('shows in docs/jobs.md the seed that is planted here, word for word', () => {
-  const page = readFileSync(join(import.meta.dirname, '../../docs/jobs.md'), 'utf8');
+it('shows the tested seed verbatim in docs/recipes.md', () => {
+  const page = readFileSync(join(import.meta.dirname, '../../docs/recipes.md'), 'utf8');
   const code = readFileSync(join(import.meta.dirname, 'once-at-the-start.ts'), 'utf8');
   expect(page).toContain(`\`\`\`ts\n${code}\`\`\`\n`);
 });
 
-it('is planted once by replicas that start together, and not again by one that starts later', async () => {
+it('seeds once across concurrent and later startups', async () => {
   const replicas = await Promise.all([startReplica(), startReplica()]);
   replicas.push(await startReplica());
   const written = await server.query('SELECT name FROM writes');

@@ -9,9 +9,43 @@ export function pages(): string[] {
   const folders = ['docs', 'sample'].flatMap((folder) =>
     readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((file) => join(folder, file)),
   );
-  return ['README.md', 'CHANGELOG.md', ...folders.filter((file) => file.endsWith('.md'))];
+  return [
+    'README.md',
+    'CHANGELOG.md',
+    'CONTRIBUTING.md',
+    'SECURITY.md',
+    ...folders.filter((file) => file.endsWith('.md') && !file.includes('node_modules')),
+  ];
 }
 
 export function textOf(page: string): string {
   return readFileSync(join(root, page), 'utf8');
+}
+
+/** The text under a second-level heading. */
+export function sectionOf(page: string, heading: string): string {
+  const section = textOf(page)
+    .split('\n## ')
+    .find((text) => text.startsWith(`${heading}\n`));
+  if (section === undefined) throw new Error(`${page} has no section "${heading}".`);
+  return section;
+}
+
+/** The cells of a section's table, header first, with links reduced to their text. */
+export function tableOf(page: string, heading: string): string[][] {
+  return sectionOf(page, heading)
+    .replace(/\[([^\]]*)\]\([^)]*\)/g, '$1')
+    .split('\n')
+    .filter((line) => line.startsWith('|') && !line.startsWith('| --'))
+    .map((line) =>
+      line
+        .split('|')
+        .slice(1, -1)
+        .map((cell) => cell.trim()),
+    );
+}
+
+/** Removes the table alignment that the formatter adds. */
+export function withoutPadding(markdown: string): string {
+  return markdown.replace(/([ -])\1+/g, '$1');
 }

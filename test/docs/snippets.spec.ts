@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, test } from '@jest/globals';
 import { pages, root, textOf } from './pages.js';
@@ -17,12 +17,16 @@ interface Snippet {
   readonly code: string;
 }
 
-/** The TypeScript blocks of a page, each named after the page and the line where it begins. */
+/**
+ * The TypeScript blocks of a page, in one folder per page. A block is named after its line, unless it starts
+ * with a comment such as `// src/main.ts`, which lets other blocks import it.
+ */
 function snippetsOf(page: string): Snippet[] {
   const text = textOf(page);
   return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match) => {
     const line = text.slice(0, match.index).split('\n').length;
-    const file = `${page.replaceAll(/[^a-zA-Z0-9]+/g, '-')}-line-${line}.ts`;
+    const name = /^\/\/ src\/([\w.-]+\.ts)\n/.exec(match[1] ?? '')?.[1] ?? `line-${line}.ts`;
+    const file = join(page.replaceAll(/[^a-zA-Z0-9]+/g, '-'), name);
     return { file, code: `${match[1] ?? ''}\nexport {};\n` };
   });
 }
@@ -30,11 +34,14 @@ function snippetsOf(page: string): Snippet[] {
 test('every TypeScript snippet of README and docs compiles as it stands', async () => {
   const snippets = pages().flatMap(snippetsOf);
   expect(snippets.length).toBeGreaterThan(4);
-  for (const { file, code } of snippets) writeFileSync(join(folder, file), code);
+  for (const { file, code } of snippets) {
+    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    writeFileSync(join(folder, file), code);
+  }
   const config = {
     extends: join(root, 'tsconfig.json'),
     compilerOptions: { noUnusedLocals: false, noUnusedParameters: false },
-    include: ['*.ts', join(root, 'test/docs/ambient.d.ts')],
+    include: ['*/*.ts', join(root, 'test/docs/ambient.d.ts')],
     exclude: [],
   };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));

@@ -11,15 +11,16 @@ const START_LIMIT_MS = 60_000;
 /** A machine that is busy may bring the second buyer so late that the first one is done. */
 const TRIES = 5;
 
-/** That of the README as it stands, but for the addresses of the servers. */
+/** The README's controller and `main.ts` as one program, with the test's Redis URL and port. */
 export async function firstExample(redisUrl: string): Promise<string> {
   const readme = await readFile(join(root, 'README.md'), 'utf8');
-  const example = /\n## First example\n.*?\n```ts\n(.*?)\n```\n/s.exec(readme)?.[1];
-  assert(example, 'README.md has no block of TypeScript under "First example"');
+  const files = [...readme.matchAll(/^```ts\n\/\/ src\/\S+\n(.*?)^```$/gms)].map(([, code]) => code);
+  assert.equal(files.length, 2, 'README.md must have two TypeScript blocks that start with "// src/…"');
   const replace = (text: string, before: string, after: string): string => {
-    assert.equal(text.split(before).length, 2, `the first example has not one ${before}`);
+    assert.equal(text.split(before).length, 2, `the first example must contain exactly one ${before}`);
     return text.replace(before, after);
   };
+  const example = replace(files.join('\n'), "import { SeatsController } from './seats.controller.js';", '');
   const elsewhere = replace(example, 'redis://localhost:6379', redisUrl);
   return replace(elsewhere, 'listen(3000)', "listen(Number(process.env['PORT']))");
 }
@@ -34,8 +35,8 @@ export async function sellOneSeat(folder: string, program: string): Promise<void
     stream.on('data', (chunk: Buffer) => (output += String(chunk)));
   const closed = once(app, 'close');
   const url = `http://127.0.0.1:${port}/seats`;
-  const buy = async (seat: string, buyer: string): Promise<number> =>
-    (await fetch(`${url}/${seat}/${buyer}`, { method: 'POST' })).status;
+  const buy = async (seat: string): Promise<number> =>
+    (await fetch(`${url}/${seat}`, { method: 'POST' })).status;
   const isUp = (): Promise<boolean> =>
     fetch(url).then(
       () => true,
@@ -47,7 +48,7 @@ export async function sellOneSeat(folder: string, program: string): Promise<void
     const answers: number[] = [];
     for (let nth = 0; nth < TRIES && !answers.includes(409); nth++) {
       const seat = `${port}-${nth}`;
-      answers.push(...(await Promise.all([buy(seat, 'anna'), buy(seat, 'ben')])));
+      answers.push(...(await Promise.all([buy(seat), buy(seat)])));
     }
     assert.deepEqual(new Set(answers), new Set([201, 409]));
   } catch (error) {

@@ -1,15 +1,17 @@
 /**
- * `npm run faults` plays each cell of the fault matrix once and prints what it came to. `--cells 4C,5R` plays some of
- * them (a cell, a fault, or a backend), `--runs 25` each that often, `--seed N` with other dice. `--write` puts what came
- * of them into the table in docs/contributing/reliability.md. `--incumbents` plays what other libraries can enter with them instead.
- * `--mutant NAME` plants a bug, and stops when it is found.
+ * `npm run faults`: runs the fault matrix and prints the results. `--cells 4C,5R` selects cases, faults or backends,
+ * `--runs N` repeats them and `--seed N` varies them. `--incumbents` tests other libraries instead. `--mutant NAME`
+ * injects a bug and stops once it is detected. `--write` updates the data files in this folder and the summary in
+ * docs/contributing/reliability.md.
  */
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { writeFormatted } from '../../../bench/write-formatted.js';
 import { ensure } from '../../../scripts/prerequisites.mjs';
 import { plantPatches } from '../patching.js';
 import { patchesOf } from './mutants.js';
+import type { CaseResult, LibraryResult } from './report.js';
 import type { Order, Run } from './runner.js';
 
 const { values } = parseArgs({
@@ -26,7 +28,8 @@ const { values } = parseArgs({
 // the roads know the scripts by their hashes, so they have to be those of the actors
 if (values.mutant !== undefined) plantPatches(patchesOf(values.mutant));
 const { cellsOf } = await import('./cells.js');
-const { comparisonOf, merged, replaceBetween, rowsOf, tablesOf, textBetween } = await import('./report.js');
+const { caseResultOf, libraryResultOf, mergeCases, replaceBetween, rowsOf, summaryOf } =
+  await import('./report.js');
 const { play } = await import('./runner.js');
 const { ROOT } = await import('./resource.js');
 
@@ -35,8 +38,8 @@ const INCUMBENT_CELLS = '1R,2R,3R,5R,6R,10R,21R,27R';
 
 const runs = Number(values.runs);
 const seed = Number(values.seed);
-if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs is ${values.runs}; give a whole number.`);
-if (!Number.isInteger(seed)) throw new Error(`--seed is ${values.seed}; give a whole number.`);
+if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs is ${values.runs}; give an integer.`);
+if (!Number.isInteger(seed)) throw new Error(`--seed is ${values.seed}; give an integer.`);
 await ensure();
 process.exitCode = await (values.incumbents ? playIncumbents() : playOurs());
 
@@ -49,26 +52,24 @@ async function playOurs(): Promise<number> {
   });
   const rows = rowsOf(played);
   const violations = rows.reduce((sum, row) => sum + row.violations.length, 0);
-  const tables = tablesOf(rows, today());
-  console.log(tables);
+  const results = rows.map((row) => caseResultOf(row, today()));
+  console.table(results.map(({ worstMs, ...result }) => ({ ...result, ...worstMs })));
   console.log(`\n${summary(played.length, rows.length, startMs)}: ${violations} violations`);
-  if (values.write) await write('matrix', (earlier) => merged(earlier, tables));
+  if (values.write) await store(results);
   return violations > 0 ? 1 : 0;
 }
 
 async function playIncumbents(): Promise<number> {
   await ensure(['bench']);
   const { INCUMBENTS } = await import('../../../bench/incumbents.js');
-  const lines = [
-    '| library | cell | runs | broken, how many times | the first of them |',
-    '| --- | --- | --- | --- | --- |',
-  ];
+  const results: LibraryResult[] = [];
   for (const library of INCUMBENTS) {
     const played = await playAll({ cells: cellsOf(values.cells ?? INCUMBENT_CELLS), library });
-    lines.push(comparisonOf(library, rowsOf(played)));
+    results.push(...rowsOf(played).map((row) => libraryResultOf(library, row, today(), seed)));
   }
-  console.log(lines.join('\n'));
-  if (values.write) await write('incumbents', () => `Seed ${seed}, ${today()}.\n\n${lines.join('\n')}`);
+  console.table(results.map((result) => ({ ...result, violations: JSON.stringify(result.violations) })));
+  if (values.write)
+    await writeFormatted(join(import.meta.dirname, 'other-libraries.json'), JSON.stringify(results), 'json');
   return 0;
 }
 
@@ -89,8 +90,14 @@ function today(): string {
   return new Date().toISOString().slice(0, 10);
 }
 
-async function write(name: string, textOf: (earlier: string) => string): Promise<void> {
-  const path = join(ROOT, 'docs', 'contributing', 'reliability.md');
-  const page = await readFile(path, 'utf8');
-  await writeFile(path, replaceBetween(page, name, textOf(textBetween(page, name))));
+async function store(latest: readonly CaseResult[]): Promise<void> {
+  const file = join(import.meta.dirname, 'results.json');
+  const results = mergeCases(JSON.parse(await readFile(file, 'utf8')) as CaseResult[], latest);
+  await writeFormatted(file, JSON.stringify(results), 'json');
+  const page = join(ROOT, 'docs', 'contributing', 'reliability.md');
+  await writeFormatted(
+    page,
+    replaceBetween(await readFile(page, 'utf8'), 'summary', summaryOf(results)),
+    'markdown',
+  );
 }

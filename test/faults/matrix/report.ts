@@ -1,13 +1,13 @@
 import type { Cell } from './cells.js';
-import { LETTERS } from './fault-table.js';
+import { LETTERS, type Letter } from './fault-table.js';
 import type { Run } from './runner.js';
 
-/** What all runs of one cell came to. */
+/** The aggregated runs of one case. */
 export interface Row {
   readonly cell: Cell;
   readonly runs: number;
   readonly violations: readonly string[];
-  /** The worst of each. */
+  /** The worst value of each measurement. */
   readonly figures: ReadonlyMap<string, number>;
 }
 
@@ -26,77 +26,88 @@ export function rowsOf(runs: readonly Run[]): Row[] {
   });
 }
 
-const FIGURES = ['take-over', 'recovery', 'I4 gap', 'starved', 'told late', 'overlap'] as const;
-
-/** As Markdown, which people can read too: the faults, and what each cell came to, in ms and the worst of all runs. */
-export function tablesOf(rows: readonly Row[], date: string): string {
-  const faults = [...new Set(rows.map(({ cell }) => cell.fault))].map((fault) => [
-    fault.number,
-    fault.title,
-    fault.holds.join(' '),
-  ]);
-  const cells = rows.map(({ cell, runs, violations, figures }) => [
-    cell.name,
-    runs,
-    violations.length,
-    ...FIGURES.map((name) => figure(figures.get(name))),
-    date,
-  ]);
-  const head = ['cell', 'runs', 'violations', ...FIGURES, 'played on'];
-  return `${table(['fault', 'what happens', 'must hold'], faults)}\n\n${table(head, cells)}`;
+/** An entry of results.json. */
+export interface CaseResult {
+  readonly case: string;
+  readonly date: string;
+  readonly runs: number;
+  readonly violations: number;
+  readonly worstMs: Readonly<Record<string, number>>;
 }
 
-/** What earlier tables say of other faults and cells, and the new ones of theirs. */
-export function merged(earlier: string, tables: string): string {
-  const parts = [/^\| (\d+) +\|/, /^\| (\d+)([A-Z]) +\|/].map((pattern) => {
-    const lines = new Map<string, string>();
-    for (const line of [...earlier.split('\n'), ...tables.split('\n')]) {
-      const [name, fault = '', letter = ''] = pattern.exec(line) ?? [];
-      if (name !== undefined) lines.set(`${fault.padStart(3, '0')}${LETTERS.indexOf(letter)}`, line);
-    }
-    return [...lines].sort(([one], [other]) => (one < other ? -1 : 1)).map(([, line]) => line);
+/** An entry of other-libraries.json. */
+export interface LibraryResult {
+  readonly library: string;
+  readonly case: string;
+  readonly date: string;
+  readonly seed: number;
+  readonly runs: number;
+  /** Counts by invariant. */
+  readonly violations: Readonly<Record<string, number>>;
+  readonly firstViolation: string | null;
+}
+
+/** Maps stored field names to the names that runs report. */
+const FIGURES = {
+  takeover: 'take-over',
+  recovery: 'recovery',
+  idleGap: 'I4 gap',
+  starvation: 'starved',
+  lossDetection: 'told late',
+  overlap: 'overlap',
+};
+
+const BACKENDS: Readonly<Record<Letter, string>> = {
+  M: 'Memory',
+  R: 'Redis',
+  S: 'Redis Sentinel',
+  C: 'Redis Cluster',
+  L: 'Redlock',
+  Z: 'ZooKeeper',
+  P: 'PostgreSQL',
+  Y: 'MariaDB',
+  E: 'etcd',
+};
+
+export function caseResultOf({ cell, runs, violations, figures }: Row, date: string): CaseResult {
+  const worstMs: Record<string, number> = {};
+  for (const [field, name] of Object.entries(FIGURES)) {
+    const value = figures.get(name) ?? NaN;
+    if (Number.isFinite(value)) worstMs[field] = Number(value.toFixed(Math.abs(value) < 10 ? 1 : 0));
+  }
+  return { case: cell.name, date, runs, violations: violations.length, worstMs };
+}
+
+export function libraryResultOf(library: string, row: Row, date: string, seed: number): LibraryResult {
+  const texts = row.violations.map((text) => text.replace(/^\S+ run \d+: /, ''));
+  const violations: Record<string, number> = {};
+  for (const [invariant = ''] of texts.toSorted().map((text) => text.split(' ', 1)))
+    violations[invariant] = (violations[invariant] ?? 0) + 1;
+  const firstViolation = texts[0]?.split('\n')[0] ?? null;
+  return { library, case: row.cell.name, date, seed, runs: row.runs, violations, firstViolation };
+}
+
+/** Replaces the cases that were run again, keeps the others, and sorts by fault and backend. */
+export function mergeCases(earlier: readonly CaseResult[], latest: readonly CaseResult[]): CaseResult[] {
+  const rank = ({ case: name }: CaseResult): number =>
+    Number.parseInt(name, 10) * LETTERS.length + LETTERS.indexOf(name.slice(-1));
+  const byCase = new Map([...earlier, ...latest].map((result) => [result.case, result]));
+  return [...byCase.values()].sort((one, other) => rank(one) - rank(other));
+}
+
+/** Renders the totals per backend as a Markdown table. */
+export function summaryOf(results: readonly CaseResult[]): string {
+  const head = ['Backend', 'Letter', 'Cases', 'Runs', 'Violations'];
+  const rows = Object.entries(BACKENDS).map(([letter, name]) => {
+    const own = results.filter((result) => result.case.endsWith(letter));
+    const total = (field: 'runs' | 'violations'): number =>
+      own.reduce((sum, result) => sum + result[field], 0);
+    return [name, letter, own.length, total('runs'), total('violations')];
   });
-  return tables
-    .split('\n\n')
-    .map((text, nth) => [...text.split('\n').slice(0, 2), ...(parts[nth] ?? [])].join('\n'))
-    .join('\n\n');
+  return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
-function table(head: readonly string[], lines: readonly (readonly (string | number)[])[]): string {
-  return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
-}
-
-function figure(value: number | undefined): string {
-  if (value === undefined || !Number.isFinite(value)) return '–';
-  return Math.abs(value) < 10 ? value.toFixed(1) : value.toFixed(0);
-}
-
-/** Of libraries that others made: how many times each promise was broken in each cell, and what was found first. */
-export function comparisonOf(library: string, rows: readonly Row[]): string {
-  return rows
-    .map(({ cell, runs, violations }) => {
-      const texts = violations.map((text) => text.replace(/^\S+ run \d+: /, ''));
-      const first = texts[0]?.split('\n')[0] ?? '–';
-      return `| ${library} | ${cell.name} | ${runs} | ${countsOf(texts)} | ${first} |`;
-    })
-    .join('\n');
-}
-
-/** As in `I1 4, I8 2`. */
-function countsOf(texts: readonly string[]): string {
-  const counts = new Map<string, number>();
-  for (const [invariant] of texts.map((text) => text.split(' ', 1)))
-    counts.set(invariant ?? '', (counts.get(invariant ?? '') ?? 0) + 1);
-  const inOrder = [...counts].sort(([one], [other]) => one.localeCompare(other));
-  return inOrder.map(([invariant, count]) => `${invariant} ${count}`).join(', ') || '–';
-}
-
-/** What stands between the marks of that name in a page. */
-export function textBetween(page: string, name: string): string {
-  return page.split(`<!-- ${name} -->`)[1]?.split(`<!-- end of ${name} -->`)[0] ?? '';
-}
-
-/** Puts text between the marks of that name in a page, in place of what was there. */
+/** Replaces the text between a page's named markers. */
 export function replaceBetween(page: string, name: string, text: string): string {
   const [begin, end] = [`<!-- ${name} -->`, `<!-- end of ${name} -->`];
   const [from, to] = [page.indexOf(begin), page.indexOf(end)];

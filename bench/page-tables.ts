@@ -1,0 +1,75 @@
+type Column = readonly [heading: string, scenario: string, column: string];
+
+/** A summary of several scenarios, with one row per entry of the first column's scenario. */
+export interface PageTable {
+  readonly heading: string;
+  readonly columns: readonly [Column, ...Column[]];
+  /** Display names of entries. */
+  readonly labels?: Readonly<Record<string, string>>;
+}
+
+function latency(sequential: string, handoff: string): PageTable['columns'] {
+  return [
+    ['Cycle, µs', sequential, 'µs/cycle'],
+    ['Handoff p50, ms', handoff, 'p50 ms'],
+    ['Handoff p99, ms', handoff, 'p99 ms'],
+  ];
+}
+
+function backend(heading: string, prefix: string): PageTable {
+  return {
+    heading,
+    columns: [
+      ...latency(`${prefix}-sequential`, `${prefix}-hand-off`),
+      ['Drain', `${prefix}-herd`, '× ideal'],
+    ],
+  };
+}
+
+/** The tables of the benchmarks page, by their marker in the template. */
+export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
+  redis: {
+    heading: 'Library',
+    columns: [
+      ...latency('sequential', 'hand-off-across'),
+      ['Cycles/ms, 64 keys', 'callers', 'cycles/ms'],
+      ['First lock, ms', 'start', 'ms'],
+    ],
+  },
+  contention: {
+    heading: 'Library',
+    columns: [
+      ['Drain', 'herd-200', '× ideal'],
+      ['Requests per lock', 'herd-200', 'calls/acquisition'],
+      ['Out of order, %', 'herd-200', 'out of order, %'],
+      ['Locks/s, 8 processes', 'fairness', 'all, a second'],
+      ['Renewal requests, 10,000 leases', 'renewal-10000', 'calls/tick'],
+    ],
+  },
+  'hot-key': {
+    heading: 'Library',
+    columns: [
+      ['Locks/s', 'hot-key-across', 'turns a second'],
+      ['Longest wait, ms', 'hot-key-across', 'longest wait, ms'],
+    ],
+    labels: {
+      'interlock, turns': "interlock, `turns: '5ms'`",
+      'bare, asks every 10 ms': 'bare, 10 ms polling',
+    },
+  },
+  redlock: backend('Library', 'quorum'),
+  postgres: backend('PostgreSQL', 'postgres'),
+  mariadb: backend('MariaDB', 'mariadb'),
+  zookeeper: { heading: 'ZooKeeper', columns: latency('zookeeper-sequential', 'zookeeper-hand-off') },
+  etcd: backend('etcd', 'etcd'),
+  queues: {
+    heading: 'Library',
+    columns: [
+      ['Push/s, serial', 'queue-push', '1 at once'],
+      ['Push/s, 100 concurrent', 'queue-push', '100 at once'],
+      ['Consume/s, serial', 'queue-work', '1 at once'],
+      ['Consume/s, 100 concurrent', 'queue-work', '100 at once'],
+      ['Delivery p50, ms', 'queue-wake-up', 'p50 ms'],
+    ],
+  },
+};

@@ -1,0 +1,133 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, expect, test } from '@jest/globals';
+import type { DynamicModule } from '@nestjs/common';
+import { Test, type TestingModule } from '@nestjs/testing';
+import {
+  JobService,
+  LeaderService,
+  LockConfigurationError,
+  LockModule,
+  LockService,
+  memory,
+  ShardService,
+} from 'nestjs-interlock';
+import { etcd } from 'nestjs-interlock/etcd';
+import { CounterService, LatchModule } from 'nestjs-interlock/latches';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
+import { QueueModule, QueueService } from 'nestjs-interlock/queues';
+import { redis, redlock } from 'nestjs-interlock/redis';
+import { SignalModule, SignalService } from 'nestjs-interlock/signals';
+import type { LockBackend } from 'nestjs-interlock/testing';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { EtcdServer } from '../support/etcd-server.js';
+import { MariadbServer } from '../support/mariadb-server.js';
+import { PostgresServer } from '../support/postgres-server.js';
+import { RedisServer } from '../support/redis-server.js';
+import { ZookeeperServer } from '../support/zookeeper-server.js';
+import { root, tableOf } from './pages.js';
+
+type BackendFactory = (options?: object) => LockBackend;
+/** Reports an unsupported feature by returning false or throwing a LockConfigurationError. */
+type Probe = (create: BackendFactory) => boolean | Promise<boolean>;
+
+interface Server {
+  readonly url: string;
+  stop(): Promise<void>;
+}
+
+const servers: Server[] = [];
+afterEach(() => Promise.all(servers.splice(0).map((server) => server.stop())));
+
+async function urlOf(starting: Promise<Server>): Promise<string> {
+  const server = await starting;
+  servers.push(server);
+  return server.url;
+}
+
+async function factoryOn(
+  starting: Promise<Server>,
+  create: (url: string, options?: object) => LockBackend,
+): Promise<BackendFactory> {
+  const url = await urlOf(starting);
+  return (options) => create(url, options);
+}
+
+const BACKENDS: Record<string, () => Promise<BackendFactory>> = {
+  Memory: async () => memory,
+  Redis: () => factoryOn(RedisServer.start(), redis),
+  Redlock: async () => {
+    const nodes = await Promise.all([1, 2, 3].map(() => urlOf(RedisServer.start('--appendonly', 'yes'))));
+    return (options) => redlock({ nodes, durable: true, nodeTimeout: '10s', ...options });
+  },
+  PostgreSQL: () => factoryOn(PostgresServer.start(), postgres),
+  MySQL: () => factoryOn(MariadbServer.start(), mysql),
+  ZooKeeper: () => factoryOn(ZookeeperServer.start(), zookeeper),
+  etcd: () => factoryOn(EtcdServer.start(), etcd),
+};
+
+/** Probes a feature by using it in a running application. */
+function inApplication(use: (app: TestingModule) => unknown, ...modules: DynamicModule[]): Probe {
+  return async (create) => {
+    const locks = LockModule.forRoot({ backend: create(), callTimeout: '20s', wait: '20s' });
+    const app = await Test.createTestingModule({ imports: [locks, ...modules] }).compile();
+    try {
+      await use(await app.init());
+      return true;
+    } finally {
+      // close() rethrows a failed init() without running the shutdown hooks.
+      await app.close().finally(() => app.get(LockService).stop());
+    }
+  };
+}
+
+const FEATURES: Record<string, Probe> = {
+  'Mutex with fencing tokens': inApplication(async (app) => {
+    const nextToken = (): Promise<bigint> => app.get(LockService).using('mutex', ({ fence }) => fence);
+    expect(await nextToken()).toBeLessThan(await nextToken());
+  }),
+  'Leader election': inApplication((app) => app.get(LeaderService).waitForLeadership()),
+  // The conformance suite checks that each backend behaves as its traits declare.
+  'FIFO wait queue': (create) => create().traits.wakeUp === 'queue',
+  'Read-write locks': (create) => create().traits.modes.includes('shared'),
+  Semaphores: (create) => create().traits.modes.includes('permits'),
+  '`@Sharded`': inApplication((app) => app.get(ShardService).join({ group: 'outbox', shards: 2 })),
+  'Job history, `retry`, `misfire`': inApplication((app) => app.get(JobService).list()),
+  Queues: inApplication((app) => app.get(QueueService).push('mail', 1), QueueModule.forRoot()),
+  Signals: inApplication((app) => app.get(SignalService).broadcast('done', 1), SignalModule.forRoot()),
+  'Latches, barriers, counters': inApplication(
+    (app) => app.get(CounterService).next('id'),
+    LatchModule.forRoot(),
+  ),
+  '`lockDelay`': (create) => create({ lockDelay: 500 }).traits.lockDelayMs === 500,
+  'Local handoff (`turns`)': (create) => create().reserve !== undefined,
+};
+
+async function isSupported(probe: Probe, create: BackendFactory): Promise<boolean> {
+  try {
+    return await probe(create);
+  } catch (error) {
+    if (error instanceof LockConfigurationError) return false;
+    throw error;
+  }
+}
+
+const [header = [], ...rows] = tableOf('README.md', 'Backends');
+
+test('the feature table has a column for every backend', () => {
+  expect(header.slice(1)).toEqual(Object.keys(BACKENDS));
+  const folders = readdirSync(join(root, 'lib/backends'), { withFileTypes: true }).filter(
+    (entry) => entry.isDirectory() && entry.name !== 'sql',
+  );
+  for (const { name } of folders) expect(header.join().toLowerCase()).toContain(name);
+});
+
+test.each(Object.entries(BACKENDS))('the feature table matches what %s supports', async (name, start) => {
+  const create = await start();
+  const actual: string[][] = [];
+  for (const [feature, probe] of Object.entries(FEATURES))
+    actual.push([feature, (await isSupported(probe, create)) ? 'yes' : 'no']);
+
+  expect(rows.map((row) => [row[0], row[header.indexOf(name)]])).toEqual(actual);
+});
