@@ -28,7 +28,7 @@ import { RedisServer } from '../support/redis-server.js';
 import { ZookeeperServer } from '../support/zookeeper-server.js';
 import { root, tableOf } from './pages.js';
 
-type BackendFactory = (options?: object) => LockBackend;
+type BackendFactory = (options?: Record<string, unknown>) => LockBackend;
 /** Reports an unsupported feature by returning false or throwing a LockConfigurationError. */
 type Probe = (create: BackendFactory) => boolean | Promise<boolean>;
 
@@ -48,7 +48,7 @@ async function urlOf(starting: Promise<Server>): Promise<string> {
 
 async function factoryOn(
   starting: Promise<Server>,
-  create: (url: string, options?: object) => LockBackend,
+  create: (url: string, options?: Record<string, unknown>) => LockBackend,
 ): Promise<BackendFactory> {
   const url = await urlOf(starting);
   return (options) => create(url, options);
