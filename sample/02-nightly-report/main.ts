@@ -1,49 +1,54 @@
-/** `npm start -- 02`: four replicas, four jobs, each second. See README.md. */
+/** `npm start -- 02`: four replicas schedule four jobs every second. See README.md. */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FlagError, perform, type Cleanup } from '../shared/perform.js';
+import { FlagError, runSample, type Cleanup } from '../shared/run-sample.js';
 import { BACKEND_OPTIONS, redisFor, type BackendFlags } from '../shared/redis.js';
 import { startZookeeper } from '../shared/zookeeper.js';
-import { embeddedStage } from './play/embedded-stage.js';
-import { processStage } from './play/process-stage.js';
-import type { Chronicle, Replica, Stage } from './play/stage.js';
-import { Summary } from './play/summary.js';
-import { nowMs } from './report/happening.js';
+import { startEmbeddedCluster } from './demo/embedded-cluster.js';
+import { startProcessCluster } from './demo/process-cluster.js';
+import type { History, Replica, Cluster } from './demo/cluster.js';
+import { Summary } from './demo/summary.js';
+import { nowMs } from './report/event-log.js';
 
 const HELP = `npm start -- 02 [flags]
 
   --backend memory|redis|zookeeper
                  memory (default): four applications in one process, no server;
-                 the others: four processes, and a server that is started for them
-  --url …        redis://… or zookeeper://…: a server that runs already, in place of --backend
-  --help         print this`;
+                 redis, zookeeper: four processes and a temporary server
+  --url …        redis://… or zookeeper://…: use an existing server instead of --backend
+  --help         show this help`;
 
 const NAMES = ['replica-1', 'replica-2', 'replica-3', 'replica-4'];
 
-await perform({ help: HELP, options: BACKEND_OPTIONS, moral: 'Every tick ran exactly once.', play });
+await runSample({
+  help: HELP,
+  options: BACKEND_OPTIONS,
+  successMessage: 'Every tick ran exactly once.',
+  run,
+});
 
-/** @returns what went wrong, in sentences */
-async function play(flags: BackendFlags, cleanup: Cleanup): Promise<readonly string[]> {
-  const chronicle: Chronicle = [];
+/** @returns a message for each failed check */
+async function run(flags: BackendFlags, cleanup: Cleanup): Promise<readonly string[]> {
+  const history: History = [];
   const url = await serverFor(flags, cleanup);
-  const stage =
+  const cluster =
     url === undefined
-      ? await embeddedStage(NAMES, chronicle, cleanup)
-      : await processStage(url, NAMES, chronicle, cleanup);
-  console.log(`Nightly report: ${NAMES.length} replicas, 4 jobs each second (${stage.title})\n`);
+      ? await startEmbeddedCluster(NAMES, history, cleanup)
+      : await startProcessCluster(url, NAMES, history, cleanup);
+  console.log(`Nightly report: ${NAMES.length} replicas, 4 jobs every second (${cluster.title})\n`);
 
-  await nextLeader(chronicle, 0);
-  const first = await between();
+  await nextLeader(history, 0);
+  const first = await waitUntilMidTick();
   await sleep(3_000);
-  await replace('resigns', (leader) => leader.resign(), stage, chronicle);
+  await replaceLeader('resigns', (leader) => leader.resign(), cluster, history);
   await sleep(3_000);
-  await replace(stage.accident, (leader) => leader.strike(), stage, chronicle);
+  await replaceLeader(cluster.fault, (leader) => leader.injectFault(), cluster, history);
   await sleep(3_000);
-  const last = await between();
+  const last = await waitUntilMidTick();
 
-  // Without the last one: a busy machine may not have told of it yet.
+  // Exclude the last tick: on a loaded machine it may not have been reported yet.
   const ticks = Array.from({ length: last - first - 1 }, (_, index) => first + 1 + index);
-  const summary = new Summary(chronicle, ticks);
+  const summary = new Summary(history, ticks);
   console.log('');
   for (const line of summary.lines()) console.log(line);
   return summary.problems;
@@ -54,38 +59,38 @@ async function serverFor(flags: BackendFlags, cleanup: Cleanup): Promise<string 
   if (url?.startsWith('zookeeper://')) return url;
   if (backend === 'zookeeper' && url === undefined) return startZookeeper(cleanup);
   if (backend !== undefined && !['memory', 'redis', 'zookeeper'].includes(backend))
-    throw new FlagError(`There is no backend "${backend}" here; use memory, redis or zookeeper.`);
+    throw new FlagError(`Unsupported backend "${backend}"; use memory, redis or zookeeper.`);
   return redisFor(flags, cleanup);
 }
 
-/** In the middle between two ticks, so that nothing happens to a run while it is made. */
-async function between(): Promise<number> {
+/** Waits until halfway between two ticks, so that a fault does not interrupt a running job. */
+async function waitUntilMidTick(): Promise<number> {
   await sleep(1_000 - (Date.now() % 1_000) + 500);
   return Math.floor(Date.now() / 1_000);
 }
 
-async function replace(
-  what: string,
+async function replaceLeader(
+  description: string,
   act: (leader: Replica) => unknown,
-  { replicas }: Stage,
-  chronicle: Chronicle,
+  { replicas }: Cluster,
+  history: History,
 ): Promise<void> {
-  await between();
-  // not before: on a busy machine a leader may be late to renew, and another one leads
-  const elections = chronicle.filter((entry) => entry.what === 'elected');
+  await waitUntilMidTick();
+  // Look up the leader after the wait: on a loaded machine, a late renewal may have changed it.
+  const elections = history.filter((entry) => entry.type === 'elected');
   const leader = replicas.find(({ name }) => name === elections.at(-1)?.replica);
-  if (!leader) throw new Error('Nobody leads');
+  if (!leader) throw new Error('No leader was elected');
   const fromMs = nowMs();
   void act(leader);
-  const next = await nextLeader(chronicle, elections.length);
+  const next = await nextLeader(history, elections.length);
   console.log(
-    `  ${leader.name} leads, and ${what}: ${next.replica} leads after ${Math.round(next.atMs - fromMs)} ms`,
+    `  leader ${leader.name} ${description}: ${next.replica} takes over after ${Math.round(next.atMs - fromMs)} ms`,
   );
 }
 
-async function nextLeader(chronicle: Chronicle, before: number): Promise<Chronicle[number]> {
+async function nextLeader(history: History, before: number): Promise<History[number]> {
   for (;;) {
-    const next = chronicle.filter((entry) => entry.what === 'elected')[before];
+    const next = history.filter((entry) => entry.type === 'elected')[before];
     if (next) return next;
     await sleep(5);
   }

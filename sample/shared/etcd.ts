@@ -1,10 +1,10 @@
 import { ETCD_ADVICE, findEtcd } from '../../scripts/servers.mjs';
 import { EtcdServer } from '../../test/support/etcd-server.js';
-import type { Cleanup } from './perform.js';
+import type { Cleanup } from './run-sample.js';
 
-/** @returns the address of an etcd, which is started */
+/** Starts a temporary etcd server and returns its URL. */
 export async function startEtcd(cleanup: Cleanup): Promise<string> {
-  if (!findEtcd()) throw new Error(`There is no etcd here. ${ETCD_ADVICE}`);
+  if (!findEtcd()) throw new Error(`etcd was not found. ${ETCD_ADVICE}`);
   const server = await EtcdServer.start();
   cleanup.add(() => server.stop());
   return `etcd://${server.address}`;

@@ -1,10 +1,10 @@
 import type { Redis } from 'ioredis';
 import { findRedisServer, REDIS_ADVICE } from '../../scripts/servers.mjs';
 import { freePort } from '../../test/support/ports.js';
-import { FlagError, messageOf, type Cleanup } from './perform.js';
+import { FlagError, messageOf, type Cleanup } from './run-sample.js';
 import { startServer, withoutPassword } from './server.js';
 
-/** The flags of a sample that plays in one process, or in several with Redis between them. */
+/** Flags of a sample that runs in one process, or in several that share a server. */
 export const BACKEND_OPTIONS = { backend: { type: 'string' }, url: { type: 'string' } } as const;
 
 export interface BackendFlags {
@@ -12,7 +12,7 @@ export interface BackendFlags {
   readonly url?: string;
 }
 
-/** @returns the address of the Redis that the flags want, which is started if need be; undefined when they want none */
+/** Returns the Redis URL for the flags, starting a temporary server if needed, or undefined for `memory`. */
 export function redisFor(
   flags: BackendFlags & { readonly backend: 'redis' },
   cleanup: Cleanup,
@@ -23,14 +23,15 @@ export async function redisFor(
   cleanup: Cleanup,
 ): Promise<string | undefined> {
   if (backend !== 'memory' && backend !== 'redis')
-    throw new FlagError(`There is no backend "${backend}" here; use memory or redis.`);
+    throw new FlagError(`Unsupported backend "${backend}"; use memory or redis.`);
   if (url === undefined) return backend === 'memory' ? undefined : startRedis(cleanup);
-  if (backend === 'memory')
-    throw new FlagError('The backend memory has no server, so it takes no --url; leave one of them away.');
+  if (backend === 'memory') throw new FlagError('The memory backend does not use a server; remove --url.');
   if (!/^rediss?:\/\/./.test(url))
-    throw new FlagError(`--url ${url} is no address of a Redis; give one like redis://localhost:6379.`);
-  await greetRedis(url).catch((error: unknown) => {
-    throw new Error(`No Redis answers at ${withoutPassword(url)}: ${messageOf(error)}`, { cause: error });
+    throw new FlagError(`--url ${url} is not a Redis URL; use the form redis://localhost:6379.`);
+  await pingRedis(url).catch((error: unknown) => {
+    throw new Error(`Cannot connect to Redis at ${withoutPassword(url)}: ${messageOf(error)}`, {
+      cause: error,
+    });
   });
   return url;
 }
@@ -38,16 +39,16 @@ export async function redisFor(
 async function startRedis(cleanup: Cleanup): Promise<string> {
   const program = findRedisServer();
   if (!program)
-    throw new Error(`There is no redis-server here. ${REDIS_ADVICE} Or name one that runs by --url.`);
+    throw new Error(`redis-server was not found. ${REDIS_ADVICE} Or pass --url to use an existing server.`);
   const port = await freePort();
   const url = `redis://127.0.0.1:${port}`;
   const command = [program, '--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'];
-  await startServer({ name: 'Redis', commands: [command], greet: () => greetRedis(url) }, cleanup);
+  await startServer({ name: 'Redis', commands: [command], ping: () => pingRedis(url) }, cleanup);
   return url;
 }
 
-/** Removes what this run has left on a server that others use as well. */
-export async function forgetKeys(url: string, prefix: string): Promise<void> {
+/** Deletes this run's keys from a server that may be shared. */
+export async function deleteKeys(url: string, prefix: string): Promise<void> {
   await withClient(url, async (client) => {
     for await (const keys of client.scanStream({ match: `*${prefix}*`, count: 1_000 })) {
       const found = keys as string[];
@@ -56,7 +57,7 @@ export async function forgetKeys(url: string, prefix: string): Promise<void> {
   });
 }
 
-function greetRedis(url: string): Promise<void> {
+function pingRedis(url: string): Promise<void> {
   return withClient(url, (client) => client.ping());
 }
 
@@ -69,7 +70,7 @@ async function withClient(url: string, use: (client: Redis) => Promise<unknown>)
     await client.connect();
     await use(client);
   } catch (error) {
-    // The client's own says no more than that the connection is closed.
+    // Prefer the emitted error: the thrown one only says that the connection is closed.
     throw reason ?? error;
   } finally {
     client.disconnect();

@@ -1,46 +1,46 @@
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import type { Cleanup } from './perform.js';
+import type { Cleanup } from './run-sample.js';
 
-const LONGEST_GOODBYE_MS = 2_500;
+const SHUTDOWN_TIMEOUT_MS = 2_500;
 
-/** What a replica tells: once that it is ready, with what one has to know of it, and any time what it did. */
-export type Message<T, News = never> = { readonly ready: T } | { readonly news: News };
+/** IPC message from a replica: `ready` once at startup, and `event` at any time. */
+export type Message<T, Event = never> = { readonly ready: T } | { readonly event: Event };
 
 /**
- * Each call of the result starts a replica as a process of its own.
+ * Returns a function that starts one replica as a child process.
  *
- * @param file its program, which is told its orders by message, as they may hold a password
+ * @param file the entry point, which receives its configuration over IPC because it may contain a password
  */
-export function replicaProcesses<Orders extends { readonly name: string }, News = never>(
+export function replicaProcesses<ReplicaConfig extends { readonly name: string }, Event = never>(
   file: string,
   cleanup: Cleanup,
 ) {
   const children: ChildProcess[] = [];
-  cleanup.add(() => Promise.all(children.map(dismiss)));
+  cleanup.add(() => Promise.all(children.map(stopProcess)));
 
-  return async <T>(orders: Orders, hear?: (news: News) => void) => {
+  return async <T>(config: ReplicaConfig, onEvent?: (event: Event) => void) => {
     const child = fork(file, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
     children.push(child);
-    child.send(orders);
+    child.send(config);
     const ready = await new Promise<T>((resolve, reject) => {
-      child.on('message', (message: Message<T, News>) => {
+      child.on('message', (message: Message<T, Event>) => {
         if ('ready' in message) resolve(message.ready);
-        else hear?.(message.news);
+        else onEvent?.(message.event);
       });
       child.once('error', reject);
-      child.once('exit', (code) => reject(new Error(`${orders.name} did not start: exit code ${code}.`)));
+      child.once('exit', (code) => reject(new Error(`${config.name} did not start: exit code ${code}.`)));
     });
     return { child, ready };
   };
 }
 
-/** Its end of the channel closes, so it shuts down; who does not in time is killed. */
-async function dismiss(child: ChildProcess): Promise<void> {
+/** Closes the IPC channel to trigger a graceful shutdown, and kills the process if that times out. */
+async function stopProcess(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const gone = once(child, 'exit');
+  const exited = once(child, 'exit');
   if (child.connected) child.disconnect();
-  const timer = setTimeout(() => child.kill('SIGKILL'), LONGEST_GOODBYE_MS);
-  await gone;
+  const timer = setTimeout(() => child.kill('SIGKILL'), SHUTDOWN_TIMEOUT_MS);
+  await exited;
   clearTimeout(timer);
 }

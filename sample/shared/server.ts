@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { asUser } from '../../test/support/guarded-process.js';
-import type { Cleanup } from './perform.js';
+import type { Cleanup } from './run-sample.js';
 
 /**
- * The shell waits for its standard input to end, which it does with this process, however that ends; then it takes the
- * server and its folder along. All that it starts is in one process group. It asks more than once, as a server that is just
- * starting does not hear yet.
+ * Wraps the commands in a shell script that waits for stdin to close, which happens however this process exits.
+ * The script then signals its process group to stop the server and removes the data directory. It repeats the
+ * signal because a server that is still starting may miss it.
  */
 const guarded = (commands: string): string => `
 exec 2>&1
@@ -21,23 +21,23 @@ while kill -0 $! 2>/dev/null; do kill -INT 0; sleep 0.1; done
 cd / && rm -rf "$folder"`;
 
 export interface ServerPlan {
-  /** For people. */
+  /** Display name for error messages. */
   readonly name: string;
-  /** One after the other, in a scratch folder; the last one serves. */
+  /** Run in order in a temporary directory. The last command is the server. */
   readonly commands: readonly (readonly string[])[];
-  /** Who runs it when we are root, for servers that refuse to run as root. */
+  /** User to switch to when this process is root, for servers that refuse to run as root. */
   readonly user?: string;
-  /** Rejects while it does not answer. */
-  readonly greet: () => Promise<unknown>;
+  /** Readiness check. Rejects until the server responds. */
+  readonly ping: () => Promise<unknown>;
 }
 
-/** Starts a server and sees to it that it goes away again, with all that it has written. */
-export async function startServer({ name, commands, user, greet }: ServerPlan, cleanup: Cleanup) {
+/** Starts a server and registers a cleanup step that stops it and removes its data. */
+export async function startServer({ name, commands, user, ping }: ServerPlan, cleanup: Cleanup) {
   const shell = ['-c', guarded(commands.map((words) => words.map(quoted).join(' ')).join(' && '))];
-  const [program, given] = user === undefined ? ['sh', shell] : asUser(user, 'sh', shell);
-  // Detached: Ctrl-C would else end it before the locks are given back.
-  const guard = spawn(program, given, {
-    // that user may not be allowed to be where we are
+  const [program, args] = user === undefined ? ['sh', shell] : asUser(user, 'sh', shell);
+  // Detached, or Ctrl-C would stop the server before the locks are released.
+  const guard = spawn(program, args, {
+    // The server's user may not have access to the current directory.
     cwd: '/',
     stdio: ['pipe', 'pipe', 'inherit'],
     detached: true,
@@ -50,16 +50,16 @@ export async function startServer({ name, commands, user, greet }: ServerPlan, c
   const ended = text(guard.stdout).then((log) => {
     throw new Error(`${name} did not start:\n${log.trim()}`);
   });
-  await Promise.race([untilUp(greet), ended, exit.then(() => ended)]);
+  await Promise.race([untilUp(ping), ended, exit.then(() => ended)]);
 }
 
-async function untilUp(greet: () => Promise<unknown>): Promise<void> {
-  const answers = (): Promise<boolean> =>
-    greet().then(
+async function untilUp(ping: () => Promise<unknown>): Promise<void> {
+  const responds = (): Promise<boolean> =>
+    ping().then(
       () => true,
       () => false,
     );
-  while (!(await answers())) await sleep(20);
+  while (!(await responds())) await sleep(20);
 }
 
 function quoted(word: string): string {

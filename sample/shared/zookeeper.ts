@@ -1,11 +1,11 @@
 import { findZookeeper, ZOOKEEPER_ADVICE } from '../../scripts/servers.mjs';
 import { ZookeeperServer } from '../../test/support/zookeeper-server.js';
-import type { Cleanup } from './perform.js';
+import type { Cleanup } from './run-sample.js';
 
-/** @returns the address of a ZooKeeper, which is started */
+/** Starts a temporary ZooKeeper server and returns its URL. */
 export async function startZookeeper(cleanup: Cleanup): Promise<string> {
   if (!findZookeeper())
-    throw new Error(`There is no ZooKeeper here. ${ZOOKEEPER_ADVICE} Or name one that runs by --url.`);
+    throw new Error(`ZooKeeper was not found. ${ZOOKEEPER_ADVICE} Or pass --url to use an existing server.`);
   const server = await ZookeeperServer.start();
   cleanup.add(() => server.stop());
   return `zookeeper://${server.address}`;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { promisedLine, SampleRuns } from './sample-run.js';
+import { documentedLine, SampleRuns } from './sample-run.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {
@@ -8,22 +8,22 @@ beforeAll(async () => {
 afterAll(() => samples[Symbol.asyncDispose]());
 
 describe('The shop with a console', () => {
-  it('says where its console is, and leaves nothing behind', async () => {
+  it('prints the console URL and cleans up', async () => {
     const { code, output } = await samples.start('05', '--seconds', '2').run;
 
-    expect(output).toMatch(promisedLine('05-console'));
-    expect(output).toContain('✔ The shop is closed.');
+    expect(output).toMatch(documentedLine('05-console'));
+    expect(output).toContain('✔ All replicas stopped.');
     expect(code).toBe(0);
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('is closed by Ctrl-C, which is no accident', async () => {
-    const { run, said, interrupt } = samples.start('05');
-    await said;
+  it('exits with code 0 on Ctrl-C', async () => {
+    const { run, firstOutput, interrupt } = samples.start('05');
+    await firstOutput;
     interrupt();
     const { code, output } = await run;
 
-    expect(output).toContain('✔ The shop is closed.');
+    expect(output).toContain('✔ All replicas stopped.');
     expect(code).toBe(0);
     expect(await samples.leftovers()).toEqual([]);
   });

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { numbersOf, promisedLine, SampleRuns, sum } from './sample-run.js';
+import { numbersOf, documentedLine, SampleRuns, sum } from './sample-run.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {
@@ -7,7 +7,7 @@ beforeAll(async () => {
 });
 afterAll(() => samples[Symbol.asyncDispose]());
 
-/** The runs of a job, by its ticks and by its replicas. */
+/** Totals a job's runs by tick and by replica. */
 function runsOf(job: string, output: string): { ticks: number; byTick: number; byReplica: number } {
   const line = output.split('\n').find((one) => one.includes(job)) ?? '';
   const [once = 0, ticks = 0] = numbersOf(line, /(\d+) of (\d+) ticks ran once/g);
@@ -19,15 +19,15 @@ function runsOf(job: string, output: string): { ticks: number; byTick: number; b
 
 describe('The nightly report', () => {
   it.each([
-    ['four applications in one process', [], 'is cut off from the lock server'],
-    ['four processes and a Redis of their own', ['--backend', 'redis'], 'is killed (SIGKILL)'],
-    ['four processes and a ZooKeeper of their own', ['--backend', 'zookeeper'], 'is killed (SIGKILL)'],
-  ])('is made once in each tick, with %s', async (_where, flags, accident) => {
+    ['four applications in one process', [], 'is partitioned from the lock server'],
+    ['four processes and a temporary Redis server', ['--backend', 'redis'], 'is killed (SIGKILL)'],
+    ['four processes and a temporary ZooKeeper server', ['--backend', 'zookeeper'], 'is killed (SIGKILL)'],
+  ])('runs once per tick, with %s', async (_where, flags, fault) => {
     const { code, output } = await samples.start('02-nightly-report', ...flags).run;
 
-    expect(output).toMatch(promisedLine('02-nightly-report'));
-    expect(output).toMatch(/leads, and resigns: replica-\d leads after \d+ ms/);
-    expect(output).toContain(`leads, and ${accident}: replica-`);
+    expect(output).toMatch(documentedLine('02-nightly-report'));
+    expect(output).toMatch(/leader replica-\d resigns: replica-\d takes over after \d+ ms/);
+    expect(output).toContain(`${fault}: replica-`);
     expect(output).toContain('each with a higher term');
     expect(output).toContain('✔ Every tick ran exactly once.');
     expect(code).toBe(0);
@@ -44,10 +44,10 @@ describe('The nightly report', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('explains what is wrong with its flags', async () => {
+  it('prints a usage error for an invalid flag', async () => {
     const { code, output } = await samples.start('02', '--backend', 'etcd').run;
 
-    expect(output).toContain('There is no backend "etcd" here; use memory, redis or zookeeper.');
+    expect(output).toContain('Unsupported backend "etcd"; use memory, redis or zookeeper.');
     expect(output).toContain('npm start -- 02 [flags]');
     expect(code).toBe(2);
   });

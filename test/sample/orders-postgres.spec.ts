@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { PostgresServer } from '../support/postgres-server.js';
-import { numbersOf, promisedLine, SampleRuns, sum } from './sample-run.js';
+import { numbersOf, documentedLine, SampleRuns, sum } from './sample-run.js';
 import { freePort } from '../support/ports.js';
 
 let samples: SampleRuns;
@@ -10,15 +10,15 @@ beforeAll(async () => {
 afterAll(() => samples[Symbol.asyncDispose]());
 
 function expectShipped(output: string): void {
-  expect(output).toMatch(promisedLine('03-orders-postgres'));
-  expect(output).toContain('Orders: 30, each wanted by 3 replicas');
+  expect(output).toMatch(documentedLine('03-orders-postgres'));
+  expect(output).toContain('Orders: 30, each attempted by 3 replicas');
   expect(sum(numbersOf(output, /replica-\d shipped (\d+)/g))).toBe(30);
-  expect(output).toContain('a holder that stood still past its ttl wrote 0 rows');
-  expect(output).toContain('✔ Every order was shipped exactly once, and the late write was refused.');
+  expect(output).toContain('a holder paused past its TTL wrote 0 rows');
+  expect(output).toContain('✔ Every order was shipped exactly once, and the stale write was rejected.');
 }
 
-describe('The orders on PostgreSQL', () => {
-  it('are shipped once each, in a PostgreSQL that is started for them', async () => {
+describe('The PostgreSQL orders sample', () => {
+  it('ships each order once on a temporary server', async () => {
     const { code, output } = await samples.start('03').run;
 
     expectShipped(output);
@@ -26,7 +26,7 @@ describe('The orders on PostgreSQL', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('leave nothing behind in a database of others', async () => {
+  it('removes only its own objects from an existing database', async () => {
     await using server = await PostgresServer.start();
     await server.query('CREATE TABLE orders (id integer)');
 
@@ -42,9 +42,9 @@ describe('The orders on PostgreSQL', () => {
     expect(objects).toEqual([{ name: 'orders' }]);
   });
 
-  it('leave no server behind when they are interrupted while it is being made', async () => {
+  it('cleans up when interrupted during server startup', async () => {
     const { run, interrupt } = samples.start('03');
-    await samples.serverBegins();
+    await samples.serverStarting();
     interrupt();
     const { code, output } = await run;
 
@@ -53,12 +53,12 @@ describe('The orders on PostgreSQL', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('say what is wrong when nobody answers', async () => {
+  it('reports an unreachable server without printing the password', async () => {
     const address = `127.0.0.1:${await freePort()}`;
     const { code, output } = await samples.start('03', '--url', `postgres://ann:secret@${address}/none`).run;
 
     expect(output).toContain(
-      `✘ No PostgreSQL answers at postgres://${address}/none: connect ECONNREFUSED ${address}.`,
+      `✘ Cannot connect to PostgreSQL at postgres://${address}/none: connect ECONNREFUSED ${address}.`,
     );
     expect(code).toBe(1);
   });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { RedisServer } from '../support/redis-server.js';
-import { numbersOf, promisedLine, SampleRuns } from './sample-run.js';
+import { numbersOf, documentedLine, SampleRuns } from './sample-run.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {
@@ -10,19 +10,19 @@ beforeAll(async () => {
 afterAll(() => samples[Symbol.asyncDispose]());
 
 function expectNothingLost(output: string): void {
-  expect(output).toMatch(promisedLine('04-pipeline'));
+  expect(output).toMatch(documentedLine('04-pipeline'));
   expect(output).toMatch(/worker-\d is killed \(SIGKILL\)/);
   expect(output).toContain('60 of 60 were done when the latch opened');
   const [deliveries = 0] = numbersOf(output, /deliveries +(\d+)/g);
-  const [cameTwice = 0, toldTwice = 0] = numbersOf(output, /came twice +(\d+), .* told of (\d+) of them/g);
-  expect(toldTwice).toBeGreaterThanOrEqual(1);
-  expect(cameTwice).toBeGreaterThanOrEqual(toldTwice);
-  expect(deliveries).toBeGreaterThanOrEqual(60 + cameTwice);
-  expect(output).toContain('✔ Nothing was lost, and what came twice counted once.');
+  const [redelivered = 0, duplicates = 0] = numbersOf(output, /redelivered +(\d+), .* ignored: (\d+)/g);
+  expect(duplicates).toBeGreaterThanOrEqual(1);
+  expect(redelivered).toBeGreaterThanOrEqual(duplicates);
+  expect(deliveries).toBeGreaterThanOrEqual(60 + redelivered);
+  expect(output).toContain('✔ No photo was lost, and redelivered photos counted once.');
 }
 
 describe('The pipeline', () => {
-  it('loses no photo when a worker is killed, with a Redis that is started for it', async () => {
+  it('loses no photo when a worker is killed, with a temporary Redis server', async () => {
     const { code, output } = await samples.start('04').run;
 
     expectNothingLost(output);
@@ -30,11 +30,11 @@ describe('The pipeline', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('leaves nothing behind on a server of others', async () => {
+  it('removes only its own keys from an existing server', async () => {
     await using server = await RedisServer.start();
     const client = new Redis(server.url);
     try {
-      await client.set('photos', 'not of the sample');
+      await client.set('photos', 'unrelated');
 
       const { code, output } = await samples.start('04', '--url', server.url).run;
 
@@ -46,9 +46,9 @@ describe('The pipeline', () => {
     }
   });
 
-  it('clears the stage when it is interrupted', async () => {
-    const { run, said, interrupt } = samples.start('04');
-    await said;
+  it('cleans up when interrupted', async () => {
+    const { run, firstOutput, interrupt } = samples.start('04');
+    await firstOutput;
     interrupt();
     const { code, output } = await run;
 
@@ -57,12 +57,10 @@ describe('The pipeline', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('explains what is wrong with its flags', async () => {
+  it('prints a usage error for an invalid flag', async () => {
     const { code, output } = await samples.start('04', '--url', 'localhost').run;
 
-    expect(output).toContain(
-      '--url localhost is no address of a Redis; give one like redis://localhost:6379.',
-    );
+    expect(output).toContain('--url localhost is not a Redis URL; use the form redis://localhost:6379.');
     expect(output).toContain('npm start -- 04 [flags]');
     expect(code).toBe(2);
   });

@@ -14,20 +14,20 @@ export interface Run {
   readonly output: string;
 }
 
-/** Runs samples as a reader does, and looks for what they leave behind. */
+/** Runs samples as a user would and detects leaked processes and files. */
 export class SampleRuns implements AsyncDisposable {
-  /** @param scratch each process of a run inherits its name in a variable, and puts its files there */
+  /** @param scratch the TMPDIR of every process in a run, which also identifies those processes */
   private constructor(private readonly scratch: string) {}
 
   static async open(): Promise<SampleRuns> {
     const scratch = await mkdtemp(join(tmpdir(), 'interlock-sample-'));
-    // a database server runs as a user of its own
+    // Database servers run as a different user.
     await chmod(scratch, 0o777);
     return new SampleRuns(scratch);
   }
 
   /** `npm start -- <args>` */
-  start(...args: string[]): { run: Promise<Run>; interrupt: () => void; said: Promise<void> } {
+  start(...args: string[]): { run: Promise<Run>; interrupt: () => void; firstOutput: Promise<void> } {
     const child = spawn(process.execPath, ['scripts/start.mjs', ...args], {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -36,16 +36,16 @@ export class SampleRuns implements AsyncDisposable {
     const closed = once(child, 'close');
     const output = Promise.all([text(child.stdout), text(child.stderr)]);
     const run = closed.then(async () => ({ code: child.exitCode, output: (await output).join('') }));
-    const said = once(child.stdout, 'data').then(() => undefined);
-    return { run, said, interrupt: () => child.kill('SIGINT') };
+    const firstOutput = once(child.stdout, 'data').then(() => undefined);
+    return { run, firstOutput, interrupt: () => child.kill('SIGINT') };
   }
 
   /** Resolves when a server of a run has begun to write its files. */
-  async serverBegins(): Promise<void> {
+  async serverStarting(): Promise<void> {
     while ((await readdir(this.scratch)).length === 0) await sleep(5);
   }
 
-  /** The processes of a run that live on, and its files, a moment after its end. */
+  /** Lists the processes and files that remain shortly after a run. */
   async leftovers(): Promise<string[]> {
     let found: string[] = [];
     for (let tries = 0; tries < 200; tries++) {
@@ -72,15 +72,15 @@ export class SampleRuns implements AsyncDisposable {
   }
 }
 
-/** What sample/README.md says that a sample prints, whatever the numbers are. */
-export function promisedLine(folder: string): RegExp {
+/** Matches the output line that sample/README.md documents for a sample, with any numbers. */
+export function documentedLine(folder: string): RegExp {
   const table = readFileSync(join(root, 'sample/README.md'), 'utf8').split('\n');
   const row = table.find((line) => line.includes(`[${folder}]`)) ?? '';
   const [, line = `no line of ${folder}`] = /`([^`]+)` +\|$/.exec(row) ?? [];
   return new RegExp(`^ *${line.replaceAll(/\d+/g, '\\d+')}`, 'm');
 }
 
-/** All numbers that the pattern finds in its groups, match after match. */
+/** Returns the capture groups of every match, as numbers. */
 export function numbersOf(output: string, pattern: RegExp): number[] {
   return [...output.matchAll(pattern)].flatMap(([, ...groups]) => groups.map(Number));
 }

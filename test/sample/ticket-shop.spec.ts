@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { RedisServer } from '../support/redis-server.js';
-import { numbersOf, promisedLine, SampleRuns, sum } from './sample-run.js';
+import { numbersOf, documentedLine, SampleRuns, sum } from './sample-run.js';
 import { freePort } from '../support/ports.js';
 
 let samples: SampleRuns;
@@ -10,29 +10,29 @@ beforeAll(async () => {
 });
 afterAll(() => samples[Symbol.asyncDispose]());
 
-/** Each number that is printed twice, or that follows from others. */
+/** Checks that the printed totals are consistent with each other. */
 function expectToAddUp(output: string): void {
   const rows = [0, 1, 2, 3].map((column) =>
     sum(
       numbersOf(output, /^ {2}\w1 .*× +(\d+) +(\d+) +(\d+) +(\d+)$/gm).filter((_, nth) => nth % 4 === column),
     ),
   );
-  const [sold = 0, late = 0, busy = 0, declined = 0] = rows;
+  const [sold = 0, soldOut = 0, busy = 0, declined = 0] = rows;
   expect(sold).toBe(sum(numbersOf(output, /\w\d (\d+)×/g)));
-  expect(numbersOf(output, /(\d+) too late \(410\), (\d+) busy \(409\), (\d+) declined/g)).toEqual([
-    late,
+  expect(numbersOf(output, /(\d+) sold out \(410\), (\d+) busy \(409\), (\d+) declined/g)).toEqual([
+    soldOut,
     busy,
     declined,
   ]);
-  const unavailable = sum(numbersOf(output, /(\d+) without an answer/g));
-  expect(numbersOf(output, /(\d+) requests in/g)).toEqual([sold + late + busy + declined + unavailable]);
+  const unavailable = sum(numbersOf(output, /(\d+) lock server timeouts/g));
+  expect(numbersOf(output, /(\d+) requests in/g)).toEqual([sold + soldOut + busy + declined + unavailable]);
 
-  const [taken = 0, foundBusy] = numbersOf(output, /(\d+) locks taken, (\d+) found busy/g);
+  const [acquired = 0, foundBusy] = numbersOf(output, /(\d+) locks acquired, (\d+) found busy/g);
   expect(foundBusy).toBe(busy);
-  // who was told 503 had no lock, or lost it
-  expect(taken).toBeGreaterThanOrEqual(sold + late + declined);
-  expect(taken).toBeLessThanOrEqual(sold + late + declined + unavailable);
-  expect(numbersOf(output, /hand-offs +(\d+)/g)).toEqual([taken - 20]);
+  // A request that got a 503 either never acquired the lock or lost it.
+  expect(acquired).toBeGreaterThanOrEqual(sold + soldOut + declined);
+  expect(acquired).toBeLessThanOrEqual(sold + soldOut + declined + unavailable);
+  expect(numbersOf(output, /handoffs +(\d+)/g)).toEqual([acquired - 20]);
 }
 
 describe('The ticket shop', () => {
@@ -41,16 +41,16 @@ describe('The ticket shop', () => {
 
     expect(output).toContain('sold exactly once   20 of 20 seats');
     expect(output).toContain('GET /health         up, up, up');
-    expect(output).toMatch(promisedLine('01-ticket-shop'));
+    expect(output).toMatch(documentedLine('01-ticket-shop'));
     expectToAddUp(output);
-    expect(output).toMatch(/replica-3 goes on, and its write is refused: fence \d+/);
+    expect(output).toMatch(/replica-3 resumes, and its write is rejected: stale token \d+/);
     expect(output).toContain('✔ Every seat was sold exactly once.');
     expect(code).toBe(0);
     expect(output.split('\n').length).toBeLessThanOrEqual(26);
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('sells seats twice without the lock, and says so', async () => {
+  it('sells seats twice without the lock, and reports it', async () => {
     const { code, output } = await samples.start('--no-lock').run;
 
     expect(output).toMatch(/✘ \d+ seats were sold more than once: A1,/);
@@ -59,30 +59,30 @@ describe('The ticket shop', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('sells each seat exactly once, with three processes and a Redis of their own', async () => {
+  it('sells each seat exactly once, with three processes and a temporary Redis server', async () => {
     const { code, output } = await samples.start('--backend', 'redis').run;
 
     expect(output).toContain('sold exactly once   20 of 20 seats');
     expect(output).toContain('GET /health         up, up, up');
     expectToAddUp(output);
     expect(output).toContain('replica-3 is killed (SIGKILL)');
-    expect(output).toMatch(/replica-2 goes on, and its write is refused: fence \d+/);
+    expect(output).toMatch(/replica-2 resumes, and its write is rejected: stale token \d+/);
     expect(output).toContain('✔ Every seat was sold exactly once.');
     expect(code).toBe(0);
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('sells each seat exactly once over five servers of their own, of which two are stopped', async () => {
+  it('sells each seat exactly once on Redlock while two of five servers stop', async () => {
     const { code, output } = await samples.start('--backend', 'redlock').run;
 
-    expect(output).toContain('2 lock servers are stopped');
+    expect(output).toContain('2 lock servers stopped');
     expect(output).toContain('sold exactly once   20 of 20 seats');
     expect(output).toContain('✔ Every seat was sold exactly once.');
     expect(code).toBe(0);
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('sells each seat exactly once, with three processes and an etcd of their own', async () => {
+  it('sells each seat exactly once, with three processes and a temporary etcd server', async () => {
     const { code, output } = await samples.start('--backend', 'etcd').run;
 
     expect(output).toContain('sold exactly once   20 of 20 seats');
@@ -91,11 +91,11 @@ describe('The ticket shop', () => {
     expect(await samples.leftovers()).toEqual([]);
   });
 
-  it('leaves nothing behind on a server of others', async () => {
+  it('removes only its own keys from an existing server', async () => {
     await using server = await RedisServer.start();
     const client = new Redis(server.url);
     try {
-      await client.set('ticket', 'not of the sample');
+      await client.set('ticket', 'unrelated');
 
       const { code } = await samples.start('--url', server.url).run;
 
@@ -107,9 +107,9 @@ describe('The ticket shop', () => {
     }
   });
 
-  it('clears the stage when it is interrupted', async () => {
-    const { run, said, interrupt } = samples.start('--backend', 'redis');
-    await said;
+  it('cleans up when interrupted', async () => {
+    const { run, firstOutput, interrupt } = samples.start('--backend', 'redis');
+    await firstOutput;
     interrupt();
     const { code, output } = await run;
 
@@ -119,25 +119,24 @@ describe('The ticket shop', () => {
   });
 
   it.each([
-    [['--backend', 'mongo'], 'There is no backend "mongo" here; use memory, redis, redlock or etcd.'],
+    [['--backend', 'mongo'], 'Unsupported backend "mongo"; use memory, redis, redlock or etcd.'],
     [['--fast'], "Unknown option '--fast'."],
-    [
-      ['--url', 'localhost'],
-      '--url localhost is no address of a Redis; give one like redis://localhost:6379.',
-    ],
-  ])('explains what is wrong with %j', async (flags, sentence) => {
+    [['--url', 'localhost'], '--url localhost is not a Redis URL; use the form redis://localhost:6379.'],
+  ])('prints a usage error for %j', async (flags, message) => {
     const { code, output } = await samples.start(...flags).run;
 
-    expect(output).toContain(sentence);
+    expect(output).toContain(message);
     expect(output).toContain('npm start -- [flags]');
     expect(code).toBe(2);
   });
 
-  it('says at once when no Redis answers', async () => {
+  it('reports an unreachable Redis server', async () => {
     const address = `127.0.0.1:${await freePort()}`;
     const { code, output } = await samples.start('--url', `redis://${address}`).run;
 
-    expect(output).toContain(`✘ No Redis answers at redis://${address}: connect ECONNREFUSED ${address}.`);
+    expect(output).toContain(
+      `✘ Cannot connect to Redis at redis://${address}: connect ECONNREFUSED ${address}.`,
+    );
     expect(code).toBe(1);
   });
 });

@@ -2,7 +2,7 @@ import { Controller, Get } from '@nestjs/common';
 import { HealthCheck, HealthCheckService, type HealthCheckResult } from '@nestjs/terminus';
 import { LockHealthIndicator } from 'nestjs-interlock/terminus';
 
-/** Whether this replica can sell: for the readiness probe of whoever runs it. */
+/** Readiness probe: reports whether this replica can reach the lock server. */
 @Controller('health')
 export class HealthController {
   constructor(

@@ -2,7 +2,7 @@ import { Controller, Get, Req, Res } from '@nestjs/common';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
-/** What the locks do, for Prometheus: `interlock_acquisitions_total`, `interlock_wait_duration_seconds`, and more. */
+/** Serves Prometheus metrics such as `interlock_acquisitions_total` and `interlock_wait_duration_seconds`. */
 @Controller('metrics')
 export class MetricsController {
   constructor(private readonly exporter: PrometheusExporter) {}

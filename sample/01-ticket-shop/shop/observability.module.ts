@@ -11,7 +11,7 @@ import { MetricsController } from './metrics.controller.js';
 @Module({})
 export class ObservabilityModule {
   static register(): DynamicModule {
-    // It is read at our own port. An application with a process of its own would set a global provider, for all it does.
+    // Metrics are served on the application's port. With one application per process, use a global provider.
     const exporter = new PrometheusExporter({ preventServerStart: true });
     const meterProvider = new MeterProvider({ readers: [exporter] });
     return {

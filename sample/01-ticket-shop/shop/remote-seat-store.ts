@@ -5,22 +5,22 @@ import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { SeatStore } from './seat-store.js';
 
-interface Request {
+interface StoreRequest {
   readonly seatId: string;
   readonly fence?: string;
-  /** Only a write has one. */
+  /** Set for writes only. */
   readonly buyer?: string;
 }
 
-interface Answer {
+interface StoreResponse {
   readonly buyer?: string;
   readonly stale?: { readonly fence: string; readonly newestFence: string };
 }
 
-/** Opens a store to other processes, on a port of its own. */
+/** Exposes a store to other processes over HTTP. */
 export async function serveStore(store: SeatStore): Promise<{ url: string; server: Server }> {
   const server = createServer((request, response) => {
-    void answer(store, request)
+    void handle(store, request)
       .catch((error: unknown) => {
         response.statusCode = 500;
         return { error: String(error) };
@@ -32,8 +32,8 @@ export async function serveStore(store: SeatStore): Promise<{ url: string; serve
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, server };
 }
 
-async function answer(store: SeatStore, request: IncomingMessage): Promise<Answer> {
-  const { seatId, buyer, fence } = (await json(request)) as Request;
+async function handle(store: SeatStore, request: IncomingMessage): Promise<StoreResponse> {
+  const { seatId, buyer, fence } = (await json(request)) as StoreRequest;
   const token = fence === undefined ? undefined : BigInt(fence);
   try {
     if (buyer !== undefined) {
@@ -48,27 +48,28 @@ async function answer(store: SeatStore, request: IncomingMessage): Promise<Answe
   }
 }
 
-/** The same store, seen from another process. */
+/** HTTP client for a store exposed by `serveStore`. */
 export class RemoteSeatStore extends SeatStore {
   constructor(private readonly url: string) {
     super();
   }
 
   async read(seatId: string, fence: bigint | undefined): Promise<string | undefined> {
-    return (await this.ask(seatId, fence)).buyer;
+    return (await this.send(seatId, fence)).buyer;
   }
 
   async write(seatId: string, buyer: string, fence: bigint | undefined): Promise<void> {
-    await this.ask(seatId, fence, buyer);
+    await this.send(seatId, fence, buyer);
   }
 
-  private async ask(seatId: string, fence: bigint | undefined, buyer?: string): Promise<Answer> {
+  private async send(seatId: string, fence: bigint | undefined, buyer?: string): Promise<StoreResponse> {
     const body = JSON.stringify({ seatId, buyer, fence: fence?.toString() });
     const response = await fetch(this.url, { method: 'POST', body });
-    if (!response.ok) throw new Error(`The store answered ${response.status}: ${await response.text()}`);
-    const answer = (await response.json()) as Answer;
-    const { stale } = answer;
+    if (!response.ok)
+      throw new Error(`The store responded with ${response.status}: ${await response.text()}`);
+    const result = (await response.json()) as StoreResponse;
+    const { stale } = result;
     if (stale) throw new StaleFenceError(seatId, BigInt(stale.fence), BigInt(stale.newestFence));
-    return answer;
+    return result;
   }
 }

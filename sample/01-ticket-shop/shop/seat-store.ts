@@ -1,20 +1,20 @@
 import { FenceGuard } from 'nestjs-interlock';
 import { Subject } from 'rxjs';
 
-/** Where the seats are, as a replica sees it. */
+/** Seat storage shared by all replicas. */
 export abstract class SeatStore {
-  /** Who has bought the seat. */
+  /** Returns the buyer of the seat, if it is sold. */
   abstract read(seatId: string, fence: bigint | undefined): Promise<string | undefined>;
-  /** @throws StaleFenceError when a newer holder of the lock was here */
+  /** @throws StaleFenceError if the store has seen a newer fencing token for the seat */
   abstract write(seatId: string, buyer: string, fence: bigint | undefined): Promise<void>;
 }
 
-/** A visit of a replica to the store. */
-export interface Visit {
+/** One read or write by a replica. */
+export interface StoreAccess {
   readonly seatId: string;
-  readonly does: 'read' | 'write';
+  readonly operation: 'read' | 'write';
   readonly fence: bigint | undefined;
-  /** False: the fence was too old, and nothing was done. */
+  /** False if the access was rejected for a stale fencing token. */
   readonly accepted: boolean;
   /** Whether the seat was sold by then. */
   readonly sold: boolean;
@@ -22,12 +22,12 @@ export interface Visit {
 }
 
 /**
- * The store itself, outside of all replicas, and the judge of them: like a table without a unique constraint it
- * lets a seat be sold twice, and counts. What it does refuse is a fence older than one it has seen.
+ * In-memory store that lives outside the replicas and records every access. Like a table without a unique
+ * constraint, it allows duplicate sales, and it counts them. It rejects only stale fencing tokens.
  */
 export class GuardedSeatStore extends SeatStore {
-  readonly visits: Visit[] = [];
-  readonly visits$ = new Subject<Visit>();
+  readonly accesses: StoreAccess[] = [];
+  readonly accesses$ = new Subject<StoreAccess>();
   private readonly guard = new FenceGuard();
   private readonly buyers = new Map<string, string[]>();
 
@@ -45,13 +45,13 @@ export class GuardedSeatStore extends SeatStore {
     return this.buyers.get(seatId)?.length ?? 0;
   }
 
-  /** Without the lock there is no fence, and so nothing to compare. */
-  private admit(does: Visit['does'], seatId: string, fence: bigint | undefined): void {
+  /** Records the access and checks its fencing token. With `--no-lock` there is no token to check. */
+  private admit(operation: StoreAccess['operation'], seatId: string, fence: bigint | undefined): void {
     const accepted = fence === undefined || this.guard.accepts(seatId, fence);
-    const sold = does === 'write' || this.timesSold(seatId) > 0;
-    const visit = { seatId, does, fence, accepted, sold, atMs: performance.now() };
-    this.visits.push(visit);
-    this.visits$.next(visit);
+    const sold = operation === 'write' || this.timesSold(seatId) > 0;
+    const access = { seatId, operation, fence, accepted, sold, atMs: performance.now() };
+    this.accesses.push(access);
+    this.accesses$.next(access);
     if (!accepted) this.guard.check(seatId, fence);
   }
 }

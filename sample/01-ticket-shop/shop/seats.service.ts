@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SeatStore } from './seat-store.js';
 import type { Order, Ticket } from './order.js';
 
-/** Short, so that nobody waits long for the seat of a replica that died. A living one renews its lease in time. */
+/** Short, so that a crashed replica's lock expires quickly. A healthy holder renews its lease automatically. */
 export const TTL_MS = 2_000;
 
 @Injectable()
@@ -12,19 +12,19 @@ export class SeatsService {
   constructor(private readonly store: SeatStore) {}
 
   /**
-   * One buyer at a time for each seat, whichever replica was asked. The others stand in line, and after 250 ms
-   * they are told 409; try another `wait`, or `onBusy`.
+   * Serves one buyer at a time per seat, across all replicas. Other buyers wait in FIFO order and get a 409
+   * after 250 ms. Try a different `wait`, or `onBusy`.
    */
   @Locked('seat:<seatId>', { ttl: TTL_MS, wait: '250ms' })
   async sell(seatId: string, order: Order): Promise<Ticket> {
     return this.readPayWrite(seatId, order);
   }
 
-  /** Read, wait, write: whoever else reads during the wait sees a free seat, and sells it again. */
+  /** Unsafe without a lock: a concurrent caller that reads during the payment sells the seat again. */
   protected async readPayWrite(seatId: string, order: Order): Promise<Ticket> {
-    // No assertHeld() before the write, on purpose: a process may be suspended right behind such a check.
-    // The store is what cannot be fooled, so it is told the fence; by the read already, or a late write of
-    // the holder before could slip in between this read and this write.
+    // Calling assertHeld() before the write would not be enough: the process could pause right after it.
+    // Instead, the store checks the fencing token. The read passes the token too; otherwise a stale write
+    // from the previous holder could land between this read and this write.
     const fence = currentLease()?.fence;
     const owner = await this.store.read(seatId, fence);
     if (owner !== undefined) throw new GoneException(`Seat ${seatId} is sold.`);

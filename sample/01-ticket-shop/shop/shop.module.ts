@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { LockModule, type LockBackend } from 'nestjs-interlock';
-import { DiaryController } from './diary.controller.js';
+import { LockEventsController } from './lock-events.controller.js';
 import { ObservabilityModule } from './observability.module.js';
 import { SeatStore } from './seat-store.js';
 import { SeatsController } from './seats.controller.js';
@@ -8,9 +8,9 @@ import { SeatsService } from './seats.service.js';
 import { UnlockedSeatsService } from './unlocked-seats.service.js';
 
 export interface ShopOptions {
-  /** Of the replica. */
+  /** Replica name. */
   readonly name: string;
-  /** Separates the locks of this run from everything else on that server. */
+  /** Key prefix that isolates this run from other users of the server. */
   readonly prefix: string;
   readonly backend: LockBackend;
   readonly store: SeatStore;
@@ -26,7 +26,7 @@ export class ShopModule {
         LockModule.forRoot({ backend, prefix, identity: name, shutdownTimeout: '500ms' }),
         ObservabilityModule.register(),
       ],
-      controllers: [SeatsController, DiaryController],
+      controllers: [SeatsController, LockEventsController],
       providers: [
         { provide: SeatsService, useClass: locked ? SeatsService : UnlockedSeatsService },
         { provide: SeatStore, useValue: store },

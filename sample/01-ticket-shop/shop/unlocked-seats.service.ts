@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { SeatsService } from './seats.service.js';
 import type { Order, Ticket } from './order.js';
 
-/** What `--no-lock` puts in the place of the service: the same without the one line. */
+/** The same service without `@Locked`, used by `--no-lock`. */
 @Injectable()
 export class UnlockedSeatsService extends SeatsService {
   override async sell(seatId: string, order: Order): Promise<Ticket> {

@@ -5,7 +5,7 @@ import type { Pool } from 'pg';
 import { OrdersService } from './orders.service.js';
 import { POOL, REPLICA, SCHEMA } from './orders.tokens.js';
 
-/** One replica: the locks go through the pool that the application has anyway. */
+/** One replica. The lock backend reuses the application's connection pool. */
 @Module({})
 export class OrdersModule {
   static of(replica: string, pool: Pool): DynamicModule {

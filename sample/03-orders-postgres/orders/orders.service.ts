@@ -5,7 +5,7 @@ import type { Pool, PoolClient } from 'pg';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { POOL, REPLICA, SCHEMA } from './orders.tokens.js';
 
-/** What becomes of an order: each is shipped once, by whichever replica comes first. */
+/** Ships each order once, on the first replica to acquire its lock. */
 @Injectable()
 export class OrdersService {
   constructor(
@@ -14,11 +14,11 @@ export class OrdersService {
     private readonly locks: LockService,
   ) {}
 
-  /** @returns whether it was this replica that shipped it */
+  /** @returns whether this replica shipped the order */
   @Locked('order:<id>', { wait: '20s', ttl: '5s' })
   async ship(id: number): Promise<boolean> {
     const lease = currentLease();
-    if (!lease) throw new Error('@Locked holds a lease around this method');
+    if (!lease) throw new Error('ship() has no lease: it must be decorated with @Locked.');
     return this.inTransaction(async (client) => {
       const { rows } = await client.query<{ state: string }>(
         `SELECT state FROM ${SCHEMA}.orders WHERE id = $1`,
@@ -33,11 +33,11 @@ export class OrdersService {
   }
 
   /**
-   * As a process would do that stands still for longer than its lease lasts, and then goes on as if nothing had been.
+   * Simulates a process that pauses until its lease has expired and then writes anyway.
    *
-   * @returns how many rows its late write has changed
+   * @returns the number of rows changed by the stale write
    */
-  async shipTooLate(id: number): Promise<number> {
+  async shipAfterExpiry(id: number): Promise<number> {
     const lease = await this.locks.acquire(`order:${id}`, { ttl: 200, renew: false });
     await sleep(300);
     return this.inTransaction((client) =>

@@ -1,4 +1,4 @@
-export const POOL = Symbol('the pool of the application');
-export const REPLICA = Symbol('the name of this replica');
-/** Of the orders and their locks: a place of their own in whichever database that is. */
+export const POOL = Symbol('connection pool');
+export const REPLICA = Symbol('replica name');
+/** Dedicated schema for the orders and their locks, isolated from the rest of the database. */
 export const SCHEMA = 'interlock_sample';

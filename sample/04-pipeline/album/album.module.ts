@@ -11,7 +11,7 @@ export interface AlbumOptions {
   readonly url: string;
 }
 
-/** One process of the pipeline: all have the same server, and each its own part of the work. */
+/** One process of the pipeline. All share one Redis server; `providers` determines the role. */
 @Module({})
 export class AlbumModule {
   static of({ name, prefix, url }: AlbumOptions, providers: Provider[] = []): DynamicModule {
@@ -19,7 +19,7 @@ export class AlbumModule {
       module: AlbumModule,
       imports: [
         LockModule.forRoot({ backend: redis(url), prefix, identity: name, shutdownTimeout: '1s' }),
-        // short, so that there is something to see; the default is 30 s
+        // Short, to make redelivery quick in the demo. The default is 30 s.
         QueueModule.forRoot({ visibility: '1s' }),
         LatchModule.forRoot(),
         SignalModule.forRoot(),

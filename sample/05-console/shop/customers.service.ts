@@ -6,14 +6,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const SEATS = 30;
 
-/** They keep seats while they make up their minds, and get mail. */
+/** Simulates customers who lock a seat while they decide and then receive an email. */
 @Injectable()
 export class Customers {
   constructor(private readonly queues: QueueService) {}
 
   @Interval(900)
-  async come(): Promise<void> {
-    // most want to sit in front
+  async arrive(): Promise<void> {
+    // Favour the front seats, to create contention.
     await this.choose(Math.floor(Math.random() ** 3 * SEATS) + 1);
   }
 
@@ -24,8 +24,8 @@ export class Customers {
   }
 
   @Consumes('mail')
-  async write({ data }: Message<{ readonly seat: number }>): Promise<void> {
+  async sendMail({ data }: Message<{ readonly seat: number }>): Promise<void> {
     await sleep(1_500);
-    if (data.seat % 7 === 0) throw new Error('There is no such address.');
+    if (data.seat % 7 === 0) throw new Error('Unknown email address.');
   }
 }

@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** What a shop does by the clock. */
+/** The shop's scheduled jobs. */
 @Injectable()
 export class Jobs {
   @Cron('*/5 * * * * *')
@@ -12,7 +12,7 @@ export class Jobs {
     await sleep(200 + Math.random() * 800);
   }
 
-  /** Longer than its interval, now and then: such a tick is left out. */
+  /** Sometimes runs longer than its interval, in which case the overlapping tick is skipped. */
   @Cron('*/10 * * * * *')
   @OncePerTick()
   @Locked('stock')
@@ -24,12 +24,12 @@ export class Jobs {
   @OncePerTick()
   async sendInvoices(): Promise<void> {
     await sleep(1_000 + Math.random() * 1_000);
-    if (Math.random() < 0.25) throw new Error('The mail server does not answer.');
+    if (Math.random() < 0.25) throw new Error('The mail server is not responding.');
   }
 
   @Cron('0 4 * * *', { timeZone: 'Europe/Berlin' })
   @OncePerTick()
-  async makeReport(): Promise<void> {
+  async generateReport(): Promise<void> {
     await sleep(5_000);
   }
 

@@ -22,7 +22,7 @@ export class ShopModule {
         LockModule.forRoot({ backend: redis(url), prefix, identity: name, shutdownTimeout: '1s' }),
         QueueModule.forRoot({ maxDeliveries: 2 }),
         ScheduleModule.forRoot(),
-        // it listens on this machine alone; elsewhere, give `guards`
+        // No authentication, because the sample listens on loopback only. In a real application, set `guards`.
         LockConsoleModule.forRoot({ title: 'sample shop', open: true, write: true }),
       ],
       providers: [Jobs, Customers],

@@ -1,24 +1,24 @@
 import { NestFactory } from '@nestjs/core';
 import { LeaderService, memory } from 'nestjs-interlock';
 import { faulty } from 'nestjs-interlock/testing';
-import type { Cleanup } from '../../shared/perform.js';
+import type { Cleanup } from '../../shared/run-sample.js';
 import { ReportModule } from '../report/report.module.js';
-import type { Chronicle, Replica, Stage } from './stage.js';
+import type { History, Replica, Cluster } from './cluster.js';
 
-/** Four applications in this process, that share nothing but the lock server inside it. */
-export async function embeddedStage(
+/** Starts four applications in this process. They share only the in-memory backend. */
+export async function startEmbeddedCluster(
   names: readonly string[],
-  chronicle: Chronicle,
+  history: History,
   cleanup: Cleanup,
-): Promise<Stage> {
+): Promise<Cluster> {
   const server = memory();
   const start = async (name: string): Promise<Replica> => {
     const backend = faulty(server);
-    const diary = {
-      write: (happening: object) => void chronicle.push({ ...happening, replica: name } as never),
+    const eventLog = {
+      write: (event: object) => void history.push({ ...event, replica: name } as never),
     };
-    const module = ReportModule.register({ name, prefix: 'nightly-report', backend, diary });
-    // whoever is cut off would complain each second
+    const module = ReportModule.register({ name, prefix: 'nightly-report', backend, eventLog });
+    // A partitioned replica would log an error every second.
     const app = await NestFactory.createApplicationContext(module, { logger: ['fatal'] });
     cleanup.add(() => {
       backend.plan = [];
@@ -27,15 +27,15 @@ export async function embeddedStage(
     return {
       name,
       resign: () => app.get(LeaderService).resign(),
-      // no call arrives any more, and none is answered
-      strike: () => (backend.plan = () => 'hang'),
+      // Requests never reach the backend and get no response.
+      injectFault: () => (backend.plan = () => 'hang'),
     };
   };
   const replicas: Replica[] = [];
   for (const name of names) replicas.push(await start(name));
   return {
     title: 'embedded: one process, no server',
-    accident: 'is cut off from the lock server',
+    fault: 'is partitioned from the lock server',
     replicas,
   };
 }

@@ -1,9 +1,9 @@
 import type { Outcome } from './buyers.js';
-import { handOffsOf, type Turn } from './hand-offs.js';
+import { handoffsOf, type Acquisition } from './handoffs.js';
 import type { GuardedSeatStore } from '../shop/seat-store.js';
-import { ROWS } from './hall.js';
+import { ROWS } from './venue.js';
 
-const NOTHING: Readonly<Record<Outcome, number>> = {
+const ZERO_COUNTS: Readonly<Record<Outcome, number>> = {
   sold: 0,
   soldOut: 0,
   busy: 0,
@@ -13,7 +13,7 @@ const NOTHING: Readonly<Record<Outcome, number>> = {
 
 const COLUMNS: readonly { readonly title: string; readonly of: Outcome }[] = [
   { title: 'sold', of: 'sold' },
-  { title: 'too late', of: 'soldOut' },
+  { title: 'sold out', of: 'soldOut' },
   { title: 'busy', of: 'busy' },
   { title: 'declined', of: 'declined' },
 ];
@@ -22,10 +22,10 @@ export function heading(title: string): string {
   return title.padEnd(37) + COLUMNS.map((column) => column.title.padStart(10)).join('');
 }
 
-/** Counts the answers as they come, and puts them into lines. */
+/** Counts responses and formats the report. */
 export class Summary {
-  private readonly total = { ...NOTHING };
-  private ofRow = { ...NOTHING };
+  private readonly total = { ...ZERO_COUNTS };
+  private currentRow = { ...ZERO_COUNTS };
   private readonly startedAtMs = performance.now();
   private endedAtMs = this.startedAtMs;
 
@@ -33,22 +33,22 @@ export class Summary {
 
   count(outcome: Outcome): void {
     this.total[outcome]++;
-    this.ofRow[outcome]++;
+    this.currentRow[outcome]++;
     this.endedAtMs = performance.now();
   }
 
   openRow(): void {
-    this.ofRow = { ...NOTHING };
+    this.currentRow = { ...ZERO_COUNTS };
   }
 
-  /** How often each seat of a row was sold, and what the crowd was told; fits under `heading`. */
+  /** Formats a row's sales per seat and its response counts, aligned with `heading`. */
   row(index: number): string {
     const seats = (ROWS[index] ?? []).map((seat) => `${seat} ${this.store.timesSold(seat)}×`.padEnd(7));
-    return `  ${seats.join('')}${COLUMNS.map(({ of }) => `${this.ofRow[of]}`.padStart(10)).join('')}`;
+    return `  ${seats.join('')}${COLUMNS.map(({ of }) => `${this.currentRow[of]}`.padStart(10)).join('')}`;
   }
 
-  /** What the locks did, by the diaries of the replicas. */
-  lines(turns: readonly Turn[]): string[] {
+  /** Formats the totals, with lock statistics from the replicas' event logs. */
+  lines(acquisitions: readonly Acquisition[]): string[] {
     const { soldOut, busy, declined, unavailable } = this.total;
     const seats = ROWS.flat();
     const once = seats.filter((seat) => this.store.timesSold(seat) === 1).length;
@@ -56,23 +56,26 @@ export class Summary {
     const ms = this.endedAtMs - this.startedAtMs;
     const lines = [
       ['sold exactly once', `${once} of ${seats.length} seats`],
-      ['refused', `${soldOut} too late (410), ${busy} busy (409), ${declined} declined (402)`],
-      ...(unavailable > 0 ? [['', `${unavailable} without an answer of the lock server in time (503)`]] : []),
+      ['rejected', `${soldOut} sold out (410), ${busy} busy (409), ${declined} declined (402)`],
+      ...(unavailable > 0 ? [['', `${unavailable} lock server timeouts (503)`]] : []),
       ['throughput', `${requests} requests in ${(ms / 1_000).toFixed(1)} s`],
     ];
-    if (turns.length > 0) {
-      const waits = turns.map(({ waitedMs }) => waitedMs);
-      const { count, crossing, gapsMs } = handOffsOf(turns, this.store.visits);
+    if (acquisitions.length > 0) {
+      const waits = acquisitions.map(({ waitedMs }) => waitedMs);
+      const { count, crossReplica, gapsMs } = handoffsOf(acquisitions, this.store.accesses);
       lines.push(
-        ['wait for a lock', `p50 ${shortMs(quantile(waits, 0.5))}, p99 ${shortMs(quantile(waits, 0.99))}`],
-        ['hand-offs', `${count}, ${crossing} of them to another replica`],
-        ['', `p50 ${shortMs(quantile(gapsMs, 0.5))} from the last step of one to the next one's first`],
+        ['lock wait time', `p50 ${shortMs(quantile(waits, 0.5))}, p99 ${shortMs(quantile(waits, 0.99))}`],
+        ['handoffs', `${count}, ${crossReplica} of them to another replica`],
+        [
+          '',
+          `p50 ${shortMs(quantile(gapsMs, 0.5))} from one holder's last store access to the next one's first`,
+        ],
       );
     }
     return lines.map(([title = '', text = '']) => `  ${title.padEnd(20)}${text}`);
   }
 
-  /** A sentence for each thing that must not be. */
+  /** Returns a message for each failed check. */
   problems(): string[] {
     const twice = ROWS.flat().filter((seat) => this.store.timesSold(seat) > 1);
     const unsold = ROWS.flat().filter((seat) => this.store.timesSold(seat) === 0);

@@ -1,8 +1,8 @@
-import type { Job } from '../report/happening.js';
-import type { Chronicle } from './stage.js';
+import type { Job } from '../report/event-log.js';
+import type { History } from './cluster.js';
 
-type Entry = Chronicle[number];
-type Run = Extract<Entry, { what: 'ran' }>;
+type Entry = History[number];
+type Run = Extract<Entry, { type: 'ran' }>;
 
 const DESCRIPTIONS: Readonly<Record<Job, string>> = {
   'once-per-tick': '@OncePerTick',
@@ -12,30 +12,30 @@ const DESCRIPTIONS: Readonly<Record<Job, string>> = {
 };
 const SHARDS = 8;
 
-/** What the chronicle proves of the ticks that count, from the first to the last. */
+/** Checks the event history for the given ticks and formats the report. */
 export class Summary {
   readonly problems: string[] = [];
   private readonly runs: readonly Run[];
 
   constructor(
-    private readonly chronicle: Chronicle,
+    private readonly history: History,
     private readonly ticks: readonly number[],
   ) {
-    this.runs = chronicle.filter((entry): entry is Run => entry.what === 'ran' && ticks.includes(entry.tick));
+    this.runs = history.filter((entry): entry is Run => entry.type === 'ran' && ticks.includes(entry.tick));
   }
 
   lines(): string[] {
     return [
-      this.ofEachTick('once-per-tick'),
-      this.ofEachTick('locked'),
-      this.ofEachTick('leader-only'),
+      this.runsPerTick('once-per-tick'),
+      this.runsPerTick('locked'),
+      this.runsPerTick('leader-only'),
       this.shards(),
       this.terms(),
     ];
   }
 
-  /** Only one of the guards promises one run a tick: with the others, one that lags runs in the next second. */
-  private ofEachTick(job: Job): string {
+  /** Only `@OncePerTick` guarantees one run per tick. With the others, a delayed run may fall in the next second. */
+  private runsPerTick(job: Job): string {
     const runs = this.runs.filter((run) => run.job === job);
     const ticksByRuns = new Map([[1, 0]]);
     for (const tick of this.ticks) {
@@ -46,12 +46,12 @@ export class Summary {
     }
     const { [1]: once, ...others } = Object.fromEntries(ticksByRuns);
     const exceptions = Object.entries(others).map(
-      ([count, ticks]) => `, ${ticks} ${count === '0' ? 'never' : `ran ${count} times`}`,
+      ([count, ticks]) => `, ${ticks} ${count === '0' ? 'skipped' : `ran ${count} times`}`,
     );
     return line(job, `${once} of ${this.ticks.length} ticks ran once${exceptions.join('')} (${tally(runs)})`);
   }
 
-  /** By its fence, each shard went from hand to hand, and never back to an older one. */
+  /** Checks that a shard's fencing token never decreases, which would mean that a stale owner processed it. */
   private shards(): string {
     const owners = new Map<number, { readonly replica: string; readonly fence: bigint }>();
     let moves = 0;
@@ -62,22 +62,22 @@ export class Summary {
         const now = { replica, fence: BigInt(fence) };
         if (before && now.fence < before.fence)
           this.problems.push(
-            `Shard ${index} was worked on by ${replica} after it had gone to ${before.replica}`,
+            `Shard ${index} was processed by ${replica} after it had moved to ${before.replica}`,
           );
         if (before && before.replica !== replica) moves++;
         owners.set(index, now);
       }
     }
-    if (owners.size !== SHARDS) this.problems.push(`Only ${owners.size} of ${SHARDS} shards were worked on`);
+    if (owners.size !== SHARDS) this.problems.push(`Only ${owners.size} of ${SHARDS} shards were processed`);
     const spread = tally([...owners.values()]);
     return line('sharded', `${owners.size} of ${SHARDS} shards, ${moves} moves; at the end ${spread}`);
   }
 
   private terms(): string {
-    const terms = this.chronicle.flatMap((entry) => (entry.what === 'elected' ? [BigInt(entry.term)] : []));
-    const rise = terms.every((term, index) => index === 0 || term > (terms[index - 1] ?? 0n));
-    if (!rise) this.problems.push('The terms of the leaders did not rise');
-    return `  ${'terms'.padEnd(20)}${terms.length} leaders, ${rise ? 'each with a higher term' : 'out of order'}`;
+    const terms = this.history.flatMap((entry) => (entry.type === 'elected' ? [BigInt(entry.term)] : []));
+    const increasing = terms.every((term, index) => index === 0 || term > (terms[index - 1] ?? 0n));
+    if (!increasing) this.problems.push('Leadership terms did not increase');
+    return `  ${'terms'.padEnd(20)}${terms.length} leaders, ${increasing ? 'each with a higher term' : 'out of order'}`;
   }
 }
 
@@ -85,7 +85,7 @@ function line(job: Job, text: string): string {
   return `  ${DESCRIPTIONS[job].padEnd(20)}${text}`;
 }
 
-/** How many each replica has: `replica-1 3, replica-2 5`. */
+/** Counts entries per replica: `replica-1 3, replica-2 5`. */
 function tally(entries: readonly { readonly replica: string }[]): string {
   const counts = new Map<string, number>();
   for (const { replica } of entries) counts.set(replica, (counts.get(replica) ?? 0) + 1);

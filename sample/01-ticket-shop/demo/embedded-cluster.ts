@@ -1,16 +1,16 @@
 import { memory } from 'nestjs-interlock';
 import { faulty, type FaultyBackend } from 'nestjs-interlock/testing';
-import type { Cleanup } from '../../shared/perform.js';
+import type { Cleanup } from '../../shared/run-sample.js';
 import { startReplica } from './replica.js';
 import type { GuardedSeatStore } from '../shop/seat-store.js';
-import type { Replica, Stage } from './stage.js';
+import type { Replica, Cluster } from './cluster.js';
 
-/** Three applications in this process. They share nothing but the store, and the lock server inside the process. */
-export async function embeddedStage(
+/** Starts three applications in this process. They share only the store and the in-memory backend. */
+export async function startEmbeddedCluster(
   store: GuardedSeatStore,
   locked: boolean,
   cleanup: Cleanup,
-): Promise<Stage> {
+): Promise<Cluster> {
   const server = memory();
   const start = async (name: string): Promise<Replica & { readonly backend: FaultyBackend }> => {
     const backend = faulty(server);
@@ -24,12 +24,12 @@ export async function embeddedStage(
   return {
     title: 'embedded: one process, no server',
     replicas: [first, second, third],
-    accidents: [
+    faults: [
       {
-        victim: third,
-        what: 'is cut off from the lock server',
-        // No call arrives any more, and none is answered.
-        strike: () => (third.backend.plan = () => 'hang'),
+        target: third,
+        description: 'is partitioned from the lock server',
+        // Requests never reach the backend and get no response.
+        inject: () => (third.backend.plan = () => 'hang'),
         recover: () => (third.backend.plan = []),
       },
     ],

@@ -1,33 +1,33 @@
 import { Controller, Get } from '@nestjs/common';
 import { LockService } from 'nestjs-interlock';
 
-/** What one replica has to tell about its locks, as JSON. */
-export interface Diary {
-  /** Each time that it got a lock. */
+/** Lock events recorded by one replica, as JSON. */
+export interface LockEventLog {
+  /** Locks it acquired. */
   readonly turns: { readonly key: string; readonly fence: string; readonly waitedMs: number }[];
-  /** Each time that it was told to have lost one. */
+  /** Locks it lost while holding them. */
   readonly losses: { readonly key: string; readonly fence: string; readonly reason: string }[];
 }
 
-/** Everything that happens to the locks of a replica is in `events$`: for metrics, logs, or a summary like ours. */
+/** Records events from `events$`, which emits every lock event of this replica for use in metrics or logs. */
 @Controller('diary')
-export class DiaryController {
-  private readonly diary: Diary = { turns: [], losses: [] };
+export class LockEventsController {
+  private readonly eventLog: LockEventLog = { turns: [], losses: [] };
 
   constructor(locks: LockService) {
     locks.events$.subscribe((event) => {
       if (event.type === 'acquired') {
         const { key, fence, waitedMs } = event;
-        this.diary.turns.push({ key, fence: fence.toString(), waitedMs });
+        this.eventLog.turns.push({ key, fence: fence.toString(), waitedMs });
       } else if (event.type === 'lost') {
         const { key, fence, reason } = event;
-        this.diary.losses.push({ key, fence: fence.toString(), reason });
+        this.eventLog.losses.push({ key, fence: fence.toString(), reason });
       }
     });
   }
 
   @Get()
-  read(): Diary {
-    return this.diary;
+  read(): LockEventLog {
+    return this.eventLog;
   }
 }

@@ -1,4 +1,4 @@
-/** One replica as a process of its own; the parent speaks to it over the channel of `fork`. */
+/** Entry point of a replica process. It communicates with its parent over IPC and exits with it. */
 import 'reflect-metadata';
 import { once } from 'node:events';
 import type { LockBackend } from 'nestjs-interlock';
@@ -6,16 +6,16 @@ import { etcd } from 'nestjs-interlock/etcd';
 import { redis, redlock } from 'nestjs-interlock/redis';
 import { RemoteSeatStore } from '../shop/remote-seat-store.js';
 import type { Message } from '../../shared/replica-processes.js';
-import type { Orders } from './process-stage.js';
+import type { ReplicaConfig } from './process-cluster.js';
 import { startReplica } from './replica.js';
 
-// Ctrl-C reaches all processes of a terminal; here the parent decides, so that the locks are given back first.
+// Ctrl-C signals the whole process group. Let the parent run the shutdown, so locks are released first.
 process.on('SIGINT', () => undefined);
 
-const parentIsGone = once(process, 'disconnect');
+const parentDisconnected = once(process, 'disconnect');
 
-const [orders] = (await once(process, 'message')) as [Orders];
-const { name, prefix, serverUrls, storeUrl, locked } = orders;
+const [config] = (await once(process, 'message')) as [ReplicaConfig];
+const { name, prefix, serverUrls, storeUrl, locked } = config;
 
 function backendOf([url = '', ...others]: readonly string[]): LockBackend {
   if (others.length > 0) return redlock({ nodes: serverUrls, durable: true });
@@ -31,8 +31,8 @@ const app = await startReplica({
 });
 process.send?.({ ready: await app.getUrl() } satisfies Message<string>);
 
-await parentIsGone;
-// What is broken off now is of no interest to anybody.
+await parentDisconnected;
+// Requests aborted by the shutdown are expected, so do not log them.
 app.useLogger(false);
 await app.close();
 process.exit();

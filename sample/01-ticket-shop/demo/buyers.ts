@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Replica } from './stage.js';
+import type { Replica } from './cluster.js';
 import type { Order } from '../shop/order.js';
-import { BUYERS, ROWS } from './hall.js';
+import { BUYERS, ROWS } from './venue.js';
 
 const RETRY_AFTER_MS = 200;
 
-/** What came of one request. */
+/** Result of one purchase request. */
 export type Outcome = 'sold' | 'soldOut' | 'busy' | 'declined' | 'unavailable';
 
 const OUTCOMES: ReadonlyMap<number, Outcome> = new Map([
@@ -17,9 +17,9 @@ const OUTCOMES: ReadonlyMap<number, Outcome> = new Map([
 ]);
 
 /**
- * One request to one replica.
+ * Sends one purchase request to a replica.
  *
- * @throws when it is answered by anything but a yes or a refusal
+ * @throws if the request fails or returns an unexpected status
  */
 export async function buy(replica: Replica, seatId: string, order: Order): Promise<Outcome> {
   const response = await fetch(`${replica.url}/seats/${seatId}/buy`, {
@@ -28,43 +28,45 @@ export async function buy(replica: Replica, seatId: string, order: Order): Promi
     body: JSON.stringify(order),
   }).catch((error: unknown) => {
     const { cause = error } = error as Error;
-    throw new Error(`${replica.name} does not answer: ${String(cause)}`, { cause });
+    throw new Error(`${replica.name} is unreachable: ${String(cause)}`, { cause });
   });
-  const answer = await response.text();
+  const result = await response.text();
   const outcome = OUTCOMES.get(response.status);
-  if (!outcome) throw new Error(`${replica.name} answered ${response.status}: ${answer}`);
+  if (!outcome) throw new Error(`${replica.name} responded with ${response.status}: ${result}`);
   return outcome;
 }
 
-/** What happens at the doors. */
-export interface Doors {
+/** Progress callbacks for the sale of each row. */
+export interface SaleListener {
   opened(row: number): void;
-  answered(outcome: Outcome, row: number): void;
+  responded(outcome: Outcome, row: number): void;
   closed(row: number): void;
 }
 
-/** The doors open row by row, and behind each stands a crowd. */
-export async function rushes(replicas: readonly Replica[], doors: Doors): Promise<void> {
-  const crowd = BUYERS / ROWS.length;
+/** Sells the rows one at a time, each to many concurrent buyers. */
+export async function simulateBuyers(replicas: readonly Replica[], listener: SaleListener): Promise<void> {
+  const buyersPerRow = BUYERS / ROWS.length;
   for (const [row, seats] of ROWS.entries()) {
-    doors.opened(row);
-    const buyers = Array.from({ length: crowd }, (_, index) => shop(row * crowd + index, row, seats));
+    listener.opened(row);
+    const buyers = Array.from({ length: buyersPerRow }, (_, index) =>
+      shop(row * buyersPerRow + index, row, seats),
+    );
     await Promise.all(buyers);
-    doors.closed(row);
+    listener.closed(row);
   }
 
-  /** Asks for one seat after the other, each time at another replica, and comes back when it was busy. */
+  /** Tries each preferred seat, rotating through the replicas, and retries after a 409 or 503. */
   async function shop(number: number, row: number, seats: readonly string[]): Promise<void> {
     const buyer = `buyer-${number}`;
-    // Two of three cards are declined, and then it is the turn of the next in the line.
+    // Two out of three cards are declined, which leaves the seat for the next waiter.
     const card = { takesMs: 50 + (number % 7) * 20, declined: number % 3 !== 2 };
-    const wanted = wishes(number, seats);
+    const wanted = preferredSeats(number, seats);
     for (let attempt = 0; wanted.length > 0; attempt++) {
       const seatId = wanted.shift();
       const replica = replicas[(number + attempt) % replicas.length];
       if (seatId === undefined || replica === undefined) return;
       const outcome = await buy(replica, seatId, { buyer, card });
-      doors.answered(outcome, row);
+      listener.responded(outcome, row);
       if (outcome === 'sold' || outcome === 'declined') return;
       if (outcome === 'soldOut') continue;
       wanted.push(seatId);
@@ -73,8 +75,8 @@ export async function rushes(replicas: readonly Replica[], doors: Doors): Promis
   }
 }
 
-/** Every second buyer wants the first seat of the row most; all have a second wish. */
-function wishes(number: number, seats: readonly string[]): string[] {
+/** Every other buyer prefers the first seat of the row, to create contention. All have a second choice. */
+function preferredSeats(number: number, seats: readonly string[]): string[] {
   const indices = [number % 2 === 0 ? 0 : number, number * 3 + 1].map((index) => index % seats.length);
   return [...new Set(indices)].flatMap((index) => seats[index] ?? []);
 }

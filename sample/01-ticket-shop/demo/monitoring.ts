@@ -1,13 +1,13 @@
-import type { Replica } from './stage.js';
+import type { Replica } from './cluster.js';
 
-/** What somebody who runs the replicas sees of them. */
-export async function seenFromOutside(replicas: readonly Replica[]): Promise<string[]> {
+/** Summarises the health and metrics endpoints of all replicas. */
+export async function monitoringSummary(replicas: readonly Replica[]): Promise<string[]> {
   const health = await Promise.all(replicas.map(healthOf));
-  const taken = await Promise.all(replicas.map((replica) => acquisitionsOf(replica, 'acquired')));
+  const acquired = await Promise.all(replicas.map((replica) => acquisitionsOf(replica, 'acquired')));
   const refused = await Promise.all(replicas.map((replica) => acquisitionsOf(replica, 'busy')));
   return [
     `  ${'GET /health'.padEnd(20)}${health.join(', ')}`,
-    `  ${'GET /metrics'.padEnd(20)}${sum(taken)} locks taken, ${sum(refused)} found busy`,
+    `  ${'GET /metrics'.padEnd(20)}${sum(acquired)} locks acquired, ${sum(refused)} found busy`,
   ];
 }
 

@@ -1,30 +1,30 @@
 import { parseArgs, type ParseArgsConfig } from 'node:util';
 
-const LONGEST_RUN_MS = 120_000;
-const LONGEST_CLEANUP_MS = 20_000;
+const MAX_RUN_MS = 120_000;
+const MAX_CLEANUP_MS = 20_000;
 
 type Options = NonNullable<ParseArgsConfig['options']>;
 
-/** A sample, as the command line sees it. */
-export interface Piece<O extends Options> {
+/** Command-line definition of a sample. */
+export interface Sample<O extends Options> {
   readonly help: string;
-  /** Its flags, without `--help`. */
+  /** Flags other than `--help`. */
   readonly options: O;
-  /** What is true at the end when nothing went wrong. */
-  readonly moral: string;
-  /** It goes on until somebody stops it, which is its good end. */
-  readonly isEndless?: boolean;
-  /** @returns what went wrong, in sentences */
-  play(
+  /** Printed when all checks pass. */
+  readonly successMessage: string;
+  /** The sample runs until interrupted, and an interruption counts as success. */
+  readonly runsUntilStopped?: boolean;
+  /** @returns a message for each failed check */
+  run(
     flags: ReturnType<typeof parseArgs<{ options: O }>>['values'],
     cleanup: Cleanup,
   ): Promise<readonly string[]>;
 }
 
-/** The reader has to correct a flag: the help is printed with the sentence, and the exit code is 2. */
+/** A usage error. Its message is printed with the help text, and the exit code is 2. */
 export class FlagError extends Error {}
 
-/** What has to be cleaned up, whatever happens; the last first. */
+/** Cleanup steps, run in reverse order on success and on failure. */
 export class Cleanup {
   private readonly steps: (() => unknown)[] = [];
 
@@ -37,22 +37,22 @@ export class Cleanup {
       try {
         await step();
       } catch (error) {
-        console.error(`Cleaning up: ${messageOf(error)}`);
+        console.error(`Cleanup failed: ${messageOf(error)}`);
         process.exitCode = 1;
       }
     }
   }
 }
 
-/** Plays the piece, clears the stage whatever happens, and ends the process: with exit code 0 if all went well. */
-export async function perform<O extends Options>({
+/** Runs the sample, always cleans up, and exits the process, with code 0 on success. */
+export async function runSample<O extends Options>({
   help,
   options,
-  moral,
-  isEndless = false,
-  play,
-}: Piece<O>): Promise<void> {
-  // The reader of `npm start | head` leaves early; what is started has to be cleaned up all the same.
+  successMessage,
+  runsUntilStopped = false,
+  run,
+}: Sample<O>): Promise<void> {
+  // Ignore EPIPE, as from piping to `head`, so that cleanup still runs.
   process.stdout.on('error', () => undefined);
   if (process.argv.includes('--help')) return console.log(help);
 
@@ -60,8 +60,8 @@ export async function perform<O extends Options>({
   let problems: readonly string[];
   try {
     problems = await Promise.race([
-      play(readFlags(options), cleanup),
-      isEndless ? stopped().then(() => []) : interruption(),
+      run(readFlags(options), cleanup),
+      runsUntilStopped ? stopped().then(() => []) : interruption(),
     ]);
   } catch (error) {
     if (error instanceof FlagError) {
@@ -70,11 +70,11 @@ export async function perform<O extends Options>({
     }
     problems = [messageOf(error)];
   }
-  setTimeout(() => process.exit(1), LONGEST_CLEANUP_MS).unref();
+  setTimeout(() => process.exit(1), MAX_CLEANUP_MS).unref();
   await cleanup.run();
   console.log('');
   for (const problem of problems) console.error(`✘ ${problem.replace(/\.?$/, '.')}`);
-  if (problems.length === 0) console.log(`✔ ${moral}`);
+  if (problems.length === 0) console.log(`✔ ${successMessage}`);
   process.exit(problems.length === 0 ? process.exitCode : 1);
 }
 
@@ -82,27 +82,27 @@ function readFlags<O extends Options>(options: O) {
   try {
     return parseArgs({ options }).values;
   } catch (error) {
-    // parseArgs goes on about positional arguments after the first sentence.
+    // Keep the first sentence; the rest is about positional arguments.
     const [problem = ''] = messageOf(error).split(/(?<=\.) /);
     throw new FlagError(problem.replace(/\.?$/, '.'), { cause: error });
   }
 }
 
-/** Resolves with the signal, when somebody presses Ctrl-C. */
+/** Resolves with the signal's name on Ctrl-C or another termination signal. */
 function stopped(): Promise<string> {
   return new Promise((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => resolve(signal));
   });
 }
 
-/** Rejects when somebody presses Ctrl-C, or when something hangs. */
+/** Rejects on a termination signal or when the run times out. */
 function interruption(): Promise<never> {
   return new Promise((_, reject) => {
     void stopped().then((signal) => reject(new Error(`Stopped by ${signal}`)));
-    const hanging = new Error(
-      `Not finished after ${LONGEST_RUN_MS / 1_000} s: something hangs, or the machine is very busy`,
+    const timeout = new Error(
+      `Timed out after ${MAX_RUN_MS / 1_000} s: the sample is stuck or the machine is overloaded`,
     );
-    setTimeout(() => reject(hanging), LONGEST_RUN_MS).unref();
+    setTimeout(() => reject(timeout), MAX_RUN_MS).unref();
   });
 }
 

@@ -1,18 +1,18 @@
 import { randomUUID } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
-import type { Cleanup } from '../../shared/perform.js';
-import { forgetKeys } from '../../shared/redis.js';
+import type { Cleanup } from '../../shared/run-sample.js';
+import { deleteKeys } from '../../shared/redis.js';
 import { replicaProcesses } from '../../shared/replica-processes.js';
 import { withoutPassword } from '../../shared/server.js';
 import { serveStore } from '../shop/remote-seat-store.js';
 import type { GuardedSeatStore } from '../shop/seat-store.js';
-import type { Stage } from './stage.js';
+import type { Cluster } from './cluster.js';
 
-/** What a replica is told at its start; by message, as the URL may carry a password. */
-export interface Orders {
+/** Startup configuration. Sent over IPC because a URL may contain a password. */
+export interface ReplicaConfig {
   readonly name: string;
   readonly prefix: string;
-  /** One, or the nodes of a quorum. */
+  /** A single server, or the nodes of a Redlock quorum. */
   readonly serverUrls: readonly string[];
   readonly storeUrl: string;
   readonly locked: boolean;
@@ -20,24 +20,24 @@ export interface Orders {
 
 const replicaFile = fileURLToPath(import.meta.resolve('./replica.process.js'));
 
-/** Three processes, and a lock server between them: one, or several that decide together. */
-export async function processStage(
+/** Starts three processes that share a lock server or a Redlock quorum. */
+export async function startProcessCluster(
   serverUrls: readonly string[],
   store: GuardedSeatStore,
   locked: boolean,
   cleanup: Cleanup,
-): Promise<Stage> {
+): Promise<Cluster> {
   const { url: storeUrl, server } = await serveStore(store);
   cleanup.add(() => {
     server.close();
     server.closeAllConnections();
   });
   const prefix = `ticket-shop-${randomUUID().slice(0, 8)}`;
-  // several are our own, and end with us
+  // Redlock and etcd servers are always temporary, so their keys need no cleanup.
   const [serverUrl = '', ...others] = serverUrls;
-  if (others.length === 0 && !serverUrl.startsWith('etcd:')) cleanup.add(() => forgetKeys(serverUrl, prefix));
+  if (others.length === 0 && !serverUrl.startsWith('etcd:')) cleanup.add(() => deleteKeys(serverUrl, prefix));
 
-  const startProcess = replicaProcesses<Orders>(replicaFile, cleanup);
+  const startProcess = replicaProcesses<ReplicaConfig>(replicaFile, cleanup);
   const start = async (name: string) => {
     const { child, ready } = await startProcess<string>({ name, prefix, serverUrls, storeUrl, locked });
     return { name, url: ready, child };
@@ -50,12 +50,12 @@ export async function processStage(
   return {
     title: `three processes, ${serverUrls.map(withoutPassword).join(', ')}`,
     replicas: [first, second, third],
-    accidents: [
-      { victim: third, what: 'is killed (SIGKILL)', strike: () => third.child.kill('SIGKILL') },
+    faults: [
+      { target: third, description: 'is killed (SIGKILL)', inject: () => third.child.kill('SIGKILL') },
       {
-        victim: second,
-        what: 'is suspended (SIGSTOP)',
-        strike: () => second.child.kill('SIGSTOP'),
+        target: second,
+        description: 'is suspended (SIGSTOP)',
+        inject: () => second.child.kill('SIGSTOP'),
         recover: () => second.child.kill('SIGCONT'),
       },
     ],

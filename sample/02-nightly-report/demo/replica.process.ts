@@ -1,4 +1,4 @@
-/** One replica as a process of its own; the parent speaks to it over the channel of `fork`. */
+/** Entry point of a replica process. It communicates with its parent over IPC and exits with it. */
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
 import { LeaderService } from 'nestjs-interlock';
@@ -7,29 +7,29 @@ import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { once } from 'node:events';
 import { ReportModule } from '../report/report.module.js';
 import type { Message } from '../../shared/replica-processes.js';
-import type { Happening } from '../report/happening.js';
-import type { Orders } from './process-stage.js';
+import type { ReplicaEvent } from '../report/event-log.js';
+import type { ReplicaConfig } from './process-cluster.js';
 
-// Ctrl-C reaches all processes of a terminal; here the parent decides, so that the locks are given back first.
+// Ctrl-C signals the whole process group. Let the parent run the shutdown, so locks are released first.
 process.on('SIGINT', () => undefined);
 
-const parentIsGone = once(process, 'disconnect');
+const parentDisconnected = once(process, 'disconnect');
 
-function tell(message: Message<true, Happening>): void {
+function send(message: Message<true, ReplicaEvent>): void {
   if (process.connected) process.send?.(message);
 }
 
-const [{ name, prefix, url }] = (await once(process, 'message')) as [Orders];
+const [{ name, prefix, url }] = (await once(process, 'message')) as [ReplicaConfig];
 const module = ReportModule.register({
   name,
   prefix,
   backend: url.startsWith('zookeeper:') ? zookeeper(url) : redis(url),
-  diary: { write: (news) => tell({ news }) },
+  eventLog: { write: (event) => send({ event }) },
 });
 const app = await NestFactory.createApplicationContext(module, { logger: ['error', 'fatal'] });
 process.on('message', () => void app.get(LeaderService).resign());
-tell({ ready: true });
+send({ ready: true });
 
-await parentIsGone;
+await parentDisconnected;
 await app.close();
 process.exit();

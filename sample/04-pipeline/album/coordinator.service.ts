@@ -3,9 +3,9 @@ import { LatchService } from 'nestjs-interlock/latches';
 import { QueueService } from 'nestjs-interlock/queues';
 import { OnSignal, SignalService, type Signal } from 'nestjs-interlock/signals';
 
-/** Hands out the photos of an album, and says when all of them are done. */
+/** Enqueues the photos of an album and broadcasts a signal when all are processed. */
 @Injectable()
-export class Office {
+export class Coordinator {
   constructor(
     private readonly queues: QueueService,
     private readonly latches: LatchService,
