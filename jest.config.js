@@ -35,8 +35,8 @@ const common = {
   roots: ['lib', 'test', 'sample']
     .filter((dir) => existsSync(join(import.meta.dirname, dir)))
     .map((dir) => `<rootDir>/${dir}`),
-  // `npm run compat` plays these, by a configuration of their own
-  testPathIgnorePatterns: ['/node_modules/', '<rootDir>/test/compat/'],
+  // these have their own configurations
+  testPathIgnorePatterns: ['/node_modules/', '<rootDir>/test/compat/', '<rootDir>/sample/00-starter/'],
   testEnvironment: 'node',
   extensionsToTreatAsEsm: ['.ts'],
   transform: { '\\.ts$': ['@swc/jest', swc] },

@@ -160,7 +160,7 @@ class DrivenBackend extends FaultyBackend {
         this.clock.setTimer(resolve, limitMs);
       });
     }
-    const error = outage === 'silent' ? `no answer within ${limitMs} ms` : 'the connection is refused';
+    const error = outage === 'silent' ? `no response within ${limitMs} ms` : 'the connection is refused';
     return nodes.map(({ node, role }) => ({ node, role, state: 'down', error }));
   }
 }

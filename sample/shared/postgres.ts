@@ -1,5 +1,6 @@
 import { Client } from 'pg';
 import { POSTGRES_ADVICE, scratchPostgres } from '../../scripts/servers.mjs';
+import { UNPRIVILEGED } from '../../test/support/guarded-process.js';
 import { freePort } from '../../test/support/ports.js';
 import { FlagError, messageOf, type Cleanup } from './run-sample.js';
 import { startServer, withoutPassword } from './server.js';
@@ -27,7 +28,7 @@ async function startPostgres(cleanup: Cleanup): Promise<string> {
   const port = await freePort();
   const url = `postgres://${user}@127.0.0.1:${port}/postgres`;
   const ping = () => pingPostgres(url);
-  await startServer({ name: 'PostgreSQL', commands: [make, serve(port)], user, ping }, cleanup);
+  await startServer({ name: 'PostgreSQL', commands: [make, serve(port)], user: UNPRIVILEGED, ping }, cleanup);
   return url;
 }
 

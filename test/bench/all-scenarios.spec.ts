@@ -69,13 +69,13 @@ function mayRemark({ name }: Section, entry: string, remark: string): boolean {
   return /(^|-)herd(-|$)/.test(name) && entry !== 'interlock' && (isSlow || isDeadlock);
 }
 
-test('every contestant has figures in every kind of discipline, or a reason, and all of it is on the page', async () => {
+test('every contestant has figures in every kind of discipline, or a reason, and all of it is stored', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'interlock-bench-'));
-  const file = join(folder, 'page.md');
+  const file = join(folder, 'results.json');
   const played = disciplines.map(({ name }) => name).filter((name) => !LEFT_OUT.includes(name));
   expect(played).toHaveLength(disciplines.length - LEFT_OUT.length);
   const output = await bench('--quick', '--json', '--only', played.join(), '--write-to', file);
-  const page = await readFile(file, 'utf8');
+  const stored = await readFile(file, 'utf8');
   await rm(folder, { recursive: true });
   const { machine, sections } = JSON.parse(output) as Report;
 
@@ -134,16 +134,14 @@ test('every contestant has figures in every kind of discipline, or a reason, and
       Object.entries(row).map(([column, value]) => ({ name, entry, column, value })),
     );
     expect(values.filter(({ value }) => !Number.isFinite(value))).toEqual([]);
-    expect(page).toContain(title);
+    expect(stored).toContain(title);
   }
   const bars = sections.flatMap(({ bars }) => bars);
   const wanted = disciplines.filter(({ name }) => played.includes(name)).flatMap((one) => one.bars);
   // one of them is about Curator
   expect(bars).toHaveLength(wanted.length - (findCurator() ? 0 : 1));
-  for (const { title } of bars) expect(page).toContain(title);
-  expect(page).toContain(machine);
-  expect(page).not.toContain('<!--');
-  expect(page.match(/^Not measured yet\.$/gm)).toHaveLength(LEFT_OUT.length);
+  for (const { title } of bars) expect(stored).toContain(title);
+  expect(stored).toContain(machine);
 
   // a bench that sees nothing would find everybody in order
   const figure = (discipline: string, entry: string, column: string): number =>

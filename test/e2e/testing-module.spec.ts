@@ -392,7 +392,7 @@ describe('driven', () => {
     driver.goDown('silent');
     const asked = locks.health({ timeout: '200ms', maxAge: 0 });
     await driver.advance('200ms');
-    expect(await asked).toMatchObject({ status: 'down', error: expect.stringMatching(/no answer within/) });
+    expect(await asked).toMatchObject({ status: 'down', error: expect.stringMatching(/no response within/) });
     expect(told).toEqual(['node-down', 'node-up', 'node-down']);
   });
 

@@ -13,6 +13,7 @@ import { MariadbServer } from '../support/mariadb-server.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
 import { firstExample, sellOneSeat } from './first-example.js';
+import { checkStarter } from './starter.js';
 
 const LIMIT_BYTES = 6_000_000;
 
@@ -212,7 +213,10 @@ interface Prepared {
 await script(async () => {
   await ensure(['redis', 'postgres', 'mariadb']);
   const scratch = await mkdtemp(join(tmpdir(), 'nestjs-interlock-smoke-'));
-  process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
+  // outside the scratch folder, whose packages could hide a dependency that the starter fails to declare
+  const starterFolder = await mkdtemp(join(tmpdir(), 'nestjs-interlock-starter-'));
+  for (const folder of [scratch, starterFolder])
+    process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   const servers: AsyncDisposable[] = [];
   const started = async <T extends AsyncDisposable>(starting: Promise<T>): Promise<T> => {
@@ -240,6 +244,10 @@ await script(async () => {
       fromTarball.then((tarball) =>
         tryOut(join(scratch, 'nest-11'), { nest: 11, redis: 5 }, tarball, prepared),
       ),
+      fromTarball.then(async (tarball) => {
+        await checkStarter(tarball, starterFolder);
+        tell('the starter passes its tests and answers its curl lines');
+      }),
     ]);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   } finally {

@@ -8,7 +8,7 @@ export interface Mutant {
   readonly flaws?: Flaws;
 }
 
-/** The bugs that a core, a wire or a server without quorum can have. docs/contributing/simulator.md names who finds them. */
+/** The bugs that a core, a wire or a server without quorum can have. */
 export const MUTANTS: readonly Mutant[] = [
   { name: 'release without compare', flaws: { server: 'release without compare' } },
   { name: 'a claim that does not know its owner', flaws: { server: 'claim forgets its owner' } },
