@@ -47,6 +47,7 @@ export { LockInventory } from './jobs/lock-inventory.js';
 export type { GuardKind } from './jobs/guard.js';
 
 export { currentLease } from './core/context.js';
+export { detached } from './core/scope-storage.js';
 export { systemClock, SystemClock, type Clock, type Timer } from './seam/clock.js';
 export type { Duration } from './seam/duration.js';
 export {
@@ -66,7 +67,7 @@ export type { HealthOptions, LockHealth } from './core/health.js';
 export { FenceGuard, StaleFenceError } from './core/fence-guard.js';
 export type { Lease } from './core/holding/lease.js';
 export type { Keys } from './seam/key.js';
-export type { GuardOptions, LockOptions } from './core/options.js';
+export type { AdoptOptions, GuardOptions, LockOptions } from './core/options.js';
 export type { LockSettings } from './core/settings.js';
 
 export { memory, MemoryServer, type MemoryOptions } from './backends/memory/index.js';

@@ -2,6 +2,7 @@ import type { AsyncLocalStorage } from 'node:async_hooks';
 import type { Hold } from './holding/hold.js';
 import type { HeldLease, Lease } from './holding/lease.js';
 import { scopeStorage } from './scope-storage.js';
+import { findRequestScope } from './request-scope.js';
 
 /** The stretch of a program in which a lock is held: the callback of `using`, the body of `@Locked`. */
 export interface Scope {
@@ -13,6 +14,10 @@ export interface Scope {
   readonly outer: Scope | undefined;
   /** False once the callback has ended: a context that escaped into a timer is no owner. */
   open: boolean;
+  /** True for a subscriber, whose reentrant calls run one at a time. */
+  readonly serial?: boolean;
+  /** The handler that a lock interceptor guards, and its unsettled results. */
+  handler?: { readonly method: unknown; started: boolean; readonly running: Set<Promise<unknown>> };
 }
 
 const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;
@@ -70,4 +75,50 @@ export function isInScopeOf(lease: Lease): boolean {
  */
 export function currentLease(): Lease | undefined {
   return currentScope()?.lease;
+}
+
+/** All scopes around the caller, ended ones included, innermost first. */
+export function enclosingScopes(): Scope[] {
+  const scopes: Scope[] = [];
+  for (let scope = storage.getStore(); scope; scope = scope.outer) scopes.push(scope);
+  return scopes;
+}
+
+/** The open scopes around the caller that hold the key, innermost first. */
+export function scopesHolding(service: object, key: string): Scope[] {
+  return enclosingScopes().filter((scope) => {
+    if (!scope.open || scope.service !== service) return false;
+    const hold = (scope.holds ??= scope.lease.holdsByKey).get(key);
+    return hold !== undefined && hold.state !== 'released';
+  });
+}
+
+/** The keys that the caller has locked, as it wrote them. Leaderships and ticks do not count. */
+export function keysHeldByCaller(service: object): string[] {
+  const own = enclosingScopes().filter((scope) => scope.open && scope.service === service);
+  const retained = [...(findRequestScope()?.holdsOf(service)?.values() ?? [])].map(({ name }) => name);
+  const keys = new Set([...own.flatMap(({ lease }) => lease.keys), ...retained]);
+  return [...keys].filter((key) => !/^(?:leader|tick):/.test(key));
+}
+
+/**
+ * Notifies the subscriber of a locked Observable. Its calls still share the lease, because the source may be waiting
+ * for them, but they run one at a time.
+ */
+export function runAsSubscriber(source: Scope | undefined, notify: () => void): void {
+  if (!source || !isInScopeOf(source.lease)) return notify();
+  const { lease, holds, service } = source;
+  storage.run(
+    {
+      lease,
+      holds,
+      service,
+      outer: currentScope(),
+      serial: true,
+      get open() {
+        return source.open;
+      },
+    },
+    notify,
+  );
 }

@@ -141,6 +141,8 @@ export interface EventLog {
   write(event: LockEvent): void;
   /** All servers are up, after something went wrong. */
   allWell(): void;
+  /** Reports unsafe usage. */
+  warn?(message: string): void;
   listenerThrew(error: unknown): void;
   /** Nothing more comes. */
   close(): void;

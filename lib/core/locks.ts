@@ -6,22 +6,34 @@ import { Admission, refuseTurns } from './waiting/admission.js';
 import { Adoption } from './holding/adoption.js';
 import { BackendLife } from './backend-life.js';
 import { openScope, runInScope } from './context.js';
-import { asError, LockConfigurationError } from '../seam/errors.js';
+import { asError, LockConfigurationError, quote } from '../seam/errors.js';
 import { LockEvents, type LockEvent, type LockMessage } from './events.js';
 import { Health, type HealthOptions, type LockHealth } from './health.js';
 import type { Keys } from '../seam/key.js';
 import { assertNeverLost, HeldLease, type Lease } from './holding/lease.js';
 import { NodeWatch } from './node-watch.js';
-import { refuseUnknown, termsOf, type GuardOptions, type LockOptions, type Terms } from './options.js';
+import {
+  flag,
+  refuseUnknown,
+  termsOf,
+  type AdoptOptions,
+  type GuardOptions,
+  type LockOptions,
+  type Terms,
+} from './options.js';
 import { errorOf, leaseOf, rejecting, type Refusal, type Reply } from './refusal.js';
 import { RootClock } from './root-clock.js';
 import { ServerLocks } from './server-locks.js';
 import { settingsOf, type LockSettings, type ResolvedSettings } from './settings.js';
 import type { LockTracer } from './tracer.js';
+import { needsReader, needsSubscriber } from './lazy-result.js';
+import { findRequestScope, RequestScope } from './request-scope.js';
+import { UsageWarnings } from './usage-warnings.js';
+import { NestedEntries } from './waiting/nested-entries.js';
 
 /** What a health check leaves behind, should its release be lost, is gone after that. */
 const PROBE_TTL_MS = 10_000;
-const ADOPT_OPTIONS: ReadonlySet<string> = new Set(['renew']);
+const ADOPT_OPTIONS: ReadonlySet<string> = new Set(['renew', 'once']);
 
 /**
  * The locks of one service: the verbs, without Nest. It owns time, order within the process, retries and
@@ -33,6 +45,7 @@ export class Locks {
 
   protected readonly settings: ResolvedSettings;
   protected readonly events = new LockEvents();
+  private readonly usageWarnings = new UsageWarnings(this.events);
   private readonly acquirer: Acquirer;
   private readonly usualTerms: Terms;
   private readonly admission: Admission;
@@ -54,7 +67,13 @@ export class Locks {
     this.events$ = this.events.stream;
     this.usualTerms = termsOf(undefined, this.settings);
     this.acquirer = new Acquirer(backend, this.settings, this.events, this);
-    this.admission = new Admission(backend, this.settings, this.acquirer, () => this.start());
+    this.admission = new Admission(
+      backend,
+      this.settings,
+      this.acquirer,
+      () => this.start(),
+      new NestedEntries(this, this.settings.clock, this.acquirer, this.usageWarnings),
+    );
     this.events.origin = this.about;
     this.nodes = new NodeWatch(this.events, new RootClock(this.settings.clock), () =>
       this.health({ maxAge: 0 }),
@@ -143,6 +162,14 @@ export class Locks {
   }
 
   /**
+   * Runs `body` as the boundary of `holdUntil: 'request'`: such locks are released when it has settled. Put it around
+   * the transaction in jobs and other code that no request handler calls.
+   */
+  scope<T>(body: () => Promise<T> | T): Promise<T> {
+    return new RequestScope(findRequestScope()).run(body);
+  }
+
+  /**
    * A function that does what `fn` does while holding the key: for callbacks that no decorator reaches.
    *
    * @param key a key, several, or a function that makes them from the arguments
@@ -211,9 +238,13 @@ export class Locks {
    * @throws LockUnavailableError when the lock server did not say, or not in time
    * @throws LockConfigurationError when the text is no handle, or that of a service with another prefix
    */
-  async adopt(handle: string, options: Pick<LockOptions, 'renew'> = {}): Promise<Lease> {
+  async adopt(handle: string, options: AdoptOptions = {}): Promise<Lease> {
     refuseUnknown('option of adopt', options, ADOPT_OPTIONS);
-    return this.adoption.adopt(handle, this.terms(options));
+    const { once, ...rest } = options;
+    const terms = this.terms(rest);
+    return flag('once', once, false)
+      ? this.adoption.adoptOnce(handle, terms)
+      : this.adoption.adopt(handle, terms);
   }
 
   /**
@@ -262,6 +293,13 @@ export class Locks {
       const result = await (tracer
         ? tracer.holding(lease, () => runInScope(scope, () => body(lease)))
         : runInScope(scope, () => body(lease)));
+      // decorators, which have a site, keep the lock for such results
+      if (!terms.site && terms.holdUntil !== 'request' && (needsSubscriber(result) || needsReader(result))) {
+        this.usageWarnings.once(
+          `lazy ${terms.pattern} ${String(body)}`,
+          `The callback of using() or wrap() for ${quote(lease.key)} returned an Observable or a stream, which runs after the lock is released. Await it inside the callback, with lastValueFrom() or pipeline().`,
+        );
+      }
       if (terms.onLost === 'throw') {
         scope.open = false;
         await assertNeverLost(lease);

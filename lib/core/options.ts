@@ -40,9 +40,10 @@ export interface LockOptions {
   readonly minHold?: Duration;
   /**
    * Whether an acquisition inside the scope (`using`, `@Locked`) of a lock on the same key shares that lock
-   * instead of waiting for itself. Default true.
+   * instead of waiting for itself. `'serial'`: nested calls share it but run one at a time per nesting level.
+   * Default: the module's `reentrant` (true).
    */
-  readonly reentrant?: boolean;
+  readonly reentrant?: boolean | 'serial';
   /**
    * For how long this process may pass the key on among its own callers without asking the server, for those who take one
    * key again and again. Each of them has a fence of its own; after that time the key goes back to the server, and to whoever
@@ -65,6 +66,20 @@ export interface GuardOptions extends LockOptions {
    * release brings the loss to light.
    */
   readonly onLost?: 'report' | 'throw';
+  /**
+   * When the lock is released. `return` (default): when the guarded code has finished. `request`: when the surrounding
+   * request, message handler or `scope()` has finished, interceptors included. Without one, the call is rejected.
+   */
+  readonly holdUntil?: 'return' | 'request';
+}
+
+/** The options of `adopt`. */
+export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
+  /**
+   * Lets exactly one of the callers that pass this option adopt the lease; the others get a `LockTimeoutError`.
+   * Default false: every caller with the handle becomes a holder, with the same fencing token.
+   */
+  readonly once?: boolean;
 }
 
 /** Options with everything said, and checked. */
@@ -77,7 +92,12 @@ export interface Terms {
   readonly of: number;
   readonly renew: boolean;
   readonly minHoldMs: number;
-  readonly reentrant: boolean;
+  readonly reentrant: boolean | 'serial';
+  readonly holdUntil?: 'return' | 'request';
+  /** The decorated method, for warnings. */
+  readonly site?: string;
+  /** Called when the server has queued the request. */
+  readonly onQueued?: (() => void) | undefined;
   /** For how long the key is passed on in this process; 0 when the server is asked each time. */
   readonly turnsMs: number;
   readonly onLost: 'report' | 'throw';
@@ -91,6 +111,7 @@ export interface Terms {
 }
 
 export interface TermDefaults {
+  readonly reentrant?: boolean | 'serial';
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly turnsMs: number;
@@ -109,6 +130,7 @@ export const LOCK_OPTION_NAMES: readonly string[] = [
   'turns',
   'pattern',
   'onLost',
+  'holdUntil',
 ];
 const NAMES: ReadonlySet<string> = new Set(LOCK_OPTION_NAMES);
 
@@ -130,7 +152,8 @@ export function termsOf(options: GuardOptions | undefined, defaults: TermDefault
     ...sharing(given),
     renew: flag('renew', given.renew, true),
     minHoldMs,
-    reentrant: flag('reentrant', given.reentrant, true),
+    reentrant: checkReentrant(given.reentrant, defaults.reentrant),
+    holdUntil: oneOf('holdUntil', given.holdUntil, ['return', 'request']),
     turnsMs: given.turns === undefined ? defaults.turnsMs : durationMs('turns', given.turns, TURNS),
     pattern: checkPattern(given.pattern),
     onLost: oneOf('onLost', given.onLost, ['report', 'throw']),
@@ -192,7 +215,13 @@ function count(option: string, value: unknown, most: number): number {
   throw new LockConfigurationError(`${option} is ${show(value)}; give a whole number from 1 to ${most}.`);
 }
 
-function flag(option: string, value: unknown, fallback: boolean): boolean {
+export function checkReentrant(value: unknown, fallback: boolean | 'serial' = true): boolean | 'serial' {
+  if (value === undefined) return fallback;
+  if (typeof value === 'boolean' || value === 'serial') return value;
+  throw new LockConfigurationError(`reentrant is ${show(value)}; give true or false, or 'serial'.`);
+}
+
+export function flag(option: string, value: unknown, fallback: boolean): boolean {
   if (value === undefined) return fallback;
   if (typeof value === 'boolean') return value;
   throw new LockConfigurationError(`${option} is ${show(value)}; give true or false.`);

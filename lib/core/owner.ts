@@ -13,6 +13,11 @@ export class OwnerIds {
     this.stem = identity + this.nonce;
   }
 
+  /** Whether this service created that owner. */
+  isOwn(owner: string | undefined): boolean {
+    return owner?.includes(this.nonce) === true;
+  }
+
   /** @param identity another than that of the service, for an acquisition that has more to say */
   next(identity?: string): string {
     const stem = identity === undefined ? this.stem : identity + this.nonce;

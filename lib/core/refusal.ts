@@ -11,6 +11,10 @@ export interface Refusal {
   readonly name: string;
   readonly waitedMs: number;
   readonly verdict: Exclude<Verdict, { kind: 'granted' }>;
+  /** Whether a call in this process holds the key. */
+  readonly heldLocally?: boolean;
+  /** The keys that the caller held while it waited. */
+  readonly callerHolds?: readonly string[];
 }
 
 /** What comes of a request. */
@@ -37,7 +41,8 @@ export function eventOf(
 }
 
 /** What a caller gets to see of it: who is in the way, how long one waited, what to do. */
-export function errorOf({ name, waitedMs, verdict }: Refusal): unknown {
+export function errorOf(refusal: Refusal): unknown {
+  const { name, verdict } = refusal;
   switch (verdict.kind) {
     case 'aborted':
       return verdict.reason ?? new LockError(`Waiting for ${quote(name)} was aborted.`, { key: name });
@@ -51,7 +56,7 @@ export function errorOf({ name, waitedMs, verdict }: Refusal): unknown {
         { key: name, cause: verdict.error },
       );
     case 'busy':
-      return timeoutError(name, waitedMs, verdict);
+      return timeoutError(refusal, verdict);
   }
 }
 
@@ -61,11 +66,8 @@ function remedy(certainty: 'denied' | 'unknown'): string {
     : 'what the lost call may have left behind is being cleaned up';
 }
 
-function timeoutError(
-  name: string,
-  waitedMs: number,
-  verdict: Extract<Verdict, { kind: 'busy' }>,
-): LockTimeoutError {
+function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy' }>): LockTimeoutError {
+  const { name, waitedMs, heldLocally } = refusal;
   const { unsent } = verdict;
   const { holder, expiresInMs } = verdict.busy;
   const details = { key: name, waitedMs: Math.round(waitedMs), holder, expiresInMs };
@@ -77,15 +79,27 @@ function timeoutError(
   }
   const who =
     holder === undefined
-      ? 'it is kept for somebody ahead in the line'
+      ? heldLocally
+        ? 'its lease is in use'
+        : 'it is kept for somebody ahead in the line'
       : `it is held by ${identityOf(holder)}`;
   const till =
     expiresInMs === undefined ? '' : ` (lease: ${Math.round(expiresInMs)} ms more, unless renewed)`;
   const effort = waitedMs < 1 ? 'at the first try' : `within ${details.waitedMs} ms`;
   return new LockTimeoutError(
-    `Could not lock ${quote(name)} ${effort}: ${who}${till}. Give more time with wait, or catch this error (@Locked does it with onBusy).`,
+    `Could not lock ${quote(name)} ${effort}: ${who}${till}. ${timeoutAdvice(refusal)}`,
     details,
   );
+}
+
+function timeoutAdvice({ name, heldLocally, callerHolds = [] }: Refusal): string {
+  if (callerHolds.includes(name))
+    return "The caller already holds this key and is waiting for itself. Set reentrant: 'serial' to share the lease.";
+  if (callerHolds.length > 0)
+    return `The caller holds ${callerHolds.slice(0, 5).map(quote).join(', ')} while it waits, which can deadlock. Acquire all keys in one call by passing an array.`;
+  if (heldLocally)
+    return 'The holder is another call in this process. If it awaits this call, nest both in using() or @Locked, because acquire() and detached() do not share a lock; otherwise retry when it has finished.';
+  return 'Give more time with wait, or catch this error (@Locked does it with onBusy).';
 }
 
 /** What is wrong with a call is told by its Promise. No async function: one that waits would keep all that it knows. */

@@ -2,6 +2,7 @@ import type { KeySight, LockBackend, LockSnapshot } from '../seam/lock-backend.j
 import { quote } from '../seam/errors.js';
 import { locksMeantBy } from '../seam/key.js';
 import type { BackendLife } from './backend-life.js';
+import { serializable } from './serializable.js';
 
 /** The locks as the server has them, whoever holds them: to be looked at, and to be freed by force. */
 export class ServerLocks {
@@ -16,7 +17,7 @@ export class ServerLocks {
   async inspect(key: string): Promise<LockSnapshot | null> {
     for (const canonical of locksMeantBy(this.prefix, key)) {
       const snapshot = await this.life.ask(`look at ${quote(key)}`, () => this.backend.inspect(canonical));
-      if (snapshot) return { ...snapshot, key };
+      if (snapshot) return publicSnapshot(snapshot, key);
     }
     return null;
   }
@@ -29,7 +30,7 @@ export class ServerLocks {
       for (;;) {
         const step = await this.life.ask('list the locks', () => snapshots.next());
         if (step.done) return;
-        if (step.value) yield { ...step.value, key: step.value.key.slice(ours.length) };
+        if (step.value) yield publicSnapshot(step.value, step.value.key.slice(ours.length));
       }
     } finally {
       void snapshots.return().catch(() => undefined);
@@ -96,4 +97,8 @@ async function* sightsOf(
 /** Backends may be anybody's: whatever is wrong with their list is what a step of this one rejects with. */
 async function* relay<T>(list: () => AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
   yield* list();
+}
+
+function publicSnapshot(snapshot: LockSnapshot, key: string): LockSnapshot {
+  return { ...snapshot, key, holders: snapshot.holders.map((holder) => serializable({ ...holder })) };
 }

@@ -3,7 +3,7 @@ import { durationMs, type Duration } from '../seam/duration.js';
 import { systemClock, type Clock } from '../seam/clock.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
 import { checkPrefix } from '../seam/key.js';
-import { defaultTerms, refuseUnknown } from './options.js';
+import { checkReentrant, defaultTerms, refuseUnknown } from './options.js';
 
 /** What a service is set up with; all of it has a default. */
 export interface LockSettings {
@@ -20,6 +20,8 @@ export interface LockSettings {
   readonly wait?: Duration;
   /** Default of the option of the same name: 0. */
   readonly turns?: Duration;
+  /** Default of the option of the same name: true. */
+  readonly reentrant?: boolean | 'serial';
   /** How long one call to the lock server may take before its outcome counts as unknown. Default '1s'. */
   readonly callTimeout?: Duration;
   /** How long to try to reach the server at the start. Default '10s'. */
@@ -36,6 +38,7 @@ export interface ResolvedSettings {
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly turnsMs: number;
+  readonly reentrant?: boolean | 'serial';
   readonly callTimeoutMs: number;
   readonly startTimeoutMs: number;
   readonly shutdownTimeoutMs: number;
@@ -52,6 +55,7 @@ export const SETTING_NAMES: readonly string[] = [
   'startTimeout',
   'shutdownTimeout',
   'clock',
+  'reentrant',
 ];
 const NAMES: ReadonlySet<string> = new Set(SETTING_NAMES);
 const CALL = { minMs: 10, maxMs: 60_000 };
@@ -66,6 +70,7 @@ export function settingsOf(given: LockSettings): ResolvedSettings {
       given.identity ?? `${hostname()}:${process.pid}`.replace(/[^\w.:@-]/g, '-').slice(-64),
     ),
     ...defaultTerms(given.ttl ?? 30_000, given.wait ?? 5_000, given.turns ?? 0),
+    reentrant: checkReentrant(given.reentrant),
     callTimeoutMs: durationMs('callTimeout', given.callTimeout ?? 1_000, CALL),
     startTimeoutMs: durationMs('startTimeout', given.startTimeout ?? 10_000, LIFECYCLE),
     shutdownTimeoutMs: durationMs('shutdownTimeout', given.shutdownTimeout ?? 5_000, LIFECYCLE),

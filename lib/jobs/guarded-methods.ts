@@ -3,6 +3,7 @@ import { scheduleOf, type Schedule } from '../locks/schedule.js';
 import { LockConfigurationError } from '../seam/errors.js';
 import type { Guard, GuardKind } from './guard.js';
 import { isUnsafe } from './made-up-name.js';
+import { returnsObservable } from '../locks/late-observable.js';
 
 /** One guarded method of an application. */
 export interface GuardedMethod {
@@ -64,6 +65,10 @@ function methodsOf(
     // nobody takes the result of a job, Nest awaits that of a handler, and a listener of elections stays as it is
     const isCalledByUsers = !schedule && !isHandlerMethod(method) && !kind.startsWith('on-');
     const value = isCalledByUsers && plainResultOf(type.prototype, property);
+    if (schedule && returnsObservable(method as object, type.prototype, property))
+      warnings.push(
+        `${site} is scheduled and returns an Observable, but the scheduler never subscribes to it. Return lastValueFrom() of it instead.`,
+      );
     if (value) warnings.push(notAwaited(site, value));
     if (subject.split(/[^\w$]+/).includes(type.name) && isUnsafe(type, types))
       warnings.push(madeUp(site, subject, kind));

@@ -3,7 +3,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import type { ElectionListener } from '../leadership/group.js';
 import type { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
-import type { Leadership } from '../leadership/term.js';
+import type { Method } from '../locks/method-wrapper.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { isLockServiceToken, lockServiceToken } from '../locks/lock.tokens.js';
@@ -18,6 +18,7 @@ import { noteJobs } from './known-jobs.js';
 import { NestProviders } from '../locks/nest-providers.js';
 import type { ShardService } from './shard.service.js';
 import { shardServiceToken } from './shard.tokens.js';
+import { invoke } from '../locks/invoke.js';
 
 /** Not what a lock service is called by: those of all names are found by that. */
 export function inventoryToken(name?: string): symbol {
@@ -192,8 +193,6 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   }
 }
 
-type Listener = Readonly<Record<string | symbol, ((leadership: Leadership) => unknown) | undefined>>;
-
 function listenerOf(
   instance: object,
   { kind, property, subject: group }: Guard,
@@ -203,7 +202,18 @@ function listenerOf(
     site,
     group,
     when: kind === 'on-elected' ? 'elected' : 'deposed',
-    call: (leadership) => (instance as Listener)[property]?.(leadership),
+    call: (leadership) =>
+      invoke(
+        {
+          decorator: kind === 'on-elected' ? '@OnElected' : '@OnDeposed',
+          site,
+          lazy: 'consume',
+          until: kind === 'on-elected' ? leadership.signal : undefined,
+        },
+        Reflect.get(instance, property) as Method,
+        instance,
+        [leadership],
+      ),
   };
 }
 

@@ -6,10 +6,11 @@ import { guardsIn, type Guard } from './guard.js';
 import { jobDeskOf } from './job-desk.js';
 import { mayChange } from './made-up-name.js';
 import { tickSettings, type OncePerTickOptions, type TickSettings } from './tick-settings.js';
-import { guardedMethod, refuseLazy } from '../locks/guarded-method.js';
+import { guardedMethod } from '../locks/guarded-method.js';
 import { wrapMethod } from '../locks/method-wrapper.js';
 import { requestLocks, runnerFor } from '../locks/service-property.js';
 import { siteOf } from '../locks/site.js';
+import { invoke } from '../locks/invoke.js';
 
 const DECORATOR = '@OncePerTick()';
 
@@ -66,7 +67,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
         );
       }
       const body = async (): Promise<unknown> =>
-        refuseLazy(DECORATOR, await Reflect.apply(method, self, args), site);
+        invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, args);
       const ofInstance = { ...settings, ...namesIn(self) };
       return jobDeskOf(runner).ticks.run({
         site,

@@ -87,7 +87,8 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     // where nothing fires the method, nobody has joined before the first call
     this.join(sharding);
     const group = this.groupOf(sharding.group);
-    if (grantsAll) await this.start(group);
+    // owning no shards means nothing until the first assignment is complete
+    if (grantsAll || (this.state === 'running' && group.owned.length === 0)) await this.start(group);
     const { owned } = group;
     if (owned.length === 0) return this.skip(call, 'this replica owns no shards');
     const free = owned.filter((shard) => grantsAll || !shard.isOccupied(guard));

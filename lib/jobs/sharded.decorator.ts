@@ -5,10 +5,11 @@ import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { shardServiceToken } from './shard.tokens.js';
-import { guardedMethod, refuseLazy } from '../locks/guarded-method.js';
+import { guardedMethod } from '../locks/guarded-method.js';
 import { wrapMethod } from '../locks/method-wrapper.js';
 import { missing, requestService, serviceOf } from '../locks/service-property.js';
 import { siteOf } from '../locks/site.js';
+import { invoke } from '../locks/invoke.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
 
@@ -57,7 +58,7 @@ export function Sharded(
       const schedule = scheduleOfMethod(wrapper, self, property);
       const scheduled = schedule && { site, self, guard: wrapper, schedule };
       const body = async (shards: readonly Shard[]): Promise<unknown> =>
-        refuseLazy(DECORATOR, await Reflect.apply(method, self, [shards]), site);
+        invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, [shards]);
       return service.run({ site, sharding, guard: wrapper, body, scheduled });
     });
     Object.assign(descriptor, { value: wrapper });

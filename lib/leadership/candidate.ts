@@ -1,4 +1,4 @@
-import { NotLeaderError } from '../seam/errors.js';
+import { LockConfigurationError, NotLeaderError } from '../seam/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
 import { pause, settledWithin } from '../core/bounded.js';
 import { Contest, type ContestHost } from './contest.js';
@@ -21,6 +21,7 @@ export interface Voters {
 }
 
 const LONGEST_BACKOFF_MS = 5_000;
+const FIRST_ELECTION_TIMEOUT_MS = 5_000;
 
 /**
  * Stands for election in one group, again and again, until it is closed: waits for the lock, leads, steps down, gives
@@ -33,6 +34,9 @@ export class Candidate {
   /** Resolves when the present term has been wound up. */
   private stepping: Promise<void> | undefined;
   private readonly retiring = new AbortController();
+  /** Aborts when the first election has a result, or no longer matters. */
+  private readonly decided = new AbortController();
+  private firstWait: Promise<void> | undefined;
   private readonly contest: Contest;
 
   constructor(
@@ -42,13 +46,27 @@ export class Candidate {
     name: string,
     private readonly voters: Voters,
   ) {
-    this.contest = new Contest(group, host, election, name);
+    this.contest = new Contest(group, host, election, name, () => this.decided.abort());
   }
 
   /** The term, while this replica leads. */
   get term(): Term | undefined {
     const { reign } = this;
     return reign?.holds ? reign : undefined;
+  }
+
+  get isStarted(): boolean {
+    return this.campaign !== undefined;
+  }
+
+  /** Whether this instance does not know yet if it is the leader or a follower. */
+  get isUndecided(): boolean {
+    return !this.decided.signal.aborted;
+  }
+
+  /** Waits for the result of the first election. All callers share one timeout, so an outage delays them only once. */
+  firstElection(): Promise<void> {
+    return (this.firstWait ??= pause(this.host.clock, FIRST_ELECTION_TIMEOUT_MS, this.decided.signal));
   }
 
   start(): void {
@@ -72,6 +90,7 @@ export class Candidate {
 
   /** No further elections; a term goes on. */
   retire(): void {
+    this.decided.abort();
     if (this.retiring.signal.aborted) return;
     const { group } = this;
     const message = `This replica stands for election in "${group}" no more: the application is closing.`;
@@ -99,6 +118,8 @@ export class Candidate {
         await pause(clock, this.election.retryMs, signal);
       } catch (error) {
         if (signal.aborted) return;
+        // waiting cannot help
+        if (error instanceof LockConfigurationError) this.decided.abort();
         this.voters.failed(error);
         await pause(clock, this.host.spread(backoffMs), signal);
         backoffMs = Math.max(backoffMs, Math.min(LONGEST_BACKOFF_MS, backoffMs * 2));
@@ -112,6 +133,7 @@ export class Candidate {
       // granted in the very moment of the end: nobody has heard of it
       if (this.retiring.signal.aborted || !term.holds) return;
       this.reign = term;
+      this.decided.abort();
       void term.run(() => this.voters.elected(term));
       await term.over;
       await this.windUp(term);

@@ -9,7 +9,13 @@ import { leaderKey, type Election } from './leadership-settings.js';
 /** What a contest needs of the lock service. */
 export interface ContestHost {
   readonly clock: Clock;
-  contest(key: string, options: LockOptions, identity: string, renewEveryMs: number): Promise<HeldLease>;
+  contest(
+    key: string,
+    options: LockOptions,
+    identity: string,
+    renewEveryMs: number,
+    onQueued?: () => void,
+  ): Promise<HeldLease>;
   inspect(key: string): Promise<LockSnapshot | null>;
   /** Whether it is less to look every so often than to show life in the server's line. */
   isLessToLook(everyMs: number): boolean;
@@ -33,6 +39,7 @@ export class Contest {
     private readonly host: ContestHost,
     private readonly election: Election,
     private readonly name: string,
+    private readonly onQueued?: () => void,
   ) {
     this.key = leaderKey(group);
   }
@@ -56,7 +63,7 @@ export class Contest {
     void this.leaveFullLine(leaving);
     try {
       const options = { ttl: ttlMs, wait: Infinity, signal: either.signal, pattern: this.key };
-      return await this.host.contest(this.key, options, this.name, retryMs);
+      return await this.host.contest(this.key, options, this.name, retryMs, this.onQueued);
     } catch (error) {
       if (error === ENOUGH) return undefined;
       throw error;

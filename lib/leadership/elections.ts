@@ -27,7 +27,7 @@ export class Elections {
     this.host = {
       clock: runner.clock,
       candidateName: this.plan.candidateName,
-      contest: (key, options, identity, renewEveryMs) => runner.contest(key, options, identity, renewEveryMs),
+      contest: (...args) => runner.contest(...args),
       within: (lease, body) => runner.within(lease, body),
       inspect,
       // the signs of life of all groups go together, each look by itself

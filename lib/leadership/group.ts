@@ -7,6 +7,7 @@ import { LeaderWatch, type Leader } from './leader-watch.js';
 import { replicaOf, type Election } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
 import type { LockSnapshot } from '../seam/lock-backend.js';
+import { serializable } from '../core/serializable.js';
 
 /** A method that is told of elections. */
 export interface ElectionListener {
@@ -110,7 +111,7 @@ export class Group implements Voters {
   }
 
   private describe({ term }: Leadership): Leader {
-    return { group: this.name, ...replicaOf(`${this.host.candidateName}~`), term };
+    return serializable({ group: this.name, ...replicaOf(`${this.host.candidateName}~`), term });
   }
 
   /** All side by side; what one of them throws harms neither the others nor the leadership. */

@@ -5,11 +5,12 @@ import { isHandlerMethod } from '../locks/handler-method.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { checkOnFollower, type LeaderCall, type OnFollower } from './leader-runner.js';
 import { methodOf, scheduleOfMethod } from '../locks/schedule.js';
-import { guardedMethod, refuseGenerator } from '../locks/guarded-method.js';
+import { guardedMethod } from '../locks/guarded-method.js';
 import { lateObservable, returnsObservable } from '../locks/late-observable.js';
 import { leadersOf, requestLeaders } from './leader-property.js';
 import { wrapMethod } from '../locks/method-wrapper.js';
 import { siteOf } from '../locks/site.js';
+import { invoke } from '../locks/invoke.js';
 
 const DECORATOR = '@LeaderOnly()';
 
@@ -19,8 +20,8 @@ const OPTIONS: ReadonlySet<string> = new Set(['onFollower', 'locks']);
 export interface LeaderOnlyOptions {
   /**
    * What a call does on a replica that does not lead. `skip`: it resolves with undefined, and nothing has run. `throw`:
-   * it rejects with `NotLeaderError`, which says who leads. Default `skip`; on handlers `throw`. Say `throw` where a queue
-   * hands out jobs, too: a skipped one would count as done.
+   * it rejects with `NotLeaderError`, which says who leads. Default `skip`; on handlers `throw`. Say `throw` under a
+   * third-party queue, where a skipped job would count as done; `@Consumes` returns a skipped message to its queue.
    */
   readonly onFollower?: OnFollower;
   /** The `name` of the lock service whose elections count. Default: the one without a name. */
@@ -64,11 +65,17 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
         site,
         group,
         onFollower: onFollower ?? (isHandler ? 'throw' : 'skip'),
-        body: () => Reflect.apply(method, self, args),
+        body: () =>
+          invoke(
+            { decorator: DECORATOR, site, lazy: observable ? 'subscribe' : 'observe' },
+            method,
+            self,
+            args,
+          ),
       };
       if (observable) return observe(self, locks, call);
       const body = async (): Promise<unknown> => {
-        const result = refuseGenerator(DECORATOR, await call.body(), site);
+        const result = await call.body();
         // nobody knew of it before the call, and its work begins when somebody subscribes
         return isObservable(result) ? observe(self, locks, { ...call, body: () => result }) : result;
       };

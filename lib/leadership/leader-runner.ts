@@ -20,6 +20,8 @@ export interface LeaderCall {
 
 /** Runs what only the leader does as a part of its term, and turns it away elsewhere. */
 export class LeaderRunner {
+  private readonly warned = new Set<string>();
+
   constructor(
     private readonly elections: Elections,
     private readonly guards: GuardRunner,
@@ -55,10 +57,15 @@ export class LeaderRunner {
     );
   }
 
-  /** Where everything is granted, whoever needs a term has one; elsewhere there is none. */
+  /** Where everything is granted, whoever needs a term has one; elsewhere it waits for a pending first election. */
   async grantedTerm(group: string): Promise<Term | undefined> {
     const { elections, guards } = this;
-    if (!guards.grantsAll || !elections.isOpen) return undefined;
+    if (!elections.isOpen) return undefined;
+    if (!guards.grantsAll) {
+      const { candidate } = elections.join(group);
+      if (candidate?.isStarted && candidate.isUndecided) await candidate.firstElection();
+      return candidate?.term;
+    }
     elections.start();
     // who has resigned stands back for some time, which has to pass
     await guards.windDown(async () => void (await elections.join(group).whenElected(elections.over)));
@@ -73,6 +80,14 @@ export class LeaderRunner {
   /** What a call comes to on a replica that does not lead. */
   private async turnAway({ site, group, onFollower }: LeaderCall): Promise<undefined> {
     if (onFollower === 'throw') throw await this.refusal(group);
+    const { candidate } = this.elections.of(group);
+    if (candidate?.isUndecided && !this.warned.has(site)) {
+      this.warned.add(site);
+      const cause = candidate.isStarted
+        ? 'has no result yet. Check the connection to the lock server'
+        : 'starts only at application bootstrap. Use @OnElected for startup work';
+      this.guards.warn(`${site} was skipped: the first election of "${group}" ${cause}.`);
+    }
     return this.guards.skip(site, `leader:${group}`, 'this replica does not lead');
   }
 }

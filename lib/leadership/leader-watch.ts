@@ -4,6 +4,7 @@ import type { Clock, Timer } from '../seam/clock.js';
 import type { LeaderInfo } from '../seam/errors.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
 import { leaderKey, replicaOf } from './leadership-settings.js';
+import { serializable } from '../core/serializable.js';
 
 /** Who leads a group. */
 export interface Leader extends LeaderInfo {
@@ -81,7 +82,9 @@ export class LeaderWatch {
       const snapshot = await this.inspect(leaderKey(this.group));
       // one with a state leads no more: its key is kept closed for a while
       const holder = snapshot?.holders.find(({ state }) => state === undefined);
-      const leader = holder ? { group: this.group, ...replicaOf(holder.owner), term: holder.fence } : null;
+      const leader = holder
+        ? serializable({ group: this.group, ...replicaOf(holder.owner), term: holder.fence })
+        : null;
       if (happened === this.happened) this.note(leader);
       return leader;
     } finally {

@@ -1,7 +1,7 @@
 import { from, isObservable, Observable } from 'rxjs';
 import { EitherSignal } from '../core/abort.js';
 import type { BackendLife } from '../core/backend-life.js';
-import { leaveWorkOut } from '../core/context.js';
+import { currentScope, leaveWorkOut } from '../core/context.js';
 import type { LockEvent } from '../core/events.js';
 import { HeldLease, type Lease } from '../core/holding/lease.js';
 import type { GuardOptions, LockOptions, Terms } from '../core/options.js';
@@ -19,6 +19,7 @@ import type { GuardedCall } from './guarded-call.js';
 import { pass, type Reading } from './pass.js';
 import { whileRead } from './returned-stream.js';
 import type { ScheduledCall } from './schedule.js';
+import { findRequestScope } from '../core/request-scope.js';
 
 /** What a runner needs of its lock service, which keeps most of it from everybody else. */
 export interface GuardHost {
@@ -89,7 +90,7 @@ export class GuardRunner {
 
   async run(call: GuardedCall): Promise<unknown> {
     const { host } = this;
-    const terms = host.terms(call.options);
+    const terms = { ...host.terms(call.options), site: call.site };
     const reply = await host.request(call.keys(), terms);
     const lease = reply.take();
     if (lease instanceof HeldLease) {
@@ -154,7 +155,18 @@ export class GuardRunner {
       const body = async (lease: Lease): Promise<void> => {
         if (subscriber.closed) return;
         const reading: Reading = (last) => whileRead(last, this.clock, lease, call.options.onLost);
-        await relay(await call.body(lease), worksOn, reading);
+        const running = new Set<Promise<unknown>>();
+        const scope = currentScope();
+        if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
+        try {
+          await relay(await call.body(lease), worksOn, reading);
+          if (running.size > 0) subscriber.complete();
+        } catch (error) {
+          if (running.size === 0) throw error;
+          subscriber.error(error);
+        }
+        // An inner interceptor has answered early. The response goes out, and the handler keeps the lock.
+        if (running.size > 0) await Promise.allSettled(running);
       };
       const whenBusy = async (error: LockTimeoutError): Promise<void> => {
         // undefined as well: Nest takes a result without any value for a failure
@@ -178,9 +190,12 @@ export class GuardRunner {
     options: LockOptions,
     identity: string = this.identity,
     renewEveryMs: number = Infinity,
+    onQueued?: () => void,
   ): Promise<HeldLease> {
     const terms = this.host.terms({ ...options, reentrant: false });
-    return leaseOf(await this.host.request(key, { ...terms, identity, renewEveryMs, lasting: true }));
+    return leaseOf(
+      await this.host.request(key, { ...terms, identity, renewEveryMs, onQueued, lasting: true }),
+    );
   }
 
   /** Runs the body in the scope of a lease, which goes on after it. */
@@ -191,6 +206,7 @@ export class GuardRunner {
   /** Tells that something did not run, and why. */
   skip(site: string, key: string, why: string): undefined {
     if (this.work.closing.aborted) leaveWorkOut();
+    findRequestScope()?.onSkip?.(site, why);
     this.work.leftOut(site, why);
     this.host.events.alert({ type: 'skipped', key, site, why });
     return undefined;
@@ -209,8 +225,11 @@ export class GuardRunner {
   /** Runs a guarded call that gives up waiting also when that aborts. */
   private async runUntil(end: AbortSignal, call: GuardedCall): Promise<unknown> {
     const { options } = call;
-    if (!options.signal) return this.run({ ...call, options: { ...options, signal: end } });
-    const either = new EitherSignal([options.signal, end]);
+    if (!options.signal && !call.disconnected)
+      return this.run({ ...call, options: { ...options, signal: end } });
+    const either = new EitherSignal(
+      [options.signal, call.disconnected, end].filter((signal) => signal !== undefined),
+    );
     try {
       return await this.run({ ...call, options: { ...options, signal: either.signal } });
     } finally {

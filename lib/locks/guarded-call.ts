@@ -52,6 +52,10 @@ export interface GuardedCall {
   readonly whenBusy: (error: LockTimeoutError) => unknown;
   /** Whether that answer is nothing at all, so that only an event tells of the refusal. */
   readonly skips: boolean;
+  /** The handler behind an interceptor. The lock is held until its Promise has settled. */
+  readonly handler?: unknown;
+  /** Ends the wait for the lock when the client disconnects. */
+  readonly disconnected?: AbortSignal | undefined;
 }
 
 interface SplitOptions {

@@ -16,6 +16,7 @@ import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from '
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from './lock.tokens.js';
 import { runnerOf } from './runner-of.js';
+import { disconnectSignal } from './client-disconnect.js';
 
 /** How the key of a request is made: a template over the request, several, or a function of the context. */
 export type RequestKey = string | readonly string[] | ((context: ExecutionContext) => Keys);
@@ -24,8 +25,8 @@ export type RequestKey = string | readonly string[] | ((context: ExecutionContex
  * Holds a lock while a handler runs, for keys that come from the request and are no arguments of the handler.
  * It works on HTTP, RPC and WebSocket handlers, after the guards and before the pipes, until the handler's
  * result is complete. Whoever unsubscribes (a time-out, the end of an SSE connection) leaves the line, or ends the
- * handler's Observable with its lock; a Promise cannot be ended, so its lock is held until it settles. That takes
- * interceptors which cut a handler short to be outside of this one, before it in the list.
+ * handler's Observable with its lock; a Promise cannot be ended, so its lock is held until it settles. A request
+ * whose HTTP client disconnects leaves the wait queue, and its handler does not run.
  *
  * In a template, `<params.id>`, `<query.name>`, `<body.order.id>`, `<headers.name>` are of the HTTP request;
  * `<data.id>` is of a message, and `<user.id>` whatever a guard has put on the request (or the client). The values become
@@ -59,6 +60,8 @@ export abstract class LockInterceptor implements NestInterceptor {
           keys: () => make(context),
           options: lock,
           atMostMs,
+          handler: context.getHandler(),
+          disconnected: disconnectSignal(context),
           body: () => next.handle(),
           whenBusy: (error) => answerBusy(onBusy, error, context.getArgs()),
         };
@@ -91,7 +94,7 @@ function requestKeys(key: RequestKey, site: string): (context: ExecutionContext)
 const SSE = '__sse__';
 
 /** Whether the handler stops when nobody listens: an Observable does, the work behind a Promise goes on. */
-function isStream(context: ExecutionContext): boolean {
+export function isStream(context: ExecutionContext): boolean {
   const handler = context.getHandler();
   const prototype = context.getClass().prototype as object;
   return (

@@ -4,13 +4,14 @@ import type { GuardOptions } from '../core/options.js';
 import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from './guarded-call.js';
 import { hasClaimedRuns, recordGuard } from './guard-record.js';
 import { runOrHandOver } from './handover.js';
-import { guardedMethod, refuseGenerator } from './guarded-method.js';
+import { guardedMethod } from './guarded-method.js';
 import { lateObservable, returnsObservable } from './late-observable.js';
 import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from './method-wrapper.js';
 import { scheduleOfMethod, type ScheduledCall } from './schedule.js';
 import { requestLocks, runnerFor } from './service-property.js';
 import { siteOf } from './site.js';
+import { invoke } from './invoke.js';
 
 const DECORATOR = "@Locked('key')";
 
@@ -38,7 +39,7 @@ type KeyedDecorator<A extends readonly unknown[], T extends object> = {
 /**
  * Runs a method while holding a lock, on one replica at a time. On any method of a provider, controller,
  * gateway or message handler; above or below its other decorators, but above one that opens a transaction: the
- * lock has to outlast the commit.
+ * lock has to outlast the commit. If an interceptor or a caller opens the transaction, set `holdUntil: 'request'`.
  *
  * The method returns a Promise from then on. One that is declared to return an Observable still does: each
  * subscription takes the lock, and gives it back at completion, error or unsubscription. A returned stream keeps it until
@@ -84,14 +85,15 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       const isClaimed =
         schedule !== undefined && [self, target].some((owner) => hasClaimedRuns(owner, property));
       const busy = onBusy ?? (schedule && !isClaimed ? 'skip' : 'throw');
-      const body = (): unknown => Reflect.apply(method, self, args);
+      const body = (): unknown =>
+        invoke({ decorator: DECORATOR, site, lazy: observable ? 'subscribe' : 'hold' }, method, self, args);
       const call: GuardedCall = {
         site,
         skips: busy === 'skip',
         keys: () => keysOf(make, args, self, site),
         options: schedule && lock.wait === undefined ? waitOfJob(lock, isClaimed) : lock,
         atMostMs,
-        body: observable ? body : async () => refuseGenerator(DECORATOR, await body(), site),
+        body,
         whenBusy: (error) => answerBusy(busy, error, args),
       };
       if (observable) return defer(() => runnerFor(self, locks, site).observe(call));

@@ -1,6 +1,8 @@
 import { LockConfigurationError, show } from '../seam/errors.js';
 import type { NestProviders } from './nest-providers.js';
 import { siteOf } from './site.js';
+import { RequestScope } from '../core/request-scope.js';
+import { invoke } from './invoke.js';
 
 /** Where a decorator of a feature has marked a method. */
 export interface MarkedSite<T> {
@@ -11,10 +13,12 @@ export interface MarkedSite<T> {
 
 /** A method of a provider that a decorator of a feature has marked. */
 export interface MarkedMethod<T> extends MarkedSite<T> {
-  readonly call: (...args: unknown[]) => unknown;
+  /** Runs the method to completion in a request scope. Resolves with the reason if one of its guards skipped it. */
+  readonly call: (...args: unknown[]) => Promise<string | undefined>;
 }
 
 interface Mark<T> {
+  readonly decorator: string;
   readonly property: string | symbol;
   readonly note: T;
 }
@@ -39,7 +43,7 @@ export function markMethod<T>(
         `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on a method of a provider's instances.`,
       );
     }
-    const marks = [...marksOf<T>(feature, target), { property, note: note(site) }];
+    const marks = [...marksOf<T>(feature, target), { decorator, property, note: note(site) }];
     Reflect.defineMetadata(feature, marks, target);
   };
 }
@@ -53,10 +57,19 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
     seen.add(instance);
     const found = new Set<string | symbol>();
     for (let level: object | null = prototype; level && level !== Object.prototype;) {
-      for (const { property, note } of marksOf<T>(feature, level)) {
+      for (const { decorator, property, note } of marksOf<T>(feature, level)) {
         if (found.has(property)) continue;
-        const call = (...args: unknown[]): unknown =>
-          Reflect.apply(Reflect.get(instance, property) as () => unknown, instance, args);
+        const site = siteOf(level, property);
+        const call = async (...args: unknown[]): Promise<string | undefined> => {
+          let skipped: string | undefined;
+          const scope = new RequestScope();
+          scope.onSkip = (skippedSite, why) => {
+            if (skippedSite === site) skipped = why;
+          };
+          const method = Reflect.get(instance, property) as () => unknown;
+          await scope.run(() => invoke({ decorator, site, lazy: 'consume' }, method, instance, args));
+          return skipped;
+        };
         yield { site: siteOf(prototype, property), note, call };
       }
       for (const property of Reflect.ownKeys(level)) found.add(property);
@@ -70,10 +83,11 @@ export function fleetingMethods<T>(feature: symbol, providers: NestProviders): r
   const found = new Map<string, MarkedSite<T>>();
   for (const { prototype, isStatic } of providers) {
     if (!prototype || isStatic) continue;
-    for (const { property, note } of marksOf<T>(feature, prototype)) {
-      const site = siteOf(prototype, property);
-      found.set(site, { site, note });
-    }
+    for (let level: object | null = prototype; level; level = Reflect.getPrototypeOf(level))
+      for (const { property, note } of marksOf<T>(feature, level)) {
+        const site = siteOf(prototype, property);
+        found.set(site, { site, note });
+      }
   }
   return [...found.values()];
 }

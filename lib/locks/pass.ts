@@ -1,4 +1,5 @@
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
+import { currentScope, runAsSubscriber } from '../core/context.js';
 
 /** Resolves when the last value has been read, where that takes longer than to hand it out. */
 export type Reading = (last: unknown) => Promise<void> | undefined;
@@ -16,6 +17,8 @@ export function pass(
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const ended = new Subject<void>();
+    // only a source that runs under a lock has `reading`
+    const scope = reading && currentScope();
     let isKept = keeps;
     let last: unknown;
     const end = (): void => {
@@ -27,14 +30,14 @@ export function pass(
       next: (value) => {
         isKept = false;
         last = value;
-        subscriber.next(value);
+        runAsSubscriber(scope, () => subscriber.next(value));
         end();
       },
       error: reject,
       complete: () => {
         const read = reading?.(last);
         // whoever is to read it waits for the end
-        if (read) subscriber.complete();
+        if (read) runAsSubscriber(scope, () => subscriber.complete());
         resolve(read);
       },
     });

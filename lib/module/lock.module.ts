@@ -13,7 +13,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/index.js';
 import type { LockBackend } from '../seam/lock-backend.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { flag, refuseUnknown } from '../core/options.js';
 import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
 import { withdrawRequests } from '../locks/service-property.js';
 import { DrainModule } from './drain.module.js';
@@ -32,6 +32,8 @@ export interface LockModuleOptions extends LockSettings {
   readonly leadership?: LeadershipSettings;
   /** Whether the runs of guarded jobs are recorded, where the backend can keep that. Default true. */
   readonly records?: boolean;
+  /** Whether a global interceptor makes each request a boundary for `holdUntil: 'request'`. Default true. */
+  readonly requestScope?: boolean;
   /**
    * Of the application, for people who look which replica has which: 1 to 50 characters. Default: what npm says when it has
    * started the process, from package.json.
@@ -86,6 +88,7 @@ const SETTINGS: ReadonlySet<string> = new Set([
   'leadership',
   'records',
   'version',
+  'requestScope',
 ]);
 const ROOT_SETTINGS: ReadonlySet<string> = new Set([...SETTINGS, 'name', 'global']);
 
@@ -112,6 +115,10 @@ class OptionsSource implements PartSettings {
 
   get records(): boolean | undefined {
     return this.given?.records;
+  }
+
+  get requestScope(): boolean | undefined {
+    return this.given?.requestScope;
   }
 
   get version(): string | undefined {
@@ -256,7 +263,8 @@ function checkOptions(options: LockModuleOptions): void {
     );
   }
   refuseUnknown('setting', options, SETTINGS);
-  const { backend, leadership, records, version, ...settings } = options;
+  const { backend, leadership, records, version, requestScope, ...settings } = options;
+  flag('requestScope', requestScope, true);
   if (records !== undefined && typeof records !== 'boolean')
     throw new LockConfigurationError(`records is ${show(records)}; give true or false.`);
   const isVersion = typeof version === 'string' && version.length > 0 && version.length <= LONGEST_VERSION;
@@ -283,6 +291,7 @@ function makeService(options: LockModuleOptions, name: string | undefined): Lock
     leadership: _leadership,
     records: _records,
     version: _version,
+    requestScope: _requestScope,
     ...settings
   } = options;
   return new LockService(backend, settings, name);

@@ -1,5 +1,5 @@
 import type { InjectionToken, Provider } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
+import { ApplicationConfig, ModulesContainer } from '@nestjs/core';
 import { aliasesOf } from '../locks/class-tokens.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LeaderService } from '../leadership/leader.service.js';
@@ -12,6 +12,7 @@ import { jobServiceToken } from '../jobs/job.tokens.js';
 import { NestProviders } from '../locks/nest-providers.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
+import { prepareHandlers } from '../locks/request-scope.interceptor.js';
 
 /** What stands beside a lock service in its module, and is known outside of it. */
 export interface LockParts {
@@ -23,6 +24,7 @@ export interface LockParts {
 export interface PartSettings {
   readonly leadership: LeadershipSettings | undefined;
   readonly records?: boolean | undefined;
+  readonly requestScope?: boolean | undefined;
   readonly version?: string | undefined;
 }
 
@@ -37,6 +39,19 @@ export function lockParts(name: string | undefined, source: InjectionToken<PartS
   const inventory = inventoryToken(name);
   const jobs = jobServiceToken(name);
   const providers: Provider[] = [
+    {
+      provide: Symbol.for('nestjs-interlock.handlers'),
+      // the lock service is injected because creating it resolves the settings
+      inject: [ApplicationConfig, ModulesContainer, source, locks],
+      useFactory: (
+        config: ApplicationConfig,
+        modules: ModulesContainer,
+        { requestScope = true }: PartSettings,
+      ) => {
+        prepareHandlers(config, new NestProviders(modules), requestScope);
+        return true;
+      },
+    },
     {
       provide: leaders,
       inject: [locks, source],

@@ -1,5 +1,5 @@
 import type { GuardRunner } from '../locks/guard-runner.js';
-import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
+import { fleetingMethods, markedMethods, type MarkedMethod } from '../locks/marked-method.js';
 import type { NestProviders } from '../locks/nest-providers.js';
 import { pause } from '../core/bounded.js';
 import type { Duration } from '../seam/duration.js';
@@ -39,6 +39,12 @@ export class Consumers {
       if (method.note.locks !== this.name) continue;
       for (let nth = 0; nth < method.note.concurrency; nth++) void this.consume(method);
     }
+    for (const { site, note } of fleetingMethods<Consumer>(CONSUMERS, this.providers)) {
+      if (note.locks !== this.name) continue;
+      this.runner.warn(
+        `${site} receives no messages because its provider is request-scoped or transient. Put @Consumes on a singleton provider.`,
+      );
+    }
   }
 
   /** One message after another, until the application closes. */
@@ -65,6 +71,7 @@ export class Consumers {
   /** Resolves when the method has; the end of the application waits until the server knows of it too. */
   private async handle({ site, call }: MarkedMethod<Consumer>, message: Message): Promise<void> {
     const { work } = this.runner;
+    let isSkipped = false;
     let finish = (): void => undefined;
     const worked = new Promise<void>((resolve) => {
       finish = resolve;
@@ -72,7 +79,8 @@ export class Consumers {
     void work.run(async () => {
       let ended: Promise<boolean> | undefined;
       try {
-        await call(message);
+        isSkipped = (await call(message)) !== undefined;
+        if (isSkipped && !message.ended) message.handBack();
         if (!message.ended) ended = message.ack();
       } catch (error) {
         this.tell(site, message, error);
@@ -83,6 +91,8 @@ export class Consumers {
       await ended?.catch((error: unknown) => this.tell(site, message, error));
     });
     await worked;
+    // lets an instance that can run the handler receive the message
+    if (isSkipped) await pause(this.runner.clock, this.runner.spread(PAUSE_MS), work.closing);
   }
 
   /** Twice as long each time, and another one for each message. */

@@ -219,7 +219,7 @@ describe('a handle', () => {
       new LockConfigurationError('renew is "no"; give true or false.'),
     );
     await expect(locks.adopt(lease.handle(), { ttl: '1m' } as never)).rejects.toThrow(
-      new LockConfigurationError('There is no option "ttl" of adopt; there are renew.'),
+      new LockConfigurationError('There is no option "ttl" of adopt; there are renew, once.'),
     );
     await lease.release();
   });

@@ -8,7 +8,7 @@ import { faulty } from '../../lib/testing/faulty-backend.js';
 import { changed, setUp } from '../support/rig.js';
 
 const THERE_ARE =
-  'there are ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost.';
+  'there are ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, holdUntil.';
 
 const WRONG_OPTIONS: [unknown, string][] = [
   [{ ttl: -1 }, 'ttl is -1; it must be between 20 ms and 86400000 ms.'],
@@ -41,7 +41,7 @@ const WRONG_OPTIONS: [unknown, string][] = [
   [{ permits: 3, mode: 'shared' }, `mode ('shared') and permits (3) exclude each other; give one of them.`],
   [{ renew: 'yes' }, 'renew is "yes"; give true or false.'],
   [{ renew: 0 }, 'renew is 0; give true or false.'],
-  [{ reentrant: null }, 'reentrant is null; give true or false.'],
+  [{ reentrant: null }, "reentrant is null; give true or false, or 'serial'."],
   [{ minHold: -1 }, 'minHold is -1; it must be between 0 ms and 86400000 ms.'],
   [{ minHold: Infinity }, 'minHold is Infinity; use an integer number of milliseconds.'],
   [
@@ -64,7 +64,7 @@ const WRONG_OPTIONS: [unknown, string][] = [
 ];
 
 const SETTINGS_ARE =
-  'there are prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock.';
+  'there are prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant.';
 
 const WRONG_SETTINGS: [unknown, string][] = [
   [{ ttl: 5 }, 'ttl is 5; it must be between 20 ms and 86400000 ms.'],

@@ -48,7 +48,7 @@ describe('waiting', () => {
     await rig.clock.advance(2_100);
     expect(refused.error).toMatchObject({
       message: expect.stringMatching(
-        /^Could not lock "k" within 2000 ms: it is held by web-1 \(lease: \d+ ms more, unless renewed\)\. Give more time with wait, or catch this error \(@Locked does it with onBusy\)\.$/,
+        /^Could not lock "k" within 2000 ms: it is held by web-1 \(lease: \d+ ms more, unless renewed\)\. The holder is another call in this process\./,
       ),
       key: 'k',
       waitedMs: 2_000,

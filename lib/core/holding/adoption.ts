@@ -1,5 +1,11 @@
 import type { LockBackend, RenewOutcome } from '../../seam/lock-backend.js';
-import { LockConfigurationError, LockLostError, LockUnavailableError, quote } from '../../seam/errors.js';
+import {
+  LockConfigurationError,
+  LockLostError,
+  LockTimeoutError,
+  LockUnavailableError,
+  quote,
+} from '../../seam/errors.js';
 import { canonicalKey } from '../../seam/key.js';
 import type { BackendLife } from '../backend-life.js';
 import type { Terms } from '../options.js';
@@ -7,7 +13,10 @@ import type { ResolvedSettings } from '../settings.js';
 import type { Acquirer } from '../waiting/acquirer.js';
 import { unpackHandle, type HandlePart } from './handle.js';
 import { answersOf } from './keeper.js';
-import type { HeldLease } from './lease.js';
+import { HeldLease } from './lease.js';
+import { createHash } from 'node:crypto';
+import { onceAborted } from '../abort.js';
+import { errorOf } from '../refusal.js';
 
 /** Goes on with leases that somebody else began, by their handles. */
 export class Adoption {
@@ -17,6 +26,51 @@ export class Adoption {
     private readonly life: BackendLife,
     private readonly acquirer: Acquirer,
   ) {}
+
+  /**
+   * Picks one adopter with a second lock, named after the grant. The marker is held as long as the lease and lingers for
+   * one more TTL, so it also outlasts a release that the server never received.
+   */
+  async adoptOnce(handle: string, terms: Terms): Promise<HeldLease> {
+    const parts = unpackHandle(handle);
+    assertSamePrefix(parts, this.settings.prefix);
+    await this.life.start();
+    const ttlMs = Math.max(terms.ttlMs, ...parts.map(({ grant }) => grant.claim.ttlMs));
+    const marker = await this.acquireMarker(parts[0], { ...terms, ttlMs });
+    try {
+      const lease = await this.adopt(handle, terms);
+      const end = (): void => {
+        for (const hold of marker.holdsByKey.values()) hold.lingerAtLeast(ttlMs);
+        void marker[Symbol.asyncDispose]();
+      };
+      lease.endWith([marker]);
+      lease.onEnd(end);
+      onceAborted(lease.signal, end);
+      return lease;
+    } catch (error) {
+      await marker[Symbol.asyncDispose]();
+      throw error;
+    }
+  }
+
+  private async acquireMarker({ name: key, grant }: HandlePart, terms: Terms): Promise<HeldLease> {
+    const name = `adopted:${createHash('sha256').update(`${grant.claim.owner} ${grant.fence}`).digest('hex').slice(0, 32)}`;
+    const reply = await this.acquirer.obtain([{ name, key: canonicalKey(this.settings.prefix, name) }], {
+      ...terms,
+      waitMs: 0,
+      turnsMs: 0,
+      renew: true,
+      lasting: true,
+      pattern: 'adopted',
+    });
+    const result = reply.take();
+    if (result instanceof HeldLease) return result;
+    if (result.verdict.kind !== 'busy' || result.verdict.unsent) throw errorOf(result);
+    throw new LockTimeoutError(
+      `Could not adopt ${quote(key)}: another caller has already adopted this handle. Treat this delivery as a duplicate.`,
+      { key, waitedMs: 0, holder: result.verdict.busy.holder },
+    );
+  }
 
   async adopt(handle: string, terms: Terms): Promise<HeldLease> {
     const { clock, prefix } = this.settings;

@@ -18,6 +18,7 @@ import { HeldLease, type LeaseHost } from './lease.js';
 import { Releaser } from './releaser.js';
 import { Succession } from './succession.js';
 import { Turns, turnsOf } from './turns.js';
+import { retainedHold } from '../request-scope.js';
 
 /** The locks that one service holds: kept alive, shared, given back, and cleaned up after. */
 export class HeldLocks implements LeaseHost {
@@ -90,7 +91,9 @@ export class HeldLocks implements LeaseHost {
 
   /** A share of the lock that the scope around the caller holds; undefined when it holds none on this key. */
   share(key: string, terms: Terms): Hold | undefined {
-    const hold = holdInScope(this.service, key);
+    const enclosing = holdInScope(this.service, key);
+    if (terms.lasting || (enclosing && !terms.reentrant)) return undefined;
+    const hold = enclosing ?? retainedHold(this.service, key);
     if (!hold) return undefined;
     if (hold.state === 'held' && hold.expired) this.overdue(hold);
     if (hold.loss) throw hold.loss;

@@ -119,6 +119,7 @@ export class HeldLease implements Lease {
   readonly key: string;
   private released: Promise<boolean> | undefined;
   private joined: JoinedSignal | undefined;
+  private endListeners: (() => void)[] | undefined;
   private limit: AbortSignal | undefined;
   /** Those around it whose end is that of this work as well. */
   private around = NO_LEASES;
@@ -199,7 +200,7 @@ export class HeldLease implements Lease {
   release(): Promise<boolean> {
     if (this.released) return this.released;
     this.joined?.end();
-    return (this.released = this.host.releaseAll(this.holds));
+    return this.markEnded(this.host.releaseAll(this.holds));
   }
 
   handle(): string {
@@ -273,11 +274,29 @@ export class HeldLease implements Lease {
     for (const hold of this.holds) hold.handedOver = true;
   }
 
+  /** @internal Another lease on the same locks, which are released when both have ended. */
+  share(): HeldLease {
+    for (const hold of this.holds) hold.shares++;
+    return new HeldLease(this.host, this.holds);
+  }
+
+  /** @internal Calls the listener once this lease has been released or disposed of. */
+  onEnd(listener: () => void): void {
+    if (this.released) listener();
+    else (this.endListeners ??= []).push(listener);
+  }
+
+  private markEnded(released: Promise<boolean>): Promise<boolean> {
+    this.released = released;
+    this.endListeners?.splice(0).forEach((listener) => listener());
+    return released;
+  }
+
   /** At the end of its scope: gives the locks back, unless somebody else goes on with them. */
   private end(): Promise<boolean> {
     if (this.released || !this.holds.every(({ handedOver }) => handedOver)) return this.release();
     this.joined?.end();
-    return (this.released = Promise.resolve(this.host.leaveAll(this.holds)));
+    return this.markEnded(Promise.resolve(this.host.leaveAll(this.holds)));
   }
 
   private noticeOverdue(): void {

@@ -63,7 +63,8 @@ export class Acquirer {
       claimOf: (key, terms, queue, sinceMs) =>
         claimOf(key, this.owners.next(terms.identity), terms, queue, sinceMs),
       abandon: (name, claim) => cleanups.owe(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
-      waits: ({ name: key, mode, pattern }) => {
+      waits: ({ name: key, mode, pattern, terms }) => {
+        terms.onQueued?.();
         if (events.observed) events.emit({ type: 'waiting', key, mode, pattern });
       },
       decided: (entrant, verdict) => this.decide(entrant, verdict),
@@ -172,7 +173,7 @@ export class Acquirer {
    * @throws LockLostError, LockError when the hold around the caller cannot be shared
    */
   private take({ key, name }: NamedKey, terms: Terms, nowMs: number, asker: Asker): void {
-    const shared = terms.reentrant ? this.held.share(key, terms) : undefined;
+    const shared = this.held.share(key, terms);
     if (shared) return asker.onResult(shared, terms);
     const { sinceMs = nowMs } = asker;
     const obstacle = this.obstacle(terms);
@@ -212,7 +213,9 @@ export class Acquirer {
   async refuse(holds: readonly Hold[], refusal: Refusal, terms: Terms): Promise<Refusal> {
     await this.rollBack(holds);
     if (this.events.observed) this.events.emit(eventOf(refusal, terms));
-    return refusal;
+    const { verdict } = refusal;
+    const heldLocally = verdict.kind === 'busy' && this.owners.isOwn(verdict.busy.holder);
+    return heldLocally ? { ...refusal, heldLocally } : refusal;
   }
 
   private async rollBack(holds: readonly Hold[]): Promise<void> {

@@ -2,7 +2,7 @@ import type { LockBackend } from '../../seam/lock-backend.js';
 import { LockConfigurationError, LockError } from '../../seam/errors.js';
 import { KeyNames, type Keys, type NamedKey } from '../../seam/key.js';
 import { EitherSignal, unlessAborted } from '../abort.js';
-import { limitedLeases } from '../context.js';
+import { currentScope, limitedLeases } from '../context.js';
 import { HeldLease } from '../holding/lease.js';
 import type { Terms } from '../options.js';
 import { outcomeOf } from '../outcome.js';
@@ -10,6 +10,8 @@ import { replyOf, type Refusal, type Reply } from '../refusal.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { LockTracer } from '../tracer.js';
 import type { Acquirer } from './acquirer.js';
+import { findRequestScope } from '../request-scope.js';
+import type { NestedEntries } from './nested-entries.js';
 
 type Wanted = readonly [NamedKey, ...NamedKey[]];
 
@@ -24,6 +26,7 @@ export class Admission {
     private readonly settings: ResolvedSettings,
     private readonly acquirer: Acquirer,
     private readonly start: () => Promise<void>,
+    private readonly nested: NestedEntries,
   ) {
     this.keyNames = new KeyNames(settings.prefix);
   }
@@ -64,8 +67,13 @@ export class Admission {
   }
 
   private obtainUntraced(wanted: Wanted, terms: Terms): Promise<Reply> {
-    if (this.acquirer.isOpen && !terms.signal?.aborted) return this.acquirer.obtain(wanted, terms);
+    if (this.acquirer.isOpen && !terms.signal?.aborted) return this.dispatch(wanted, terms);
     return this.obtainWhenStarted(wanted, terms);
+  }
+
+  private dispatch(wanted: Wanted, terms: Terms): Promise<Reply> {
+    const isNested = terms.holdUntil === 'request' || (currentScope() ?? findRequestScope()) !== undefined;
+    return (isNested ? this.nested : this.acquirer).obtain(wanted, terms);
   }
 
   /** What the start takes is part of the wait. */
@@ -88,7 +96,7 @@ export class Admission {
     if (outcome === undefined) return refuse({ kind: 'aborted', reason: signal?.reason as unknown });
     if (outcome.ok) {
       const leftMs = waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - clock.now());
-      return this.acquirer.obtain(wanted, { ...terms, waitMs: leftMs });
+      return this.dispatch(wanted, { ...terms, waitMs: leftMs });
     }
     const isExplained = outcome.error instanceof LockError;
     const error = isExplained

@@ -1,0 +1,13 @@
+import { Readable } from 'node:stream';
+import { isObservable, type Observable } from 'rxjs';
+
+/** Whether a result is an Observable that needs a subscriber. A connectable one, as from `ClientProxy.emit()`, does not. */
+export function needsSubscriber(result: unknown): result is Observable<unknown> {
+  return isObservable(result) && typeof Reflect.get(result, 'connect') !== 'function';
+}
+
+/** Whether a result is a stream that still has to be read. A duplex connection does not count. */
+export function needsReader(result: unknown): result is Readable {
+  if (!(result instanceof Readable) || !result.readable) return false;
+  return !('writable' in result) || '_transform' in result;
+}

@@ -1,0 +1,82 @@
+import type { AsyncLocalStorage } from 'node:async_hooks';
+import type { Hold } from './holding/hold.js';
+import type { HeldLease } from './holding/lease.js';
+import { requestStorage } from './scope-storage.js';
+
+const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;
+
+/** The boundary of `holdUntil: 'request'`: one request, one message or one call of `scope()`. */
+export class RequestScope {
+  /** Notified when a guard skips a method inside this scope. */
+  onSkip: ((site: string, why: string) => void) | undefined;
+  private pending = 1;
+  private readonly retained: HeldLease[] = [];
+  private holds: Map<object, Map<string, Hold>> | undefined;
+
+  constructor(readonly outer?: RequestScope) {}
+
+  get isOpen(): boolean {
+    return this.pending > 0;
+  }
+
+  get holdsLocks(): boolean {
+    return this.retained.length > 0;
+  }
+
+  /** Runs the body in this scope and leaves the scope open. */
+  enter<T>(body: () => T): T {
+    return storage.run(this, body);
+  }
+
+  /** Runs the body in this scope and then ends the scope. */
+  async run<T>(body: () => Promise<T> | T): Promise<T> {
+    try {
+      return await this.enter(body);
+    } finally {
+      await this.end();
+    }
+  }
+
+  /** Keeps the scope open until the work has settled. */
+  extendUntil(work: Promise<unknown>): void {
+    this.pending++;
+    const end = (): Promise<void> => this.end();
+    void work.then(end, end);
+  }
+
+  /** Keeps the locks of a lease after the lease itself has ended. */
+  retain(service: object, lease: HeldLease): void {
+    const holds = this.holds?.get(service) ?? new Map<string, Hold>();
+    const added = [...lease.holdsByKey].filter(([key, hold]) => holds.get(key) !== hold);
+    if (added.length === 0) return;
+    for (const [key, hold] of added) holds.set(key, hold);
+    (this.holds ??= new Map()).set(service, holds);
+    this.retained.push(lease.share());
+  }
+
+  holdsOf(service: object): ReadonlyMap<string, Hold> | undefined {
+    return this.holds?.get(service);
+  }
+
+  /** Releases the retained locks unless work is still pending. Never rejects. */
+  async end(): Promise<void> {
+    if (--this.pending > 0) return;
+    await Promise.all(this.retained.splice(0).map((lease) => lease[Symbol.asyncDispose]()));
+  }
+}
+
+/** The innermost open request scope around the caller that satisfies the predicate. */
+export function findRequestScope(matches?: (scope: RequestScope) => boolean): RequestScope | undefined {
+  for (let scope = storage.getStore(); scope; scope = scope.outer)
+    if (scope.isOpen && (!matches || matches(scope))) return scope;
+  return undefined;
+}
+
+/** The hold on that key that a request scope around the caller retains. */
+export function retainedHold(service: object, key: string): Hold | undefined {
+  for (let scope = storage.getStore(); scope; scope = scope.outer) {
+    const hold = scope.isOpen ? scope.holdsOf(service)?.get(key) : undefined;
+    if (hold && hold.state !== 'released') return hold;
+  }
+  return undefined;
+}

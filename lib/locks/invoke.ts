@@ -1,0 +1,50 @@
+import { finished } from 'node:stream/promises';
+import { Logger } from '@nestjs/common';
+import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';
+import { needsReader, needsSubscriber } from '../core/lazy-result.js';
+import { refuseGenerator, refuseLazy } from './guarded-method.js';
+import type { Method } from './method-wrapper.js';
+
+/** Describes how a decorator treats a result whose work starts only when it is consumed. */
+export interface Invocation {
+  readonly decorator: string;
+  readonly site: string;
+  /**
+   * `subscribe`: the guard subscribes to the declared Observable synchronously. `hold`: the guard covers Observables and
+   * streams. `observe`: it covers Observables only. `reject`: it covers neither. `consume`: there is no caller, so the
+   * result is consumed here.
+   */
+  readonly lazy: 'subscribe' | 'hold' | 'observe' | 'reject' | 'consume';
+  /** Unsubscribes from a consumed Observable. */
+  readonly until?: AbortSignal | undefined;
+}
+
+const warned = new WeakSet<Method>();
+
+/** Calls a user's method for a decorator. Lazy work either runs under the decorator's guarantee or is reported. */
+export function invoke(how: Invocation, method: Method, self: object, args: readonly unknown[]): unknown {
+  const call = (): unknown => Reflect.apply(method, self, args);
+  return how.lazy === 'subscribe' ? call() : settle(how, method, call);
+}
+
+async function settle(
+  { decorator, site, lazy, until }: Invocation,
+  method: Method,
+  call: () => unknown,
+): Promise<unknown> {
+  const result = (lazy === 'reject' ? refuseLazy : refuseGenerator)(decorator, await call(), site);
+  if (lazy === 'consume') {
+    if (needsSubscriber(result)) {
+      if (until?.aborted) return undefined;
+      const end = until ? fromEvent(until, 'abort') : NEVER;
+      return lastValueFrom(result.pipe(takeUntil(end)), { defaultValue: undefined });
+    }
+    if (needsReader(result)) return finished(result.resume(), { writable: false });
+  } else if (lazy !== 'hold' && needsReader(result) && !warned.has(method)) {
+    warned.add(method);
+    new Logger('LockService').warn(
+      `${site} returned a stream, which is read outside the guarantee of ${decorator.replace(/\(.*/, '')}. Await pipeline() inside the method.`,
+    );
+  }
+  return result;
+}
