@@ -53,7 +53,7 @@ describe('a replica that fires no jobs', () => {
   it('[54] takes part from the first call by hand on', async () => {
     const { app, clock } = await apps.start({ providers: [Jobs] });
     expect(() => app.get(ShardService).owned('outbox')).toThrow(/^Nothing has joined the shards "outbox"/);
-    expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual([undefined, undefined]);
+    expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual(['refreshed', 4]);
     await clock.advance(2_000);
     expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual(['refreshed', 4]);
   });

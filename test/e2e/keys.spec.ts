@@ -502,7 +502,7 @@ describe('the definition of a class is refused', () => {
     [
       'a',
       { wiat: 1 },
-      'The lock on Seats.sell is set up wrongly: There is no option "wiat"; there are ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, onBusy, atMost, locks.',
+      'The lock on Seats.sell is set up wrongly: There is no option "wiat"; there are ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, holdUntil, onBusy, atMost, locks.',
     ],
     [
       'a',

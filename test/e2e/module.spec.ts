@@ -84,7 +84,7 @@ describe('forRoot', () => {
     [
       'an unknown setting',
       { tll: '5s' },
-      'There is no setting "tll"; there are backend, prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, leadership, records, version, name, global.',
+      'There is no setting "tll"; there are backend, prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, leadership, records, version, requestScope, name, global.',
     ],
     [
       'a prefix with a colon',
