@@ -9,6 +9,8 @@ import type { Letter } from './letter.js';
 import { ON_SIGNAL, type OnSignalNote } from './on-signal.decorator.js';
 import { valuesIn } from './signal-name.js';
 import { signalOf } from './wait.js';
+import { settledWithin } from '../core/bounded.js';
+import { onceAborted } from '../core/abort.js';
 
 /** A remembered signal comes once more when the server had forgotten that this method waits. */
 const MOST_HEARD = 1_000;
@@ -26,7 +28,8 @@ export class SignalMethods {
     private readonly guards: GuardRunner,
   ) {}
 
-  start(): void {
+  /** Resolves when the server knows the subscriptions, so that a signal sent right after bootstrap is received. */
+  async start(): Promise<void> {
     const methods = [...markedMethods<OnSignalNote>(ON_SIGNAL, this.providers)];
     this.listeners = methods
       .filter(({ note }) => note.locks === this.locks)
@@ -38,15 +41,26 @@ export class SignalMethods {
         `${site} hears no signals: Nest makes its class anew for each request, or wherever it is injected. Put @OnSignal on a provider of the default scope.`,
       );
     }
+    if (this.listeners.length === 0) return;
+    // shutdown would not wait for a handler that starts after draining has begun
+    onceAborted(this.guards.work.closing, () => this.stop());
+    const { clock, callTimeoutMs } = this.guards.server.settings;
+    await settledWithin(clock, callTimeoutMs, Promise.all(this.listeners.map(({ attempted }) => attempted)));
   }
 
   stop(): void {
     for (const listener of this.listeners) this.exchange.leave(listener);
+    this.listeners = [];
   }
 }
 
 class SignalMethod implements Waiting {
   readonly lasts = true;
+  private markAttempted: () => void = () => undefined;
+  /** Resolves after the first attempt to subscribe, successful or not. */
+  readonly attempted = new Promise<void>((resolve) => {
+    this.markAttempted = resolve;
+  });
   private readonly heard = new Set<string>();
 
   constructor(
@@ -67,11 +81,16 @@ class SignalMethod implements Waiting {
     return true;
   }
 
-  looked(): void {}
+  looked(): void {
+    this.markAttempted();
+  }
 
-  unanswered(): void {}
+  unanswered(): void {
+    this.markAttempted();
+  }
 
   fail(error: Error): void {
+    this.markAttempted();
     this.guards.warn(`${this.method.site} may have missed signals: ${error.message}`, error);
   }
 

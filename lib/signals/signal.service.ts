@@ -147,8 +147,8 @@ export class SignalService
     if (RUNNER in this.locks) await this.exchange.open();
   }
 
-  onApplicationBootstrap(): void {
-    this.methods?.start();
+  async onApplicationBootstrap(): Promise<void> {
+    await this.methods?.start();
   }
 
   /** Stops delivering signals to `@OnSignal` methods. Running handlers may finish. */
