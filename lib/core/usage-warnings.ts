@@ -16,11 +16,13 @@ export class UsageWarnings {
 }
 
 /** The stack frame that called the lock service. Slow: call it only to report a problem. */
-export function callSite(): string {
-  const { stackTraceLimit } = Error;
-  Reflect.set(Error, 'stackTraceLimit', 30);
-  const frames = String(new Error('call site').stack).split('\n');
-  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
-  const index = frames.findIndex((frame) => /\.(?:using|acquire|tryAcquire) /.test(frame));
-  return (index < 0 ? undefined : frames[index + 1]?.trim()) ?? 'unknown call site';
+export function callSite(service: object): string {
+  for (const name of ['using', 'acquire', 'tryAcquire']) {
+    const trace = new Error('call site');
+    // keeps only the callers of that method, and no frames if it is not on the stack
+    Error.captureStackTrace(trace, Reflect.get(service, name) as () => unknown);
+    const frame = trace.stack?.split('\n')[1]?.trim();
+    if (frame) return frame;
+  }
+  return 'unknown call site';
 }

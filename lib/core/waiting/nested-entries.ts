@@ -113,7 +113,7 @@ export class NestedEntries {
     return this.acquirer.refuse([], { name, waitedMs, verdict, heldLocally: true }, terms);
   }
 
-  private warnOfOverlap(name: string, { site = callSite() }: Terms): void {
+  private warnOfOverlap(name: string, { site = callSite(this.service) }: Terms): void {
     this.warnings.once(
       `overlap ${site}`,
       `Two reentrant calls are inside the exclusive lock ${quote(name)} at the same time (${site}). Set reentrant: 'serial' on them or on LockModule to run them one at a time.`,
