@@ -11,13 +11,13 @@ import type { MemoryLink } from '../../seam/server-link.js';
 /** How many other keys each claim looks at, so that what expired unseen does not stay for ever. */
 const SWEPT_BY_CLAIM = 2;
 
-/** Who is told about what happens in a server. */
+/** Receives notifications from a server. */
 export interface MemoryClient {
   doubt(owner: string): void;
   report(error: Error): void;
 }
 
-/** What came of a claim: the lease, or what is in the way and, in the line, the place. */
+/** Result of a claim: the lease, or the current holder and, if queued, the queue entry. */
 export type Answer = Holder | { readonly busy: Busy; readonly waiter?: Waiter };
 
 /**
@@ -88,7 +88,7 @@ export class MemoryServer {
   }
 
   /**
-   * A sign of life; true when the claim should ask again.
+   * Records a waiter heartbeat. Returns true if the claim should be retried.
    *
    * @internal
    */

@@ -11,7 +11,7 @@ import { NodeRedisNodes } from './node-redis/node-redis-nodes.js';
 import { NodeRedisPrimary } from './node-redis/node-redis-primary.js';
 import { isRedisClient, type RedisClient, type RedisNode } from './redis-client.js';
 
-/** A client of the application's own, of either package. */
+/** A user-supplied ioredis or node-redis client. */
 export type GivenClient = RedisClient | NodeRedisClient;
 
 export function isGivenClient(target: unknown): target is GivenClient {

@@ -84,7 +84,7 @@ export interface RedisOptions extends RedisLockSettings {
   readonly host?: string;
   /** Default 6379. */
   readonly port?: number;
-  /** A Unix socket, in place of host and port. */
+  /** Unix socket path, instead of host and port. */
   readonly path?: string;
   /** ACL user name. Default: the server's default user. */
   readonly username?: string;
