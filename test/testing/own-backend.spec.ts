@@ -21,7 +21,7 @@ interface Row {
   readonly untilMs: number;
 }
 
-/** Stands for the server: one row a key, the fence of each key, the owners who gave up, and its clock. */
+/** Simulated server: one row and one fencing token per key, tombstones of abandoned claims, and a clock. */
 class Table {
   readonly rows = new Map<string, Row>();
   readonly fences = new Map<string, bigint>();
@@ -29,14 +29,14 @@ class Table {
 
   constructor(readonly now: () => number) {}
 
-  /** The row of a key, unless it has expired. */
+  /** Returns the row of a key, unless it has expired. */
   read(key: string): Row | undefined {
     const row = this.rows.get(key);
     return row && row.untilMs > this.now() ? row : undefined;
   }
 }
 
-/** The plainest backend that keeps the contract: exclusive locks, no line, no wake-up. */
+/** Minimal conforming backend: exclusive locks, with no wait queue or wake-up notifications. */
 class TableBackend implements LockBackend {
   readonly traits: BackendTraits = {
     name: 'table',
@@ -72,7 +72,7 @@ class TableBackend implements LockBackend {
 
   async abandon(claim: Claim): Promise<void> {
     this.running();
-    // a server forgets these after a minute
+    // a real server would expire this tombstone after a minute
     this.table.abandoned.add(`${claim.key} ${claim.owner}`);
     if (this.held(claim)) this.table.rows.delete(claim.key);
   }
