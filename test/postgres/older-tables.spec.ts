@@ -69,7 +69,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     await read();
     const { message, certainty } = await failureOf(trial.connect());
     expect(message).toMatch(
-      /cannot be used: its tables must be altered for this release, but somebody uses "public"."interlock_holder" for long/,
+      /cannot be used: its tables must be altered for this release, but "public"."interlock_holder" is locked by a long transaction/,
     );
     expect(certainty).toBe('unknown');
     await reader.query('ROLLBACK');

@@ -94,7 +94,7 @@ BEGIN
       EXIT;
     EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
       IF v_try = ${TRIES} AND v_needed THEN
-        RAISE lock_not_available USING MESSAGE = format('somebody uses %s for long, and this could not be done: %s', v_due.relation, v_due.sql);
+        RAISE lock_not_available USING MESSAGE = format('%s is locked by a long transaction, so this statement could not run: %s', v_due.relation, v_due.sql);
       END IF;
       PERFORM pg_sleep(${PAUSE_MS / 1_000});
     END;
