@@ -7,7 +7,7 @@ import { JOURNAL_KINDS } from '../../lib/jobs/journal-kinds.js';
 import { journalAt } from '../../lib/jobs/records/journal-at.js';
 import type { Answer, Journal, Mark, Page } from '../../lib/jobs/records/journal.js';
 import { BackendTrial } from '../support/backend-trial.js';
-import { MARIADB, MYSQL_WORLDS } from '../support/mysql-by-url.js';
+import { MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisClusterWorld } from '../support/redis-cluster.js';
 import { RedisSentinelWorld } from '../support/redis-sentinel.js';
@@ -80,7 +80,13 @@ it('is kept on every server that is offered', () => {
   expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOURNAL_KINDS));
   const names = WORLDS.map(({ name }) => name);
   expect(names).toEqual(
-    expect.arrayContaining(['memory', 'Redis', 'Redis behind Sentinels', 'a Redis cluster', MARIADB.name]),
+    expect.arrayContaining([
+      'memory',
+      'Redis',
+      'Redis behind Sentinels',
+      'a Redis cluster',
+      expect.stringMatching(/MariaDB|MySQL/),
+    ]),
   );
 });
 

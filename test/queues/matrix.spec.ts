@@ -18,7 +18,7 @@ it('the contract of queues is run on all kinds of Redis', () => {
     'a Redis server, by a client of node-redis',
   ]);
   const code = readFileSync(join(import.meta.dirname, 'redis.spec.ts'), 'utf8');
-  expect(code).toMatch(/^describe\.each\(REDIS_WORLDS\)\('/m);
+  expect(code).toMatch(/^describe\.each\(variants\(REDIS_WORLDS\)\)\('/m);
 });
 
 it('the contract of queues is run on MariaDB, and on MySQL where there is one', () => {
