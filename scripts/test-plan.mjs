@@ -28,7 +28,10 @@ const isExhaustive = matcher(
   'test/conformance/{latches,signals,node}-redis-{cluster,sentinel}',
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
+  'test/console/page/for-everybody',
   'test/redis/{failover-*,node-redis-cluster}',
+  // many rounds of faults that the fault matrix injects once
+  'test/{leadership/processes,redlock/any-order,redlock/fences,sql/history}',
   // scale and duration
   'test/{console/load,core/soak,redis/scale,redis/line-cost,sql/many-holders,postgres/open-snapshot}',
   // tests of the test tools and benchmarks
@@ -39,7 +42,10 @@ const isExhaustive = matcher(
 );
 
 /** The selection that CI repeats with Nest 11 and the older Redis drivers. */
-const isInNest11Ci = matcher('test/e2e/!(closed-client|flood|telemetry-servers)', 'test/conformance/redis');
+const isInNest11Ci = matcher(
+  'test/e2e/!(closed-client|flood|guarantee-matrix|telemetry-servers)',
+  'test/conformance/redis',
+);
 
 const needsTwoWorkers = matcher('test/{bench,sample,faults/simulator}/*');
 const needsBothCores = matcher(

@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { compile } from '../../scripts/ts-hooks.mjs';
@@ -6,6 +6,7 @@ import { patched } from '../faults/patching-hooks.mjs';
 import type { Patch } from '../faults/patching.js';
 
 const root = join(import.meta.dirname, '../..');
+const COMPANION_PACKAGES = 'test/companions/node_modules';
 
 /**
  * The library as JavaScript, for processes that are started again and again: to compile it each time, and to have each file
@@ -32,6 +33,8 @@ export class CompiledLibrary implements AsyncDisposable {
     const files = await readdir(join(root, 'lib'), { recursive: true, encoding: 'utf8' });
     const sources = files.filter((file) => /(?<!\.spec)\.ts$/.test(file)).map((file) => join('lib', file));
     await library.compileAll([...sources.map((file) => file.replace(/\.ts$/, '')), ...programs]);
+    if (programs.some((program) => program.startsWith('test/companions/')))
+      await symlink(join(root, COMPANION_PACKAGES), join(library.folder, COMPANION_PACKAGES));
     return library;
   }
 
