@@ -7,7 +7,7 @@ export class Answer<T extends object> {
 
   take(): T {
     const { result } = this;
-    if (!result) throw new Error('This answer was taken before.');
+    if (!result) throw new Error('This result was already consumed.');
     this.result = undefined;
     return result;
   }

@@ -9,13 +9,13 @@ import type { ResolvedSettings } from './settings.js';
 const FIRST_PAUSE_MS = 100;
 const LONGEST_PAUSE_MS = 1_000;
 
-/** What has to be done when a backend begins and ends to serve. */
+/** Callbacks for backend startup and shutdown. */
 export interface BackendLifeHost extends Pick<BackendContext, 'doubt' | 'report'> {
-  /** It serves from here on. */
+  /** Called when the backend is ready. */
   opened(): void;
-  /** Ends whatever uses it; bounded, and never rejects. */
+  /** Stops everything that uses the backend. Bounded; never rejects. */
   close(): Promise<void>;
-  /** It is stopped. */
+  /** Called after the backend has stopped. */
   closed(): void;
 }
 
@@ -32,15 +32,15 @@ class Contact implements BackendContext {
   readonly report = (error: Error): void => this.host?.report(error);
 }
 
-/** Starts a backend once, for whoever needs it first, and stops it once; one that comes up too late is not left open. */
+/** Starts a backend on first use and stops it once. A start that completes too late is stopped again. */
 export class BackendLife {
   private starting: Promise<void> | undefined;
   private stopping: Promise<void> | undefined;
   private running = false;
-  /** Starts that came up too late, while another one was on its way or had made it; each is owed a stop. */
+  /** Late starts that overlapped another start. Each needs a matching stop. */
   private surplus = 0;
   private readonly contact: Contact;
-  /** Rejects at the stop: whoever waits for the start waits no longer. */
+  /** Rejects on stop, which ends any wait for startup. */
   private readonly ended: Promise<never>;
   private end!: () => void;
 
@@ -56,7 +56,7 @@ export class BackendLife {
     this.ended.catch(() => undefined);
   }
 
-  /** Why nothing can be asked of it; undefined while it runs. */
+  /** The reason the backend cannot serve requests; undefined while it runs. */
   get obstacle(): string | undefined {
     if (this.stopping) return 'The lock service is shut down.';
     return this.running ? undefined : 'The lock service has not started.';
@@ -72,9 +72,9 @@ export class BackendLife {
   }
 
   /**
-   * One call to the backend that changes no lease of ours.
+   * Makes one backend call that changes no local lease.
    *
-   * @throws LockUnavailableError that says what could not be done, as in "look at it"
+   * @throws LockUnavailableError naming the failed operation, `what`
    */
   async ask<T>(what: string, call: () => Promise<T>): Promise<T> {
     await this.start();
@@ -106,7 +106,7 @@ export class BackendLife {
     throw new LockUnavailableError(message, { cause });
   }
 
-  /** A server that is not there yet may be starting at this moment, as in a deployment of everything. */
+  /** Retries the connection, because the server may be starting as part of the same deployment. */
   private async reach(untilMs: number): Promise<void> {
     const { backend, contact } = this;
     const { clock } = this.settings;
@@ -142,6 +142,6 @@ export class BackendLife {
 
 function shutDown(): LockUnavailableError {
   return new LockUnavailableError(
-    'The lock service is shut down; let the work end before the application closes.',
+    'The lock service is shut down; finish the work before the application closes.',
   );
 }

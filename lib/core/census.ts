@@ -1,14 +1,14 @@
 import type { LockMode } from '../seam/lock-backend.js';
 
-/** How many locks of one mode and pattern this process holds, and how many of its callers wait for such. */
+/** Counts of this process's held locks and waiters for one mode and pattern. */
 export interface Census {
-  /** How they are held, or are to be. */
+  /** The held or requested mode. */
   readonly mode: LockMode;
-  /** What their keys have in common; undefined for those without one. */
+  /** The key pattern, if any. */
   readonly pattern: string | undefined;
-  /** Locks that this process holds; one that several leases share by re-entry counts once. */
+  /** Locks that this process holds. Reentrant leases of one lock count once. */
   readonly held: number;
-  /** Callers of this process that wait. */
+  /** Waiters in this process. */
   readonly waiting: number;
 }
 

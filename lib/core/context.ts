@@ -70,8 +70,8 @@ export function isInScopeOf(lease: Lease): boolean {
 }
 
 /**
- * The lease of the innermost `using`, `@Locked` or lock interceptor around the caller; undefined outside of
- * them, and after they have ended.
+ * Returns the lease of the innermost enclosing `using`, `@Locked` or lock interceptor; undefined outside them
+ * and after they have ended.
  */
 export function currentLease(): Lease | undefined {
   return currentScope()?.lease;

@@ -6,16 +6,13 @@ import type { LossReason } from '../seam/errors.js';
 import { safeStream } from './safe-stream.js';
 import { outsideOfScopes } from './scope-storage.js';
 
-/** What an event is about. */
+/** The lock that an event refers to. */
 export interface LockSubject {
-  /** That of the caller, without the prefix. */
+  /** The caller's key, without the prefix. */
   readonly key: string;
-  /** How it is held, or was to be. */
+  /** The held or requested mode. */
   readonly mode: LockMode;
-  /**
-   * What the keys of the call have in common: the template of `@Locked`, or the option `pattern`. Unlike keys, there
-   * are few of them, so they can be labels of metrics.
-   */
+  /** The `@Locked` template or the `pattern` option. Its low cardinality makes it suitable as a metric label. */
   readonly pattern: string | undefined;
 }
 
@@ -23,76 +20,76 @@ interface Granted extends LockSubject {
   readonly fence: bigint;
 }
 
-/** What happens to the locks of one service. */
+/** An event of one lock service. */
 export type LockEvent =
-  /** The server said that the caller has to wait; of those who wait in one process, each tells when it is at the head. */
+  /** The server queued the caller. Emitted for each waiter when it is first in the local wait queue. */
   | ({ readonly type: 'waiting' } & LockSubject)
   | ({ readonly type: 'acquired'; readonly waitedMs: number } & Granted)
-  /** Somebody who holds it asked for it once more. */
+  /** A holder acquired the lock again (reentrancy). */
   | ({ readonly type: 'reentered' } & Granted)
-  /** It was not free within the wait; `unsent`: nobody knows, because its turn to be asked for did not come. */
+  /** The wait timed out. `unsent`: the request was still queued locally, so the key's state is unknown. */
   | ({
       readonly type: 'busy';
       readonly waitedMs: number;
       readonly holder?: string;
       readonly unsent?: boolean;
     } & LockSubject)
-  /** The server refused (`denied`), or its answer did not come (`unknown`). */
+  /** The server rejected the request (`denied`) or did not respond (`unknown`). */
   | ({
       readonly type: 'unavailable';
       readonly waitedMs: number;
       readonly certainty: Certainty;
       readonly error: Error;
     } & LockSubject)
-  /** Its signal, what it was a part of, or the end of the service ended the wait. */
+  /** The wait was aborted by its signal, an enclosing scope or shutdown. */
   | ({ readonly type: 'aborted'; readonly waitedMs: number } & LockSubject)
   | {
       readonly type: 'skipped';
       readonly key: string;
-      /** What did not run: `Jobs.nightly`. */
+      /** The skipped method, such as `Jobs.nightly`. */
       readonly site: string;
       readonly why: string;
     }
-  /** A lease was renewed so much too late because the event loop was blocked, or starved. */
+  /** A renewal was `lagMs` late because the event loop was blocked or starved. */
   | ({ readonly type: 'renewed-late'; readonly lagMs: number; readonly ttlMs: number } & Granted)
-  /** It has been held for many times its ttl; told once. */
+  /** The lock has been held for many times its TTL. Emitted once. */
   | ({ readonly type: 'held-long'; readonly heldMs: number; readonly ttlMs: number } & Granted)
   | ({
       readonly type: 'lost';
       readonly reason: LossReason;
       readonly heldMs: number;
-      /** How long the event loop stood still, when that is why no renewal was confirmed. */
+      /** How long the event loop was blocked, if that caused the loss. */
       readonly blockedMs?: number;
     } & Granted)
   | ({
       readonly type: 'released';
       readonly heldMs: number;
-      /** False when the server did not know it as ours any more; undefined when it did not say. */
+      /** False if the server no longer had this owner as a holder; undefined if it did not confirm. */
       readonly wasHeld: boolean | undefined;
     } & Granted)
   | { readonly type: 'release-failed'; readonly key: string; readonly error: Error }
-  /** So many callers of this process wait for one key; told at each doubling. */
+  /** Contention: many local callers are waiting for one key. Emitted each time the count doubles. */
   | { readonly type: 'crowded'; readonly key: string; readonly waiting: number }
   /**
-   * So many steps wait in this process to be sent to a server that takes `room` of them at a time; told at each doubling.
-   * Renewals do not wait.
+   * Requests are queued locally for a server that accepts `room` at a time. Emitted each time the count
+   * doubles. Renewals bypass the queue.
    */
   | { readonly type: 'congested'; readonly waiting: number; readonly room: number }
-  /** Something may be left on the server; it is tried until it is gone, and each failure is told. */
+  /** A cleanup is pending: an entry may remain on the server. Emitted for each failed attempt to remove it. */
   | { readonly type: 'cleanup-owed'; readonly key: string; readonly error: Error }
   | { readonly type: 'cleanup-paid'; readonly key: string }
-  /** The ttl did it. */
+  /** The entry expired before the cleanup succeeded. */
   | { readonly type: 'cleanup-expired'; readonly key: string }
-  /** The service was closed before these were done: their ttl will do it. */
+  /** The service shut down with cleanups pending. Their entries will expire. */
   | { readonly type: 'cleanups-left'; readonly count: number }
-  /** This replica leads the group from here on. */
+  /** This replica became the group's leader. */
   | { readonly type: 'elected'; readonly group: string; readonly term: bigint }
   | { readonly type: 'deposed'; readonly group: string; readonly term: bigint }
-  /** A job came to nothing, after its last attempt; told once, by one replica. */
+  /** A job failed its last attempt. Emitted once, by one replica. */
   | {
       readonly type: 'job-failed';
       readonly job: string;
-      /** Its id in the record. */
+      /** The run's ID in the job records. */
       readonly run: string;
       /** `failed`, `timed-out`, `died`, or `missed` when it was due and no replica ran it. */
       readonly outcome: string;
@@ -101,31 +98,31 @@ export type LockEvent =
       /** Why it ran: `cron`, `manual`, `retry`, `misfire` or `after`. */
       readonly cause: string;
     }
-  /** Somebody stepped in by the console. */
+  /** An admin action was performed in the console. */
   | {
       readonly type: 'steered';
       readonly by: string;
-      /** As in `release-lock`. */
+      /** For example `release-lock`. */
       readonly action: string;
       /** The key, group, job, run or queue. */
       readonly subject: string;
       readonly done: boolean;
-      /** What became of it, in a sentence. */
+      /** A description of the result. */
       readonly says: string;
     }
-  /** A server behind the locks: found by a health check, or because something went wrong. */
+  /** A lock server is down, as detected by a health check or after an error. */
   | { readonly type: 'node-down'; readonly node: string; readonly role: string; readonly error: string }
   | { readonly type: 'node-up'; readonly node: string; readonly role: string }
-  /** Something that no caller hears of. */
+  /** A background error that reaches no caller. */
   | { readonly type: 'backend-error'; readonly error: Error };
 
-/** What is published on the diagnostics channel `nestjs-interlock`. */
+/** A message on the `nestjs-interlock` diagnostics channel. */
 export interface LockMessage {
-  /** What happened. */
+  /** The event. */
   readonly event: LockEvent;
-  /** Whose event it is. */
+  /** The service that emitted the event. */
   readonly locks: {
-    /** Of the service; undefined for the one without a name. */
+    /** The service's name; undefined for the default service. */
     readonly name: string | undefined;
     readonly prefix: string;
     readonly identity: string;
@@ -135,23 +132,23 @@ export interface LockMessage {
 
 const DIAGNOSTICS = channel('nestjs-interlock');
 
-/** Whoever keeps the log. None of these may throw. */
+/** Logs events. No method may throw. */
 export interface EventLog {
-  /** What somebody should hear of though nobody listens. */
+  /** Logs an event that matters even without subscribers. */
   write(event: LockEvent): void;
-  /** All servers are up, after something went wrong. */
+  /** Called when all servers have recovered. */
   allWell(): void;
   /** Reports unsafe usage. */
   warn?(message: string): void;
   listenerThrew(error: unknown): void;
-  /** Nothing more comes. */
+  /** Called after the last event. */
   close(): void;
 }
 
-/** The events of one service. Whoever listens cannot harm it. */
+/** The event stream of one service, isolated from subscriber errors. */
 export class LockEvents {
   log: EventLog | undefined;
-  /** Whoever looks after the servers; never throws. */
+  /** The server health monitor. Never throws. */
   watch: { notice(event: LockEvent): void } | undefined;
   origin: LockMessage['locks'] | undefined;
   private readonly subject = new Subject<LockEvent>();
@@ -159,17 +156,17 @@ export class LockEvents {
     this.log?.listenerThrew(error),
   );
 
-  /** False while nobody listens, so that nothing has to be made up for nobody. */
+  /** False without subscribers, so that callers can skip building events. */
   get observed(): boolean {
     return this.subject.observed || DIAGNOSTICS.hasSubscribers;
   }
 
-  /** At once: whoever heard of it later would see a world that has moved on. */
+  /** Emits synchronously, so that subscribers see the state that the event describes. */
   emit(event: LockEvent): void {
     outsideOfScopes(() => this.tell(event));
   }
 
-  /** Like `emit`, for what somebody should hear of though nobody listens. */
+  /** Like `emit`, but also logs the event. */
   alert(event: LockEvent): void {
     this.log?.write(event);
     this.watch?.notice(event);

@@ -1,17 +1,17 @@
 import { LockConfigurationError, LockError, show, quote } from '../seam/errors.js';
 
-/** A write came with a fence that is older than one already seen: its holder lost the lock. */
+/** A write carried a fencing token older than one already seen: its holder has lost the lock. */
 export class StaleFenceError extends LockError {
   static override readonly kind = 'StaleFenceError';
   static override readonly defaultCode: string = 'STALE_FENCE';
-  /** That of the write. */
+  /** The write's fencing token. */
   readonly fence: bigint;
-  /** The newest that was seen for the key. */
+  /** The highest token seen for the key. */
   readonly newestFence: bigint;
 
   constructor(key: string, fence: bigint, newestFence: bigint) {
     super(
-      `The write under ${quote(key)} carries fence ${fence}, but fence ${newestFence} was seen already: its holder has lost the lock. Drop the write.`,
+      `The write under ${quote(key)} has fencing token ${fence}, but token ${newestFence} was already seen: its holder has lost the lock. Discard the write.`,
       { key },
     );
     this.fence = fence;
@@ -20,9 +20,9 @@ export class StaleFenceError extends LockError {
 }
 
 /**
- * Refuses writes of holders who have lost their lock and do not know it yet. It belongs where the writes are
- * carried out, in front of the resource, and remembers one number a key; a database does the same with a
- * column: `UPDATE … SET fence = :fence WHERE id = :id AND fence <= :fence`.
+ * Rejects writes from stale lock holders. Place it in front of the resource, where writes are executed. It
+ * stores one fencing token per key. In a database, use a column instead: `UPDATE … SET fence = :fence WHERE
+ * id = :id AND fence <= :fence`.
  *
  * Source: M. Kleppmann, "How to do distributed locking", 2016.
  */
@@ -30,14 +30,15 @@ export class FenceGuard {
   private readonly newest = new Map<string, bigint>();
 
   /**
-   * True, and remembered, unless a newer fence was seen for this key; an equal one is the same holder's.
+   * Records the token and returns true, unless a higher one was seen for this key. An equal token belongs to
+   * the same holder.
    *
-   * @throws LockConfigurationError when the fence is no bigint
+   * @throws LockConfigurationError if `fence` is not a bigint
    */
   accepts(key: string, fence: bigint): boolean {
     if (typeof fence !== 'bigint') {
       throw new LockConfigurationError(
-        `The fence of a write under ${quote(key)} is ${show(fence)}; give the lease's fence, a bigint: BigInt(text) reads one that came as text.`,
+        `The fence of a write under ${quote(key)} is ${show(fence)}; expected lease.fence, a bigint. Convert a string with BigInt().`,
       );
     }
     const newest = this.newest.get(key);
@@ -47,8 +48,8 @@ export class FenceGuard {
   }
 
   /**
-   * @throws StaleFenceError when a newer fence was seen for this key
-   * @throws LockConfigurationError when the fence is no bigint
+   * @throws StaleFenceError if a higher fencing token was seen for this key
+   * @throws LockConfigurationError if `fence` is not a bigint
    */
   check(key: string, fence: bigint): void {
     if (!this.accepts(key, fence)) throw new StaleFenceError(key, fence, this.newest.get(key) ?? fence);

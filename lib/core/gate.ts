@@ -23,9 +23,9 @@ export interface Errand {
   giveUpIfOver?(): void;
 }
 
-/** How far the line before a gate has come for one who waits in it. */
+/** The progress of a request in the local request queue. */
 export interface Progress {
-  /** Of those who were ahead, how many had their turn. */
+  /** How many of the requests ahead of it have started. */
   readonly begun: number;
   readonly ahead: number;
 }
@@ -161,7 +161,7 @@ export class Gate {
   private expire(nowMs: number): void {
     const { limitMs } = this;
     if (nowMs - this.answeredAtMs >= limitMs)
-      this.refuse(nowMs - limitMs, `the lock server has done nothing for anybody for ${limitMs} ms`);
+      this.refuse(nowMs - limitMs, `the lock server has completed no request for ${limitMs} ms`);
     let nextMs = Infinity;
     for (const { first } of [this.endings, this.beginnings])
       if (first) nextMs = Math.min(nextMs, Math.max(first.sinceMs, this.answeredAtMs) + limitMs);

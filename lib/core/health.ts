@@ -5,32 +5,27 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { refuseUnknown } from './options.js';
 import { outcomeOf } from './outcome.js';
 
-/** How locks are asked for their health. */
+/** Health check options. */
 export interface HealthOptions {
-  /** After that the answer is `down`. 10 ms to 1 minute; default '800ms', below the 1 s that most probes wait. */
+  /** Reports `down` after this time. 10 ms to 1 minute; default '800ms', below the usual 1 s probe timeout. */
   readonly timeout?: Duration;
-  /**
-   * An answer younger than that is given again, so that probes are no load: at most one question to the servers in
-   * that time, however many ask. Default '1s'.
-   */
+  /** How long a result is cached. The servers are queried at most once in this time. Default '1s'. */
   readonly maxAge?: Duration;
-  /** `ping` (default): each server is asked how it is. `lock`: and a lock is taken and given back. */
+  /** `ping` (default) queries each server's status. `lock` also acquires and releases a lock. */
   readonly probe?: 'ping' | 'lock';
 }
 
 /** The state of the locks of one service. */
 export interface LockHealth {
-  /**
-   * `up`: all is well. `degraded`: locks work, but a server is missing. `down`: they do not, or nobody can tell.
-   */
+  /** `up`: healthy. `degraded`: locks work, but a server is down. `down`: locks fail or the state is unknown. */
   readonly status: 'up' | 'degraded' | 'down';
   /** The name of the backend. */
   readonly backend: string;
-  /** Each server behind it. */
+  /** The status of each server. */
   readonly nodes: readonly NodeHealth[];
-  /** How long it took to find out, in milliseconds. */
+  /** Duration of the check in milliseconds. */
   readonly latencyMs: number;
-  /** A sentence that says what is wrong; absent when it is up. */
+  /** A description of the problem; absent when the status is `up`. */
   readonly error?: string;
 }
 
@@ -108,9 +103,10 @@ export class Health {
       probe === 'lock' ? outcomeOf(clock, timeoutMs, () => this.host.tryLock()) : undefined,
     ]);
     const latencyMs = clock.now() - askedAtMs;
-    if (!seen.ok) return this.down(sentence(`Could not ask the servers: ${seen.error.message}`), latencyMs);
+    if (!seen.ok) return this.down(sentence(`Could not query the servers: ${seen.error.message}`), latencyMs);
     const nodes = seen.value;
-    if (!isList(nodes)) return this.down(`The backend says ${show(nodes)} of its servers.`, latencyMs);
+    if (!isList(nodes))
+      return this.down(`The backend reported ${show(nodes)} as its server list.`, latencyMs);
     this.host.seen(nodes);
     if (locked && !locked.ok) return this.down(sentence(locked.error.message), latencyMs, nodes);
     return { backend: backend.traits.name, nodes, latencyMs, ...verdictOn(nodes) };
@@ -125,7 +121,7 @@ function termsOf(options: HealthOptions): Terms {
   refuseUnknown('option of health', options, NAMES);
   const { timeout = 800, maxAge = 1_000, probe = 'ping' } = options;
   if (probe !== 'ping' && probe !== 'lock') {
-    throw new LockConfigurationError(`probe is ${show(probe)}; give 'ping' or 'lock'.`);
+    throw new LockConfigurationError(`probe is ${show(probe)}; expected 'ping' or 'lock'.`);
   }
   return {
     timeoutMs: durationMs('timeout', timeout, TIMEOUT),
@@ -147,14 +143,14 @@ function verdictOn(nodes: readonly NodeHealth[]): Pick<LockHealth, 'status' | 'e
 }
 
 function whatIsMissing(nodes: readonly NodeHealth[], missing: readonly NodeHealth[]): string {
-  if (nodes.length === 0) return 'The backend knows no server.';
+  if (nodes.length === 0) return 'The backend reported no servers.';
   const list = missing.map(({ node, role, error = 'it is down' }) => `${node} (${role}): ${error}`);
   const count = `${missing.length} of ${nodes.length} ${nodes.length === 1 ? 'server is' : 'servers are'}`;
   return sentence(nodes.length === 1 ? (list[0] ?? '') : `${count} down. ${list.join('; ')}`);
 }
 
 function unanswered(timeoutMs: number): string {
-  return `The locks did not answer within ${Math.round(timeoutMs)} ms.`;
+  return `The health check timed out after ${Math.round(timeoutMs)} ms.`;
 }
 
 function sentence(text: string): string {

@@ -89,7 +89,7 @@ export class KeyTemplate {
     if (typeof value === 'bigint' || typeof value === 'boolean') return String(value);
     if (typeof value === 'number' && Number.isFinite(value)) return String(value);
     if (typeof value === 'object' && value !== null) return this.textIn(placeholder, value);
-    const shown = value === '' ? 'an empty text' : show(value);
+    const shown = value === '' ? 'an empty string' : show(value);
     throw this.refusal(placeholder, `${placeholder.text} is ${shown}`);
   }
 
@@ -101,7 +101,7 @@ export class KeyTemplate {
     const hint =
       Array.isArray(value) || name === 'Object'
         ? ''
-        : ` (a ${name}; say which part of it counts, by a path or by a function as the key)`;
+        : ` (a ${name}; select one of its properties with a path or a key function)`;
     throw this.refusal(placeholder, `${placeholder.text} is ${show(value)}${hint}`);
   }
 
@@ -116,7 +116,7 @@ export class KeyTemplate {
 
   private refusal(placeholder: Placeholder, what: string): LockKeyError {
     return new LockKeyError(
-      `${this.site} has no key for "${this.text}": ${what}. A ${placeholder.text} must be a text that is not empty, a finite number, a bigint or a boolean. Nothing has run.`,
+      `${this.site} has no key for "${this.text}": ${what}. A ${placeholder.text} must be a non-empty string, a finite number, a bigint or a boolean. Nothing has run.`,
       { key: this.text },
     );
   }
@@ -131,12 +131,12 @@ function encode(unit: string): string {
 function parse(text: string, site: string): { literals: string[]; placeholders: Placeholder[] } {
   if (text === '') {
     throw new LockConfigurationError(
-      `${site} has an empty key; name what is to be locked, like 'order:<id>'.`,
+      `${site} has an empty key; name the resource to lock, such as 'order:<id>'.`,
     );
   }
   if (text.includes('${')) {
     throw new LockConfigurationError(
-      `The key "${text}" of ${site} has a "\${", so it would be one key for all values; a placeholder is written <name>, like in 'order:<id>'.`,
+      `The key "${text}" of ${site} has a "\${", so it would be one key for all values; a placeholder is written <name>, as in 'order:<id>'.`,
     );
   }
   const literals: string[] = [];
@@ -150,7 +150,7 @@ function parse(text: string, site: string): { literals: string[]; placeholders: 
   literals.push(rest);
   if (literals.some((literal) => /[<>]/.test(literal))) {
     throw new LockConfigurationError(
-      `The key "${text}" of ${site} has a "<" or ">" without its counterpart; they enclose placeholders, like in 'order:<id>'.`,
+      `The key "${text}" of ${site} has an unmatched "<" or ">"; they enclose placeholders, as in 'order:<id>'.`,
     );
   }
   return { literals, placeholders };
@@ -168,7 +168,7 @@ function placeholderOf(inside: string, text: string, site: string): Placeholder 
     return { text: `<${inside}>`, head, path };
   }
   throw new LockConfigurationError(
-    `<${inside}> in the key "${text}" of ${site} is no placeholder; write <name>, <name.path>, <0> or <0.path>.`,
+    `<${inside}> in the key "${text}" of ${site} is not a valid placeholder; write <name>, <name.path>, <0> or <0.path>.`,
   );
 }
 
@@ -177,6 +177,6 @@ function refuseWeakSeparator(separator: string, text: string, site: string): voi
   if (/[^A-Za-z0-9%]/.test(separator)) return;
   const what = separator === '' ? 'nothing' : `only "${separator}"`;
   throw new LockConfigurationError(
-    `The key "${text}" of ${site} has ${what} between two placeholders, so different values could make the same key; separate them by a sign, like in '<a>:<b>'.`,
+    `The key "${text}" of ${site} has ${what} between two placeholders, so different values could produce the same key; separate them with punctuation, as in '<a>:<b>'.`,
   );
 }

@@ -1,4 +1,4 @@
-/** What can stand in a {@link LinkedList}; in one at a time. */
+/** A node of at most one {@link LinkedList} at a time. */
 export interface Link<T> {
   before: T | undefined;
   after: T | undefined;

@@ -36,11 +36,11 @@ const PROBE_TTL_MS = 10_000;
 const ADOPT_OPTIONS: ReadonlySet<string> = new Set(['renew', 'once']);
 
 /**
- * The locks of one service: the verbs, without Nest. It owns time, order within the process, retries and
- * clean-up; the backend only carries out single steps.
+ * The lock API of one service, independent of Nest. Handles timing, local ordering, retries and cleanup; the
+ * backend executes single operations.
  */
 export class Locks {
-  /** What happens to these locks, as it happens. */
+  /** Lock events, emitted synchronously. */
   readonly events$: Observable<LockEvent>;
 
   protected readonly settings: ResolvedSettings;
@@ -56,7 +56,7 @@ export class Locks {
   readonly onServer: ServerLocks;
   private readonly adoption: Adoption;
 
-  /** @throws LockConfigurationError when a setting is wrong */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(
     protected readonly backend: LockBackend,
     settings: LockSettings = {},
@@ -92,17 +92,17 @@ export class Locks {
     );
   }
 
-  /** How many locks this process holds, how many of its callers wait, and how many clean-ups and releases are owed. */
+  /** Counts of this process's held locks, waiters, and pending cleanups and releases. */
   get gauges(): { readonly held: number; readonly waiting: number; readonly owed: number } {
     return this.acquirer.gauges;
   }
 
-  /** How many steps wait in this process for their turn at a server. */
+  /** The number of requests queued in this process and not yet sent. */
   get unsent(): number {
     return this.acquirer.unsent;
   }
 
-  /** What `gauges` counts, by mode and pattern; whatever is neither held nor waited for is left out. */
+  /** Held locks and waiters by mode and pattern. Omits entries with neither. */
   get census(): readonly Census[] {
     return this.acquirer.census;
   }
@@ -110,21 +110,21 @@ export class Locks {
   /**
    * Acquires one key, or several at once.
    *
-   * @throws LockTimeoutError when a key was not free within `wait`
-   * @throws LockUnavailableError when the lock server did not answer, or refused
-   * @throws LockKeyError, LockConfigurationError before anything is sent, when the call is wrong
-   * @throws the reason of `options.signal` when it aborts; likewise when an `atMost` or a leadership around the call ends
-   *   while it waits
+   * @throws LockTimeoutError if a key was not free within `wait`
+   * @throws LockUnavailableError if the lock server did not respond or rejected the request
+   * @throws LockKeyError, LockConfigurationError for invalid arguments, before anything is sent
+   * @throws the abort reason if `options.signal` aborts, or an enclosing `atMost` or leadership term ends,
+   *   during the wait
    */
   acquire(keys: Keys, options?: LockOptions): Promise<Lease> {
     return rejecting(() => this.request(keys, this.terms(options)).then(leaseOf));
   }
 
   /**
-   * Acquires one key, or several at once, if they are free; one try, no waiting.
+   * Makes one attempt to acquire one or more keys, without waiting.
    *
-   * @returns null when a key is held by somebody else
-   * @throws like {@link acquire}, but for LockTimeoutError
+   * @returns null if a key is busy
+   * @throws like {@link acquire}, except for LockTimeoutError
    */
   async tryAcquire(keys: Keys, options?: Omit<LockOptions, 'wait'>): Promise<Lease | null> {
     if (options !== undefined && 'wait' in options) {
@@ -137,11 +137,11 @@ export class Locks {
   }
 
   /**
-   * Runs `body` while holding the keys, and gives them back whatever happens. Returns what the body returned
-   * or throws what it threw, the same object; a failed release goes to `events$`.
+   * Runs `body` while holding the keys and always releases them. Returns the body's result or rethrows its
+   * error unchanged. A failed release is reported in `events$`.
    *
-   * @throws like {@link acquire}, LockUnavailableError also when a lock was lost before the body could begin; and with
-   *   `onLost: 'throw'`, LockLostError when a lock was lost meanwhile
+   * @throws like {@link acquire}; also LockUnavailableError if a lock was lost before the body started and,
+   *   with `onLost: 'throw'`, LockLostError if one was lost while it ran
    */
   using<T>(keys: Keys, body: (lease: Lease) => Promise<T> | T): Promise<T>;
   using<T>(keys: Keys, options: GuardOptions, body: (lease: Lease) => Promise<T> | T): Promise<T>;
@@ -154,9 +154,7 @@ export class Locks {
       typeof optionsOrBody === 'function' ? [undefined, optionsOrBody] : [optionsOrBody, lastBody];
     return rejecting(() => {
       if (typeof body !== 'function')
-        throw new LockConfigurationError(
-          'using has nothing to run; give it a function as its last argument.',
-        );
+        throw new LockConfigurationError('using has nothing to run; pass a function as its last argument.');
       return this.obtainFor(keys, this.terms(options), body);
     });
   }
@@ -170,10 +168,10 @@ export class Locks {
   }
 
   /**
-   * A function that does what `fn` does while holding the key: for callbacks that no decorator reaches.
+   * Returns a function that runs `fn` while holding the key. Use it for callbacks that cannot be decorated.
    *
-   * @param key a key, several, or a function that makes them from the arguments
-   * @throws LockConfigurationError at once, when an option is wrong; its calls throw like {@link using}
+   * @param key one or more keys, or a function that derives them from the arguments
+   * @throws LockConfigurationError immediately if an option is invalid; calls throw like {@link using}
    */
   wrap<A extends unknown[], T>(
     fn: (...args: A) => Promise<T> | T,
@@ -191,52 +189,52 @@ export class Locks {
   }
 
   /**
-   * Who holds the key, until when, and how many wait; null when nobody does.
+   * Returns the key's holders, their expiry and the number of waiters; null if it is free.
    *
-   * @param key as its callers write it, or as `list` shows it
-   * @throws LockUnavailableError when the lock server did not say
-   * @throws LockKeyError when the key is none
+   * @param key as callers pass it, or as `list` returns it
+   * @throws LockUnavailableError if the request failed
+   * @throws LockKeyError if the key is invalid
    */
   inspect(key: string): Promise<LockSnapshot | null> {
     return this.onServer.inspect(key);
   }
 
   /**
-   * All held keys that begin with `prefix`, in no order. A key that was long or unusual appears in its short
-   * form, by which `inspect` and `forceRelease` know it as well.
+   * Lists the held keys that start with `prefix`, in no particular order. Long or unusual keys appear in a
+   * shortened form that `inspect` and `forceRelease` also accept.
    *
-   * Servers that keep other things as well may have to look through all of them: then it takes as long as that takes,
-   * and `callTimeout` is the limit of each of their answers.
+   * A server that also stores other data may need a full scan. `callTimeout` limits each response, not the
+   * scan.
    *
-   * @param prefix of the keys as their callers write them. Default: all
-   * @throws LockUnavailableError when the lock server did not say
+   * @param prefix of the keys as callers pass them. Default: all keys
+   * @throws LockUnavailableError if a request failed
    */
   list(prefix = ''): AsyncGenerator<LockSnapshot, void, undefined> {
     return this.onServer.list(prefix);
   }
 
   /**
-   * Takes the key from whoever holds it: its signal aborts, and the next in the line gets it. For people who
-   * know that the holder is stuck; a holder that still works is only stopped by a fence.
+   * Evicts the key's holders: their signals abort and the next waiter acquires it. Use it for a stuck holder;
+   * only a fencing check stops one that is still running.
    *
-   * @param key as its callers write it, or as `list` shows it
-   * @returns false when nobody held it
-   * @throws LockUnavailableError when the lock server did not confirm it; it may have been done
-   * @throws LockKeyError when the key is none
+   * @param key as callers pass it, or as `list` returns it
+   * @returns false if the key was free
+   * @throws LockUnavailableError if the lock server did not confirm; the outcome may be unknown
+   * @throws LockKeyError if the key is invalid
    */
   forceRelease(key: string): Promise<boolean> {
     return this.onServer.forceRelease(key);
   }
 
   /**
-   * Goes on with a lease of which `lease.handle()` was taken, here or in another process. The locks are
-   * renewed from here on; the one who gave the handle away should not release, and may forget its lease when
-   * it was acquired with `renew: false`. While that one renews them too, do not `extend` them here: its next renewal
-   * would make them as short again on the server as they were.
+   * Takes over a lease from its `lease.handle()`, in any process, and renews it. The original holder should
+   * not release it, and can discard a lease acquired with `renew: false`. Do not call `extend` while the
+   * original holder also renews: its next renewal would restore the old TTL.
    *
-   * @throws LockLostError when a lock is not that owner's any more
-   * @throws LockUnavailableError when the lock server did not say, or not in time
-   * @throws LockConfigurationError when the text is no handle, or that of a service with another prefix
+   * @throws LockLostError if the handle's owner no longer holds a lock
+   * @throws LockTimeoutError with `once`, if another caller has adopted the handle
+   * @throws LockUnavailableError if the lock server did not confirm in time
+   * @throws LockConfigurationError if the handle is invalid or from a service with another prefix
    */
   async adopt(handle: string, options: AdoptOptions = {}): Promise<Lease> {
     refuseUnknown('option of adopt', options, ADOPT_OPTIONS);
@@ -248,34 +246,34 @@ export class Locks {
   }
 
   /**
-   * How the servers behind the locks are. It answers within its time-out, whatever they do; it never rejects for what
-   * is wrong with them.
+   * Checks the health of the lock servers. Resolves within its timeout and never rejects for a server
+   * failure.
    *
-   * @throws LockConfigurationError when an option is wrong
+   * @throws LockConfigurationError if an option is invalid
    */
   health(options?: HealthOptions): Promise<LockHealth> {
     return this.healthChecks.check(options);
   }
 
   /**
-   * Connects to the lock server, once; all verbs wait for it. After a failure the next call tries again.
+   * Connects to the lock server once; all operations wait for it. After a failure, the next call retries.
    *
-   * @throws LockUnavailableError when the server cannot be used within `startTimeout`, or after `stop()`
+   * @throws LockUnavailableError if the server is not usable within `startTimeout`, or after `stop()`
    */
   start(): Promise<void> {
     return this.life.start();
   }
 
   /**
-   * Rejects all waiters, gives everything back, cleans up, and closes what the backend opened. What is still
-   * held is lost to its holder, who is told by its signal. Takes no longer than `shutdownTimeout` and three times
-   * `callTimeout`, whatever the server does; never rejects.
+   * Rejects all waiters, releases all locks, runs cleanups and closes the backend's own connections. The
+   * signals of remaining holders abort. Takes at most `shutdownTimeout` plus three times `callTimeout`; never
+   * rejects.
    */
   stop(): Promise<void> {
     return this.life.stop();
   }
 
-  /** @throws LockConfigurationError that says which option is wrong, and how */
+  /** @throws LockConfigurationError if an option is invalid */
   protected terms(options: GuardOptions | undefined): Terms {
     return options === undefined ? this.usualTerms : termsOf(options, this.settings);
   }
@@ -340,7 +338,7 @@ export class Locks {
     return { name: this.name, prefix, identity, backend: this.backend.traits.name };
   }
 
-  /** Acquires all keys in their global order, or none. Throws for wrong calls, never for a busy key. */
+  /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
   protected obtain(keys: Keys, terms: Terms): Promise<HeldLease | Refusal> {
     return this.request(keys, terms).then((reply) => reply.take());
   }
@@ -374,8 +372,8 @@ export class Locks {
   }
 
   /**
-   * By an ordinary lock, because a way around the core would prove less, and on a key of our own. One that a probe before
-   * it left behind is proof enough that the server grants locks.
+   * Probes the normal acquisition path with a private key. A lock left by an earlier probe also shows that
+   * the server grants locks.
    */
   private async tryLock(): Promise<void> {
     const { identity } = this.settings;

@@ -13,29 +13,29 @@ export const LONGEST_PATTERN = 200;
 /** The options of an acquisition. */
 export interface LockOptions {
   /**
-   * How long the server keeps the lock when nothing more is heard of the holder. A living holder renews it
-   * every third of that. 20 ms to 24 hours; default: the module's `ttl` ('30s').
+   * Lease duration: how long the server keeps the lock without a renewal. The holder renews it every third of
+   * the TTL. 20 ms to 24 hours; default: the module's `ttl` ('30s').
    */
   readonly ttl?: Duration;
   /**
-   * How long to wait while somebody else holds the key: 0 is one try, `Infinity` is without end.
-   * Default: the module's `wait` ('5s').
+   * How long to wait for a busy key: 0 makes one attempt, `Infinity` never times out. Default: the module's
+   * `wait` ('5s').
    */
   readonly wait?: Duration;
-  /** Gives up waiting when it aborts. It does not end a lease that was granted. */
+  /** Cancels the wait. Does not affect a lease that was already granted. */
   readonly signal?: AbortSignal;
-  /** `exclusive` (default): alone. `shared`: together with other shared holders. */
+  /** Read-write lock mode: `exclusive` (default) admits one holder, `shared` any number of shared holders. */
   readonly mode?: 'exclusive' | 'shared';
-  /** Makes the key a semaphore with this many permits. All its users should name the same number. */
+  /** Makes the key a semaphore with this many permits. All callers should pass the same number. */
   readonly permits?: number;
   /** How many of the permits to take, all or nothing. Default 1. */
   readonly take?: number;
-  /** Whether the lease is renewed until it is released. Default true; without it, it ends after `ttl`. */
+  /** Whether to renew the lease automatically until release. Default true; otherwise it expires after `ttl`. */
   readonly renew?: boolean;
   /**
-   * Keeps the key busy until this long after it was acquired, though the work was done sooner: against
-   * replicas whose clocks lag. At most `ttl`. A share by re-entry keeps it for the whole lock, and a handle carries the
-   * rest of it. Default 0.
+   * Keeps the key busy for at least this long after acquisition, even if released earlier, to cover replicas
+   * with lagging clocks. At most `ttl`. On a reentrant call it applies to the whole lock, and a handle
+   * carries the remainder. Default 0.
    */
   readonly minHold?: Duration;
   /**
@@ -45,15 +45,14 @@ export interface LockOptions {
    */
   readonly reentrant?: boolean | 'serial';
   /**
-   * For how long this process may pass the key on among its own callers without asking the server, for those who take one
-   * key again and again. Each of them has a fence of its own; after that time the key goes back to the server, and to whoever
-   * waits elsewhere. Exclusive locks alone have turns. At most 100 ms. Default: the module's `turns` (0), which is an answer
-   * of the server for each of them.
+   * How long this process may hand a hot key off among its own callers without contacting the server. Each
+   * gets its own fencing token. Afterwards the key is released on the server for other processes. Exclusive
+   * locks only; at most 100 ms. Default: the module's `turns` (0: every acquisition goes to the server).
    */
   readonly turns?: Duration;
   /**
-   * What the keys of this call have in common, like `'seat:<id>'`: the label of its metrics and spans, so there should
-   * be few of them. Default: the template of `@Locked` and of the interceptor, else none.
+   * A low-cardinality label for metrics and spans, such as `'seat:<id>'`. Default: the template of `@Locked`
+   * or the interceptor, otherwise none.
    */
   readonly pattern?: string;
 }
@@ -61,9 +60,9 @@ export interface LockOptions {
 /** The options of `using`, `wrap` and `@Locked`. */
 export interface GuardOptions extends LockOptions {
   /**
-   * What a loss during the work does to its result. `report` (default): the result stands, and the loss is
-   * in `events$` and `lease.signal`. `throw`: a `LockLostError` takes the place of the result, also when only the
-   * release brings the loss to light.
+   * The effect of losing the lock during the work. `report` (default) returns the result and reports the loss
+   * in `events$` and `lease.signal`. `throw` rejects with `LockLostError`, even if the loss is discovered
+   * only on release.
    */
   readonly onLost?: 'report' | 'throw';
   /**
@@ -82,7 +81,7 @@ export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
   readonly once?: boolean;
 }
 
-/** Options with everything said, and checked. */
+/** Validated options with defaults applied. */
 export interface Terms {
   readonly ttlMs: number;
   readonly waitMs: number;
@@ -98,15 +97,15 @@ export interface Terms {
   readonly site?: string;
   /** Called when the server has queued the request. */
   readonly onQueued?: (() => void) | undefined;
-  /** For how long the key is passed on in this process; 0 when the server is asked each time. */
+  /** The local handoff window; 0 sends every acquisition to the server. */
   readonly turnsMs: number;
   readonly onLost: 'report' | 'throw';
   readonly pattern: string | undefined;
-  /** True when it is meant to be held for long: a leadership. */
+  /** Whether a long hold is intended, as for leadership. */
   readonly lasting?: boolean;
-  /** How often it is renewed, when a third of the ttl is too seldom. */
+  /** The renewal interval, if shorter than a third of the TTL. */
   readonly renewEveryMs?: number;
-  /** What the owner begins with instead of the identity of the service; at most 93 characters of the seam's. */
+  /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */
   readonly identity?: string;
 }
 
@@ -134,7 +133,7 @@ export const LOCK_OPTION_NAMES: readonly string[] = [
 ];
 const NAMES: ReadonlySet<string> = new Set(LOCK_OPTION_NAMES);
 
-/** @throws LockConfigurationError that says which option is wrong, and how */
+/** @throws LockConfigurationError if an option is invalid */
 export function termsOf(options: GuardOptions | undefined, defaults: TermDefaults): Terms {
   const given: GuardOptions = options === undefined ? {} : options;
   refuseUnknown('option', given, NAMES);
@@ -180,13 +179,13 @@ export function refuseUnknown(what: string, given: unknown, names: ReadonlySet<s
     const [first = ''] = names;
     const example = names.has('ttl') ? "{ ttl: '30s' }" : `{ ${first}: … }`;
     throw new LockConfigurationError(
-      `The ${noun}s${whose} are ${show(given)}; give an object like ${example}.`,
+      `The ${noun}s${whose} are ${show(given)}; expected an object such as ${example}.`,
     );
   }
   for (const name of Object.keys(given)) {
     if (names.has(name)) continue;
     throw new LockConfigurationError(
-      `There is no ${noun} ${show(name)}${whose}; there are ${[...names].join(', ')}.`,
+      `There is no ${noun} ${show(name)}${whose}; expected one of: ${[...names].join(', ')}.`,
     );
   }
 }
@@ -196,14 +195,14 @@ function sharing(given: LockOptions): Pick<Terms, 'mode' | 'take' | 'of'> {
   if (given.permits === undefined) {
     if (given.take !== undefined) {
       throw new LockConfigurationError(
-        `take is ${show(given.take)}, but permits is not given; say how many permits there are.`,
+        `take is ${show(given.take)}, but permits is not set; set permits to the size of the semaphore.`,
       );
     }
     return { mode, take: 1, of: mode === 'shared' ? 0 : 1 };
   }
   if (given.mode !== undefined) {
     throw new LockConfigurationError(
-      `mode ('${mode}') and permits (${show(given.permits)}) exclude each other; give one of them.`,
+      `mode ('${mode}') and permits (${show(given.permits)}) are mutually exclusive; set only one of them.`,
     );
   }
   const of = count('permits', given.permits, MOST_PERMITS);
@@ -212,19 +211,19 @@ function sharing(given: LockOptions): Pick<Terms, 'mode' | 'take' | 'of'> {
 
 function count(option: string, value: unknown, most: number): number {
   if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new LockConfigurationError(`${option} is ${show(value)}; give a whole number from 1 to ${most}.`);
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer from 1 to ${most}.`);
 }
 
 export function checkReentrant(value: unknown, fallback: boolean | 'serial' = true): boolean | 'serial' {
   if (value === undefined) return fallback;
   if (typeof value === 'boolean' || value === 'serial') return value;
-  throw new LockConfigurationError(`reentrant is ${show(value)}; give true or false, or 'serial'.`);
+  throw new LockConfigurationError(`reentrant is ${show(value)}; expected true, false or 'serial'.`);
 }
 
 export function flag(option: string, value: unknown, fallback: boolean): boolean {
   if (value === undefined) return fallback;
   if (typeof value === 'boolean') return value;
-  throw new LockConfigurationError(`${option} is ${show(value)}; give true or false.`);
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected true or false.`);
 }
 
 function oneOf<T extends string>(option: string, value: unknown, choices: readonly [T, ...T[]]): T {
@@ -232,13 +231,13 @@ function oneOf<T extends string>(option: string, value: unknown, choices: readon
   const choice = choices.find((candidate) => candidate === value);
   if (choice !== undefined) return choice;
   throw new LockConfigurationError(
-    `${option} is ${show(value)}; give ${choices.map((c) => `'${c}'`).join(' or ')}.`,
+    `${option} is ${show(value)}; expected ${choices.map((c) => `'${c}'`).join(' or ')}.`,
   );
 }
 
 export function checkSignal(signal: unknown): AbortSignal | undefined {
   if (signal === undefined || signal instanceof AbortSignal) return signal;
-  throw new LockConfigurationError(`signal is ${show(signal)}; give an AbortSignal.`);
+  throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
 }
 
 function checkPattern(pattern: unknown): string | undefined {
@@ -248,6 +247,6 @@ function checkPattern(pattern: unknown): string | undefined {
   )
     return pattern;
   throw new LockConfigurationError(
-    `pattern is ${show(pattern)}; give a text of 1 to ${LONGEST_PATTERN} characters, like 'seat:<id>'.`,
+    `pattern is ${show(pattern)}; expected a string of 1 to ${LONGEST_PATTERN} characters, such as 'seat:<id>'.`,
   );
 }

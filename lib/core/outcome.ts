@@ -154,7 +154,7 @@ function settle<T>(answer: Promise<T>, caller: Caller<T>): void {
 
 function silence(timeoutMs: number): Failure {
   const error = new BackendError(
-    `the lock server did not answer within ${Math.round(timeoutMs)} ms`,
+    `the lock server did not respond within ${Math.round(timeoutMs)} ms`,
     'unknown',
   );
   return { ok: false, certainty: 'unknown', error };

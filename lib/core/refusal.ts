@@ -52,7 +52,7 @@ export function errorOf(refusal: Refusal): unknown {
       });
     case 'unavailable':
       return new LockUnavailableError(
-        `Could not lock ${quote(name)}: ${verdict.error.message.replace(/\.$/, '')}. Nothing guarded has run; ${remedy(verdict.certainty)}.`,
+        `Could not lock ${quote(name)}: ${verdict.error.message.replace(/\.$/, '')}. The guarded code did not run; ${remedy(verdict.certainty)}.`,
         { key: name, cause: verdict.error },
       );
     case 'busy':
@@ -62,8 +62,8 @@ export function errorOf(refusal: Refusal): unknown {
 
 function remedy(certainty: 'denied' | 'unknown'): string {
   return certainty === 'denied'
-    ? 'see whether the lock server is up and accepts writes'
-    : 'what the lost call may have left behind is being cleaned up';
+    ? 'check that the lock server is up and accepts writes'
+    : 'any lock that the request acquired is released in the background';
 }
 
 function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy' }>): LockTimeoutError {
@@ -73,7 +73,7 @@ function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy'
   const details = { key: name, waitedMs: Math.round(waitedMs), holder, expiresInMs };
   if (unsent) {
     return new LockTimeoutError(
-      `Could not lock ${quote(name)} within ${details.waitedMs} ms: it was not its turn to be asked for, because ${unsent.ahead} others of this process were before it, of which ${unsent.begun} had theirs by then. Give more time with wait, or ask for less at once.`,
+      `Could not lock ${quote(name)} within ${details.waitedMs} ms: the request was never sent, because ${unsent.ahead} requests were queued ahead of it in this process and only ${unsent.begun} had started. Increase wait or reduce concurrency.`,
       details,
     );
   }
@@ -81,11 +81,11 @@ function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy'
     holder === undefined
       ? heldLocally
         ? 'its lease is in use'
-        : 'it is kept for somebody ahead in the line'
+        : 'it is reserved for an earlier waiter'
       : `it is held by ${identityOf(holder)}`;
   const till =
     expiresInMs === undefined ? '' : ` (lease: ${Math.round(expiresInMs)} ms more, unless renewed)`;
-  const effort = waitedMs < 1 ? 'at the first try' : `within ${details.waitedMs} ms`;
+  const effort = waitedMs < 1 ? 'on the first attempt' : `within ${details.waitedMs} ms`;
   return new LockTimeoutError(
     `Could not lock ${quote(name)} ${effort}: ${who}${till}. ${timeoutAdvice(refusal)}`,
     details,
@@ -99,7 +99,7 @@ function timeoutAdvice({ name, heldLocally, callerHolds = [] }: Refusal): string
     return `The caller holds ${callerHolds.slice(0, 5).map(quote).join(', ')} while it waits, which can deadlock. Acquire all keys in one call by passing an array.`;
   if (heldLocally)
     return 'The holder is another call in this process. If it awaits this call, nest both in using() or @Locked, because acquire() and detached() do not share a lock; otherwise retry when it has finished.';
-  return 'Give more time with wait, or catch this error (@Locked does it with onBusy).';
+  return 'Increase wait, or handle this error (with onBusy on @Locked).';
 }
 
 /** What is wrong with a call is told by its Promise. No async function: one that waits would keep all that it knows. */

@@ -35,7 +35,7 @@ export class ServerAccess {
     const link = this.backend.link?.();
     if (link && isOneOf(link, kinds)) return link;
     throw new LockConfigurationError(
-      `${feature} cannot be kept on the backend "${this.backend.traits.name}": they need ${listed(kinds)}. Name a lock service that is there by the option locks.`,
+      `${feature} are not supported by the backend "${this.backend.traits.name}": they need ${listed(kinds)}. Set the locks option to the name of a lock service on such a backend.`,
     );
   }
 

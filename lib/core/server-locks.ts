@@ -16,7 +16,7 @@ export class ServerLocks {
 
   async inspect(key: string): Promise<LockSnapshot | null> {
     for (const canonical of locksMeantBy(this.prefix, key)) {
-      const snapshot = await this.life.ask(`look at ${quote(key)}`, () => this.backend.inspect(canonical));
+      const snapshot = await this.life.ask(`inspect ${quote(key)}`, () => this.backend.inspect(canonical));
       if (snapshot) return publicSnapshot(snapshot, key);
     }
     return null;
@@ -67,7 +67,7 @@ export class ServerLocks {
     const names = keys.map((key) => `${this.prefix}:${key}`);
     const look = (): Promise<readonly (LockSnapshot | null)[]> =>
       backend.inspectAll?.(names) ?? Promise.all(names.map((name) => backend.inspect(name)));
-    const snapshots = await this.life.ask('look at some locks', look);
+    const snapshots = await this.life.ask('sample the locks', look);
     return keys.map((key, nth) => {
       const snapshot = snapshots[nth] ?? null;
       return snapshot && { ...snapshot, key };

@@ -5,14 +5,14 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { checkPrefix } from '../seam/key.js';
 import { checkReentrant, defaultTerms, refuseUnknown } from './options.js';
 
-/** What a service is set up with; all of it has a default. */
+/** Lock service settings. All have defaults. */
 export interface LockSettings {
   /**
    * Separates the locks of applications that share a server. Letters, digits and `_ . / @ -`.
    * Default 'interlock'.
    */
   readonly prefix?: string;
-  /** Who we are, for people who ask who holds a lock. Default: host name and process id. */
+  /** Identifies this process as a lock holder. Default: host name and process ID. */
   readonly identity?: string;
   /** Default of the option of the same name: '30s'. */
   readonly ttl?: Duration;
@@ -24,11 +24,11 @@ export interface LockSettings {
   readonly reentrant?: boolean | 'serial';
   /** How long one call to the lock server may take before its outcome counts as unknown. Default '1s'. */
   readonly callTimeout?: Duration;
-  /** How long to try to reach the server at the start. Default '10s'. */
+  /** How long to retry connecting at startup. Default '10s'. */
   readonly startTimeout?: Duration;
   /** How long a shutdown waits for running jobs, and then for releases and clean-up. Default '5s' each. */
   readonly shutdownTimeout?: Duration;
-  /** Where time comes from. Default: the machine's. */
+  /** The time source. Default: the system clock. */
   readonly clock?: Clock;
 }
 
@@ -81,6 +81,6 @@ export function settingsOf(given: LockSettings): ResolvedSettings {
 function checkIdentity(identity: unknown): string {
   if (typeof identity === 'string' && /^[A-Za-z0-9_.:@-]{1,64}$/.test(identity)) return identity;
   throw new LockConfigurationError(
-    `identity is ${show(identity)}; give 1 to 64 letters, digits or any of _ . : @ - to name this replica.`,
+    `identity is ${show(identity)}; expected 1 to 64 letters, digits or any of _ . : @ - to name this replica.`,
   );
 }

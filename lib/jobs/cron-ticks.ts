@@ -112,7 +112,7 @@ export class CronTicks {
     }
     if (sample) return another(sample, options);
     throw new LockConfigurationError(
-      `${site} runs once per tick, but no cron job is registered, so there is no tick: see that ScheduleModule.forRoot() does not leave out cron jobs, and that the application has been started. Nothing has run.`,
+      `${site} runs once per tick, but no cron job is registered: check that ScheduleModule.forRoot() does not disable cron jobs and that the application has started. Nothing has run.`,
     );
   }
 
@@ -120,7 +120,7 @@ export class CronTicks {
     if (this.knownRegistry) return this.knownRegistry;
     for (const instance of this.instances()) if (isRegistry(instance)) return (this.knownRegistry = instance);
     throw new LockConfigurationError(
-      `${site} runs once per tick, but nothing fires ticks here: import ScheduleModule.forRoot() of @nestjs/schedule. Nothing has run.`,
+      `${site} runs once per tick, but this process has no scheduler: import ScheduleModule.forRoot() of @nestjs/schedule. Nothing has run.`,
     );
   }
 }

@@ -7,7 +7,7 @@ import { scheduleOf } from '../locks/schedule.js';
 const ANY_TTL_MS = 86_400_000;
 
 const ORDER = 'The order is, from top to bottom: @LeaderOnly, @OncePerTick, @Locked.';
-const ALONE = 'Take one of the two: @Sharded gives each part of the work to one replica by itself.';
+const ALONE = 'Remove the other decorator: @Sharded already assigns each shard to one replica.';
 
 /** @throws LockConfigurationError when guards of a scheduled method stand so that ticks are lost */
 export function refuseLostTicks({ name, prototype }: { name: string; prototype: object }): void {
@@ -28,20 +28,20 @@ export function refuseLostTicks({ name, prototype }: { name: string; prototype: 
 function lossOf(upper: Guard, lower: Guard): string | undefined {
   switch (`${upper.kind} above ${lower.kind}`) {
     case 'once-per-tick above leader-only':
-      return `a replica that does not lead may claim a tick, and then leaves it out. ${ORDER}`;
+      return `a follower may claim a tick and then skip it. ${ORDER}`;
     case 'locked above leader-only':
       if (!keepsLeaderOut(upper)) return undefined;
-      return `a replica that does not lead may hold the key just when the leader wants it. ${ORDER}`;
+      return `a follower may hold the key when the leader needs it. ${ORDER}`;
     case 'locked above once-per-tick':
       if (termsOf(upper.lock, { ttlMs: ANY_TTL_MS, waitMs: Infinity, turnsMs: 0 }).waitMs === 0)
         return undefined;
-      return `which tick it is for is only asked after the wait for the key, when a later one is due. ${ORDER}`;
+      return `the tick is determined only after waiting for the key, when a later tick may be due. ${ORDER}`;
     case 'sharded above leader-only':
     case 'leader-only above sharded':
       return `only the leader works, and only on its own shards. ${ALONE}`;
     case 'sharded above once-per-tick':
     case 'once-per-tick above sharded':
-      return `only who claims a tick works, and only on its own shards. ${ALONE}`;
+      return `only the replica that claims a tick works, and only on its own shards. ${ALONE}`;
     default:
       return undefined;
   }

@@ -2,7 +2,7 @@ import { guardsOf, type GuardRecord } from '../locks/guard-record.js';
 import type { JobPolicy } from './known-job.js';
 import type { ShardOptions } from './shard-settings.js';
 
-/** What guards a method. */
+/** The kind of decorator that guards a method. */
 export type GuardKind = 'locked' | 'leader-only' | 'once-per-tick' | 'sharded' | 'on-elected' | 'on-deposed';
 
 /** What any decorator of this package leaves on a method. */

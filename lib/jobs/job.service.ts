@@ -20,8 +20,8 @@ import { runScopes, type JobRun } from './run-scope.js';
 const KINDS: ReadonlySet<string> = new Set(JOURNAL_KINDS);
 
 /**
- * The guarded jobs of all replicas: what they are, when they ran and what became of that, and how to step in. What is
- * decided here holds on every replica, and outlives a deployment.
+ * Lists and controls the guarded jobs of all replicas and their run history. Admin actions apply to every
+ * replica and persist across deployments.
  */
 @StandsFor(jobServiceToken())
 @Injectable()
@@ -48,44 +48,44 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     return runScopes.getStore()?.run;
   }
 
-  /** All jobs that any replica has, or had. */
+  /** Lists all current and former jobs of all replicas. */
   async list(): Promise<readonly JobInfo[]> {
     return (await this.read()).list();
   }
 
-  /** The last runs of a job, and its last failures; the newest first. */
+  /** Returns a job's recent runs and failures, newest first. */
   async runs(job: string, options?: JobRunsOptions): Promise<readonly JobRecord[]> {
     return (await this.read()).runs(job, options);
   }
 
   /**
-   * Has a job run once, now, on a replica that has it; also while it is paused. Its schedule is left alone.
+   * Runs a job once, now, on a replica that provides it, even while paused. Does not affect its schedule.
    *
-   * @returns the id of the run; a second call within a second gets that of the first
+   * @returns the run ID; a second call within a second returns the same ID
    */
   async trigger(job: string, actor?: JobActor): Promise<string> {
     const refusal = jobDeskOf(this.runner).book.known.find(({ name }) => name === job)?.refusal;
-    if (refusal !== undefined) throw new LockError(`${job} cannot be run by hand: ${refusal}.`);
+    if (refusal !== undefined) throw new LockError(`${job} cannot be triggered manually: ${refusal}.`);
     const id = await (await this.read()).trigger(job, actor);
     void jobDeskOf(this.runner).book.look();
     return id;
   }
 
-  /** No replica begins a run from here on; what runs may end. */
+  /** Pauses the job on all replicas. Runs in progress continue. */
   async pause(job: string, actor?: JobActor): Promise<void> {
     await (await this.read()).pause(job, actor);
   }
 
-  /** Ends a pause. What was due meanwhile is not made up for. */
+  /** Resumes a paused job. Ticks that were due during the pause are not caught up. */
   async resume(job: string, actor?: JobActor): Promise<void> {
     await (await this.read()).resume(job, actor);
   }
 
   /**
-   * Tells a run to stop, by the signal of `currentLease()` and of `JobService.current`. It is in the record as running until it
-   * has.
+   * Cancels a run by aborting the signals of `currentLease()` and `JobService.current`. It is recorded as
+   * running until it stops.
    *
-   * @returns false when it has ended
+   * @returns false if it has already ended
    */
   async cancel(id: string, actor?: JobActor): Promise<boolean> {
     const isOpen = await (await this.read()).cancel(id, actor);
@@ -93,7 +93,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     return isOpen;
   }
 
-  /** @throws LockConfigurationError when a job asks for what its backend cannot keep */
+  /** @throws LockConfigurationError if a job needs records that are not available */
   async onApplicationBootstrap(): Promise<void> {
     const { runner } = this;
     const { book } = jobDeskOf(runner);
@@ -116,7 +116,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     book.open(recorder, watch);
   }
 
-  /** Runs end first, and then it is written down what became of them. */
+  /** Waits for running jobs, then records their outcomes. */
   onModuleDestroy(): Promise<void> {
     return (this.ending ??= this.runner.windDown(async () => {
       await this.runner.work.drain();
@@ -130,9 +130,9 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       if (need === 'misfire' && policy.misfire === 'skip') continue;
       const why = isPossible
         ? 'LockModule has records: false'
-        : `the backend "${this.runner.traits.name}" keeps none; they need memory, Redis, PostgreSQL, MySQL or MariaDB`;
+        : `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
       throw new LockConfigurationError(
-        `${name} has the option ${need}, which goes by the records of jobs, and ${why}. Leave the option out, or change that.`,
+        `${name} has the option ${need}, which requires job records, but ${why}. Remove the option.`,
       );
     }
   }
@@ -149,7 +149,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       if (note.locks !== this.name || (note.job !== undefined && note.job !== job)) continue;
       const told = async (): Promise<unknown> => call(record);
       void this.runner.work.run(told).catch((failure: unknown) => {
-        this.logger.warn(`${site} was told of a failed job, and failed itself: ${errorMessage(failure)}`);
+        this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`);
       });
     }
   }
@@ -168,7 +168,7 @@ function refuseCircles(jobs: readonly KnownJob[]): void {
       chain.push(next);
       if (next !== name) continue;
       throw new LockConfigurationError(
-        `${chain.join(' begins after ')}, so it would never begin; leave out one of these options after.`,
+        `${chain.join(' runs after ')}, so it would never start; remove one of these after options.`,
       );
     }
   }

@@ -1,7 +1,7 @@
 import type { JobPlan, Order } from './records/job-entry.js';
 
 export const JOB_PLACES = ['any', 'in-turn', 'least-busy'] as const;
-/** Which replica a tick goes to. */
+/** The placement strategy that selects the replica for a tick. */
 export type JobPlace = (typeof JOB_PLACES)[number];
 
 /** What follows from the end of a run, and from ticks without one. */

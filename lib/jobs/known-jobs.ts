@@ -53,7 +53,7 @@ function jobOf({ type, property, schedule, guards, instance }: Found, around: Jo
     isOncePerTick: perTick !== undefined,
     isRecorded: schedule.kind !== 'interval' || schedule.everyMs >= SHORTEST_INTERVAL_MS,
     ...(isSharded && {
-      refusal: 'its shards are with several replicas, each of which runs it by its schedule',
+      refusal: 'its shards are spread over replicas, each of which runs it on its own schedule',
     }),
     call: async () => Reflect.apply(Reflect.get(instance, property) as () => unknown, instance, []),
     isMine: () => groups.every((group) => around.leaders.isLeader(group)),

@@ -26,8 +26,8 @@ export function inventoryToken(name?: string): symbol {
 }
 
 /**
- * What of an application is guarded, by which decorator, and by which key, group or job: looked up once, when all
- * providers are there and before anything runs. Guards that contradict each other are refused.
+ * Registry of the application's guarded methods with their decorators and keys, groups or jobs. Built once at
+ * module initialization. Rejects conflicting guards.
  */
 @StandsFor(inventoryToken())
 @Injectable()
@@ -36,9 +36,9 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   private readonly providers: NestProviders;
   private found: readonly GuardedMethod[] = [];
   private done = false;
-  /** Instances that are told of elections. */
+  /** Instances subscribed to elections. */
   private readonly listening = new WeakSet<object>();
-  /** Instances that have services by us, and under which tokens. */
+  /** Instances that this class injected services into, with the tokens. */
   private readonly supplied: (readonly [instance: object, token: symbol])[] = [];
 
   /** @internal */
@@ -76,13 +76,13 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     this.leaders[WELCOME] = (instance) => this.welcome(instance);
   }
 
-  /** What was made outside of the application may be given to another one after it, which has services of its own. */
+  /** Removes the injected services, because another application may reuse externally created instances. */
   onApplicationShutdown(): void {
     if (runnerOf(this.locks).closesLast) return;
     for (const [instance, token] of this.supplied.splice(0)) Reflect.deleteProperty(instance, token);
   }
 
-  /** Nest calls no hook of a module that is loaded after the start; its listeners are told of elections all the same. */
+  /** Subscribes the election listeners of lazily loaded modules, for which Nest calls no lifecycle hooks. */
   private welcome(instance: object): void {
     const guards = guardsIn(instance).filter(
       ({ kind, locks }) => kind.startsWith('on-') && locks === this.name,
@@ -96,7 +96,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
         this.leaders.listenLate(listenerOf(instance, guard, methodName(type, guard)));
   }
 
-  /** Methods that name a lock service which nobody provides; told by the first of those that there are. */
+  /** Warnings for methods that name a missing lock service. Only the first existing service reports them. */
   private *orphans(): Iterable<string> {
     const services = new Set([...this.providers.tokens()].filter(isLockServiceToken));
     const [first] = services;
@@ -110,7 +110,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     }
   }
 
-  /** Tells those whom it concerns. What nothing fires takes no part: it would keep the work from those who do it. */
+  /** Registers methods with their services. Skips idle ones, which would keep work from active replicas. */
   private connect(classes: readonly GuardedClass[]): void {
     const idle = new Set<string>();
     /** Groups with such work, in which nobody stands for the sake of hearing of it. */
@@ -142,7 +142,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     if (idle.size > 0) this.logger.log(nothingFires(idle));
   }
 
-  /** Whether a method has a schedule, and nothing in this process that calls it by that. */
+  /** Whether a method has a schedule that no scheduler in this process runs. */
   private isIdle({ prototype }: GuardedClass['type'], { property }: Guard): boolean {
     const schedule = scheduleOf(Reflect.get(prototype, property));
     return schedule !== undefined && !this.providers.fires(schedule);
@@ -165,7 +165,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     yield* classes.values();
   }
 
-  /** Nest hands services to what it makes itself, and not to what the factory of a provider has made by `new`. */
+  /** Injects services into a factory-created instance, which Nest does not do. */
   private supply(instance: object): void {
     for (const [token, service] of this.services) {
       if (token in instance && Reflect.get(instance, token) === undefined) {
@@ -183,7 +183,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     ];
   }
 
-  /** Whether it has been given a service by this name that another module, which is not global, provides. */
+  /** Whether the instance has a service of the same name from another, non-global module. */
   private isOfAnother(instance: unknown): boolean {
     if (typeof instance !== 'object' || instance === null) return false;
     return this.services.some(([token, service]) => {
@@ -218,12 +218,12 @@ function listenerOf(
 }
 
 function nothingFires(sites: ReadonlySet<string>): string {
-  return `Nothing fires ${[...sites].join(', ')} in this process, which is right where other replicas do. If it should run them, import ScheduleModule.forRoot() of @nestjs/schedule, and switch off neither them nor their kind.`;
+  return `No scheduler runs ${[...sites].join(', ')} in this process, which is fine if other replicas do. To run them here, import ScheduleModule.forRoot() of @nestjs/schedule and do not disable these jobs or their schedule type.`;
 }
 
 function orphaned({ constructor }: object, { kind, property, locks }: Guard): string {
   const which = locks === undefined ? 'without a name' : `"${locks}"`;
   const options = locks === undefined ? '' : `{ name: '${locks}' }`;
-  const what = kind.startsWith('on-') ? 'it is never called' : 'each call of it fails';
-  return `${constructor.name}.${String(property)} is for the lock service ${which}, which no module provides, so ${what}; correct its option locks, or import LockModule.forRoot(${options}).`;
+  const what = kind.startsWith('on-') ? 'it is never called' : 'every call to it fails';
+  return `${constructor.name}.${String(property)} uses the lock service ${which}, which no module provides, so ${what}; correct its locks option, or import LockModule.forRoot(${options}).`;
 }

@@ -7,7 +7,7 @@ const OPTIONS: ReadonlySet<string> = new Set(['locks']);
 
 /** The options of `@OnJobFailed`. */
 export interface JobListenerOptions {
-  /** The `name` of the lock service whose jobs are meant. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
@@ -18,22 +18,22 @@ export interface JobListenerNote {
 }
 
 /**
- * Calls a method of a provider when a job has failed: once, after its last attempt, on one replica. Its argument is the run,
- * as `JobService.runs` has it; `outcome` is `failed`, `timed-out`, `died` or `missed`.
+ * Calls a provider method after a job's last failed attempt, once, on one replica. It receives the run as
+ * `JobService.runs` returns it; `outcome` is `failed`, `timed-out`, `died` or `missed`.
  *
- * @param job one job; default: all of them
- * @throws LockConfigurationError at the definition of the class, when something is wrong
+ * @param job a job name. Default: all jobs
+ * @throws LockConfigurationError at class definition, if an argument is invalid
  *
  * @example
  * @OnJobFailed()
- * async tell({ job, error }: JobRecord) {}
+ * async notify({ job, error }: JobRecord) {}
  */
 export function OnJobFailed(job?: string, options: JobListenerOptions = {}): MethodDecorator {
   return markMethod<JobListenerNote>(JOB_FAILED, '@OnJobFailed', (site) => {
     refuseUnknown(`option of @OnJobFailed on ${site}`, options, OPTIONS);
     if (job !== undefined && (typeof job !== 'string' || job === ''))
       throw new LockConfigurationError(
-        `The job of @OnJobFailed on ${site} is ${show(job)}; give its name, like 'Reports.nightly', or nothing for all jobs.`,
+        `The job of @OnJobFailed on ${site} is ${show(job)}; expected a name such as 'Reports.nightly', or no argument for all jobs.`,
       );
     return { job, locks: options.locks };
   });

@@ -15,15 +15,14 @@ import { invoke } from '../locks/invoke.js';
 const DECORATOR = '@OncePerTick()';
 
 /**
- * Runs a cron method on one replica for each of its ticks, whatever the replicas' clocks show, and however short the
- * work. Above or below `@Cron`. Inside, `currentLease()` is the claim on the tick; its fence rises from run to run of the
- * same tick only, so it orders no ticks.
+ * Runs each tick of a cron method on one replica, despite clock skew and however short the run. Place it
+ * above or below `@Cron`. Inside, `currentLease()` is the claim on the tick. Its fencing token increases only
+ * between runs of the same tick, so it does not order ticks.
  *
- * The runs of two ticks may overlap when one takes longer than the time between them; add `@Locked` below for one at a
- * time. A run waits for its turn then, so no tick is lost unless ten of them wait in one process; `atMost` ends that
- * wait, too.
+ * Runs can overlap if one outlasts the interval; add `@Locked` below to serialize them. Runs then wait, and
+ * no tick is skipped unless ten are waiting in one process. `atMost` also limits that wait.
  *
- * @throws LockConfigurationError at the definition of the class, when an option is wrong
+ * @throws LockConfigurationError at class definition, if an option is invalid
  *
  * @example
  * @Cron('0 3 * * *', { timeZone: 'Europe/Berlin' })
@@ -63,7 +62,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       const schedule = scheduleOfMethod(wrapper, self, property);
       if (schedule?.kind !== 'cron') {
         throw new LockConfigurationError(
-          `@OncePerTick is on ${site}, which ${schedule ? `runs by @${schedule.kind === 'interval' ? 'Interval' : 'Timeout'}` : 'has no schedule'}, and only cron jobs have ticks that all replicas agree on; put @Cron on it. Nothing has run.`,
+          `@OncePerTick is on ${site}, which ${schedule ? `runs by @${schedule.kind === 'interval' ? 'Interval' : 'Timeout'}` : 'has no schedule'}, and only cron jobs have ticks that all replicas agree on; schedule it with @Cron only. Nothing has run.`,
         );
       }
       const body = async (): Promise<unknown> =>

@@ -1,17 +1,17 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { JobCause, Order } from './records/job-entry.js';
 
-/** The run of a job, as its body sees it. */
+/** The current run of a job. */
 export interface JobRun {
-  /** What the record calls it. */
+  /** The run's ID in the job records. */
   readonly id: string;
   readonly job: string;
-  /** The time that it is for; a late run and a repeated one keep it. */
+  /** The scheduled time, unchanged for late runs and retries. */
   readonly tick: Date;
   readonly cause: JobCause;
-  /** From 1 on. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
-  /** Aborts when somebody cancels the run. */
+  /** Aborts when the run is cancelled. */
   readonly signal: AbortSignal;
 }
 

@@ -187,8 +187,9 @@ export class ShardGroup {
     const message = errorMessage(error);
     if (message === this.warned) return;
     this.warned = message;
-    const what = error instanceof LockUnavailableError ? 'cannot be looked after' : 'went wrong';
-    this.runner.warn(`The shards of "${this.settings.group}" ${what}, which is repeated: ${message}`, error);
+    const what =
+      error instanceof LockUnavailableError ? 'could not be rebalanced' : 'hit an unexpected error';
+    this.runner.warn(`The shards of "${this.settings.group}" ${what}; retrying: ${message}`, error);
   }
 }
 

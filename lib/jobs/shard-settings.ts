@@ -3,20 +3,20 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 
-/** How a number of shards is spread over replicas. */
+/** The options of a shard group. */
 export interface ShardOptions {
-  /** What all replicas call it. */
+  /** The group name, the same on all replicas. */
   readonly group: string;
   /** How many shards there are, the same on all replicas. 1 to 1024. */
   readonly shards: number;
   /**
-   * How long the shards of a replica that is not heard of any more are kept from the others; every quarter of that, each
-   * replica looks who is there. Default '10s'.
+   * How long an unresponsive replica keeps its shards. Replicas poll the membership every quarter of this
+   * time. Default '10s'.
    */
   readonly ttl?: Duration;
 }
 
-/** Options with everything said, and checked. */
+/** Validated options with defaults applied. */
 export interface ShardSettings {
   readonly group: string;
   readonly shards: number;
@@ -30,14 +30,14 @@ const NAMES: ReadonlySet<string> = new Set(['group', 'shards', 'ttl']);
 const TTL = { minMs: 200, maxMs: 3_600_000 };
 const MOST_SHARDS = 1_024;
 
-/** @throws LockConfigurationError that says which option is wrong, and how */
+/** @throws LockConfigurationError if an option is invalid */
 export function shardSettings(options: ShardOptions): ShardSettings {
   refuseUnknown('option of shards', options, NAMES);
   const { shards, ttl = '10s' } = options;
   const group = checkGroup(options.group);
   if (!Number.isInteger(shards) || shards < 1 || shards > MOST_SHARDS) {
     throw new LockConfigurationError(
-      `shards of "${group}" is ${show(shards)}; give a whole number from 1 to ${MOST_SHARDS}.`,
+      `shards of "${group}" is ${show(shards)}; expected an integer from 1 to ${MOST_SHARDS}.`,
     );
   }
   const ttlMs = durationMs(`ttl of the shards "${group}"`, ttl, TTL);

@@ -24,8 +24,8 @@ export interface ShardedCall {
 }
 
 /**
- * Spreads numbered shards evenly over the replicas that live, each of them in one hand at a time, with a lease and a
- * fence of its own.
+ * Distributes numbered shards evenly over live replicas. Each shard has one owner at a time, and its own
+ * lease and fencing token.
  */
 @StandsFor(shardServiceToken())
 @Injectable()
@@ -33,7 +33,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly groups = new Map<string, ShardGroup>();
   private state: 'new' | 'running' | 'closing' = 'new';
   private ending: Promise<void> | undefined;
-  /** Shards are in nobody's request, whoever joined. */
+  /** Keeps shard leases out of the async context of the caller that joined. */
   private readonly root = new AsyncResource('nestjs-interlock.shards');
 
   private readonly runner: GuardRunner;
@@ -44,9 +44,9 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * Takes part in a group, from the bootstrap of the application on; what `@Sharded` does by itself.
+   * Joins a group, effective from application bootstrap. `@Sharded` does this automatically.
    *
-   * @throws LockConfigurationError when the options are wrong, or others than before for the same group
+   * @throws LockConfigurationError if the options are invalid or differ from earlier ones for the group
    */
   join(options: ShardOptions): void {
     const settings = shardSettings(options);
@@ -55,13 +55,13 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     if (known) {
       if (known.shards === shards && known.ttlMs === ttlMs) return;
       throw new LockConfigurationError(
-        `The shards "${group}" are ${known.shards} with a ttl of ${known.ttlMs} ms in one place and ${shards} with ${ttlMs} ms in another; say the same in both.`,
+        `The shard group "${group}" is declared with ${known.shards} shards and a ttl of ${known.ttlMs} ms in one place and ${shards} with ${ttlMs} ms in another; use the same values in both.`,
       );
     }
     const { traits } = this.runner;
     if (!traits.modes.includes('shared')) {
       throw new LockConfigurationError(
-        `The backend "${traits.name}" has no shared locks, by which the replicas of the shards "${group}" know each other; use another backend for them. ${traits.whyNoOthers ?? ''}`.trimEnd(),
+        `The backend "${traits.name}" has no shared locks, which the shard group "${group}" needs to track its replicas; use another backend for it. ${traits.whyNoOthers ?? ''}`.trimEnd(),
       );
     }
     const made = new ShardGroup(this.runner, (key) => this.locks.inspect(key), settings);
@@ -70,9 +70,9 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * The shards of this replica, by the clock as it is now; none before the application runs.
+   * Returns the shards that this replica owns now; none before bootstrap.
    *
-   * @throws LockConfigurationError when nothing has joined that group
+   * @throws LockConfigurationError if this process has not joined the group
    */
   owned(group: string): readonly Shard[] {
     return this.groupOf(group).owned;
@@ -92,7 +92,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     const { owned } = group;
     if (owned.length === 0) return this.skip(call, 'this replica owns no shards');
     const free = owned.filter((shard) => grantsAll || !shard.isOccupied(guard));
-    if (free.length === 0) return this.skip(call, 'its last run works on all of the shards still');
+    if (free.length === 0) return this.skip(call, 'its previous run is still working on all of the shards');
     const run = async (): Promise<unknown> => body(free);
     const mask = free.reduce((bits, { index }) => bits | (1n << BigInt(index)), 0n).toString(16);
     const { book } = jobDeskOf(this.runner);
@@ -107,7 +107,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     for (const group of this.groups.values()) void this.start(group);
   }
 
-  /** Jobs end first; then all shards go to the others. */
+  /** Waits for running jobs, then releases all shards. */
   onModuleDestroy(): Promise<void> {
     return (this.ending ??= this.runner.windDown(() => this.end()));
   }
@@ -126,7 +126,7 @@ export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
     const group = this.groups.get(name);
     if (group) return group;
     throw new LockConfigurationError(
-      `Nothing has joined the shards "${name}" in this process: put @Sharded on a method that is called here, or call ShardService.join.`,
+      `This process has not joined the shard group "${name}": call ShardService.join() first.`,
     );
   }
 

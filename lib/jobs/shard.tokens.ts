@@ -3,8 +3,8 @@ import { checkName } from '../locks/lock.tokens.js';
 const SHARDS = 'nestjs-interlock.shards';
 
 /**
- * The injection token of a `ShardService`: of the one without a name, for which the class stands as well, or of the one
- * that belongs to the lock service of that `name`.
+ * Returns the injection token of the `ShardService` for the lock service `name`. The default one can also be
+ * injected by class.
  */
 export function shardServiceToken(name?: string): symbol {
   return Symbol.for(name === undefined ? SHARDS : `${SHARDS}:${checkName(name)}`);

@@ -1,20 +1,20 @@
 import { LockError } from '../seam/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
 
-/** One part of the work of a group, in the hands of this replica. */
+/** A partition of a group's work, owned by this replica. */
 export interface Shard {
-  /** From 0 to one less than there are. */
+  /** From 0 to `of - 1`. */
   readonly index: number;
-  /** How many there are. */
+  /** The total number of shards. */
   readonly of: number;
-  /** Above those of all earlier owners of this shard. */
+  /** The fencing token, greater than those of all earlier owners of this shard. */
   readonly fence: bigint;
-  /** Aborts when the shard is lost, or has to be given to another replica: end its work then. */
+  /** Aborts when the shard is lost or being reassigned. Stop working on it then. */
   readonly signal: AbortSignal;
   /**
-   * To be called right before a step that cannot be undone; it reads the clock.
+   * Checks ownership against the clock. Call it immediately before an irreversible step.
    *
-   * @throws LockLostError, LockError when this replica must not work on it any more
+   * @throws LockLostError, LockError if this replica must stop working on the shard
    */
   assertOwned(): void;
 }
@@ -63,7 +63,7 @@ export class OwnedShard implements Shard {
 
   /** Tells the work on it to stop; resolves when it has. */
   async vacate(): Promise<void> {
-    const message = `The shard ${this.index} of "${this.group}" goes to another replica; end the work on it.`;
+    const message = `The shard ${this.index} of "${this.group}" is being reassigned to another replica; stop working on it.`;
     this.giving.abort(new LockError(message, { key: this.lease.key }));
     await Promise.allSettled(this.work.keys());
   }

@@ -15,18 +15,18 @@ const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
 
 /** The options of `@Sharded`. */
 export interface ShardedOptions extends ShardOptions {
-  /** The `name` of the lock service to use. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
 /**
- * Calls a method with the shards that this replica owns, and not at all while it owns none. The shards are spread evenly
- * over the replicas, and each is owned by one at a time; when one has to be given away, its signal aborts. Two runs of the
- * method never work on one shard.
+ * Calls a method with this replica's shards as its only argument, and skips it while there are none. Shards
+ * are distributed evenly, with one owner at a time; a shard's signal aborts when it is reassigned. Two runs
+ * of the method never work on the same shard.
  *
- * On scheduled and other methods of providers, above or below other decorators. Its only argument is the list of shards.
+ * Works on any provider method, scheduled or not, above or below other decorators.
  *
- * @throws LockConfigurationError at the definition of the class, when an option is wrong
+ * @throws LockConfigurationError at class definition, if an option is invalid
  *
  * @example
  * @Interval(1_000)

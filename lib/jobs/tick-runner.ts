@@ -87,7 +87,8 @@ export class TickRunner {
     if (refusal !== undefined) return this.skip(call, tickMs, refusal);
     if (tickMs === undefined)
       return this.skip(call, tickMs, `no tick was due within the last ${settings.latestMs} ms`);
-    if (this.isPiledUp(call)) return this.skip(call, tickMs, `${MOST_WAITING} runs of it wait here already`);
+    if (this.isPiledUp(call))
+      return this.skip(call, tickMs, `${MOST_WAITING} of its runs are already waiting in this process`);
     return work.run(async () => {
       const backMs = this.book.standBackMs(settings.job);
       if (backMs > 0) await pause(this.runner.clock, backMs, work.closing);
@@ -110,7 +111,7 @@ export class TickRunner {
     if (!this.piling.has(job)) {
       this.piling.add(job);
       this.runner.warn(
-        `${runs.length} runs of ${site} wait for their lock, because a run takes longer than the time between its ticks. While ${MOST_WAITING} wait, further ticks are left out here. Give @Locked { wait: 0, onBusy: 'skip' } to leave out each tick that comes during a run, or wait: Infinity to leave out none.`,
+        `${runs.length} runs of ${site} are waiting for their lock, because a run takes longer than the interval between ticks. While ${MOST_WAITING} are waiting, this process skips further ticks. Set { wait: 0, onBusy: 'skip' } on @Locked to skip every tick during a run, or wait: Infinity to skip none.`,
       );
     }
     return runs.length >= MOST_WAITING;
@@ -259,7 +260,7 @@ export class TickRunner {
           const claim = await this.claim(call, tickMs);
           if ('why' in claim) return claim;
           this.runner.warn(
-            `${call.site} is run again (${quote(key)}): the replica that ran it was not heard of any more.`,
+            `${call.site} is run again (${quote(key)}): the replica that ran it stopped renewing its lease.`,
           );
           await this.work(call, claim, tickMs);
           return undefined;

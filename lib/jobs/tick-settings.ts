@@ -7,55 +7,59 @@ import { JOB_PLACES, type JobPlace, type JobPolicy } from './known-job.js';
 /** The options of `@OncePerTick`. */
 export interface OncePerTickOptions {
   /**
-   * What all replicas call this job. Default: `Class.method`, by the class that is provided; where a bundler names that, the
-   * `name` of `@Cron`, if there is one.
+   * The job name, the same on all replicas. Default: `Class.method` of the provider or, if a bundler
+   * generated the class name, the `name` of `@Cron` if set.
    */
   readonly job?: string;
   /**
-   * How long it is remembered that a tick has been run. Half of it covers replicas whose timers lag: a run that is later
-   * than that is left out. The other half covers clocks that are apart. 1 minute to 24 hours; default '10m'.
+   * How long a tick is remembered as run. Half covers late timers (a later run is skipped), and half covers
+   * clock skew. 1 minute to 24 hours; default '10m'.
    */
   readonly keep?: Duration;
   /**
-   * What becomes of a tick whose replica dies while it runs it. `skip` (default): it has had its run, so a tick is run at
-   * most once. `retry`: another replica runs it again, so it is run at least once.
+   * Handling of a tick whose replica crashes during the run. `skip` (default): no retry (at most once).
+   * `retry`: another replica runs it again (at least once).
    */
   readonly onCrash?: 'skip' | 'retry';
-  /** With `onCrash: 'retry'` or `retry`: how long a replica that is not heard of is taken for running. Default '10s'. */
-  readonly ttl?: Duration;
-  /** After that, `currentLease().signal` aborts and `assertHeld()` throws. Default: never. */
-  readonly atMost?: Duration;
   /**
-   * How often a run that failed, or whose replica died, is tried again, and how long after its end. On any replica. Needs a
-   * backend that keeps records. Default: never.
+   * With `onCrash: 'retry'` or `retry`: the time until an unresponsive replica counts as crashed. Default
+   * '10s'.
    */
+  readonly ttl?: Duration;
+  /** Time limit after which `currentLease().signal` aborts and `assertHeld()` throws. Default: none. */
+  readonly atMost?: Duration;
+  /** Retries failed or crashed runs, on any replica. Requires job records. Default: no retries. */
   readonly retry?: JobRetry;
   /**
-   * What becomes of ticks at which no replica lived, or the lock server was away. `skip` (default): they are in the record as
-   * `missed`. `last`: the latest of them is run as soon as possible. `all`: each of them is, up to 100.
+   * Handling of ticks missed because no replica was running or the lock server was unreachable. `skip`
+   * (default) records them as `missed`. `last` runs the latest as soon as possible. `all` runs each, up to
+   * 100.
    */
   readonly misfire?: 'skip' | 'last' | 'all';
-  /** The job that has to be done first, with all of its shards: a run waits for its latest tick, and is left out if that failed. */
+  /**
+   * A job that must finish first, with all its shards. A run waits for that job's latest tick and is skipped
+   * if it failed.
+   */
   readonly after?: string;
   /**
-   * Which replica a tick goes to when several could run it. `any` (default): whoever comes first. `in-turn`: not the one that
-   * ran the job last. `least-busy`: the one with the fewest jobs under way. Those who stand back do so for half a second at
-   * most, so that a tick has its run whoever lives.
+   * Placement strategy. `any` (default): the first replica to claim the tick. `in-turn`: not the replica that
+   * ran the job last. `least-busy`: the one with the fewest running jobs. Other replicas defer for at most
+   * 500 ms, so the tick still runs if the preferred one is down.
    */
   readonly place?: JobPlace;
-  /** The `name` of the lock service to use. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
-/** How a job is tried again. */
+/** A job's retry policy. */
 export interface JobRetry {
-  /** 1 to 100, beside the first one. */
+  /** Retries after the first attempt, 1 to 100. */
   readonly times: number;
-  /** The pause before each. Default '10s'. */
+  /** The delay before each retry. Default '10s'. */
   readonly backoff?: Duration;
 }
 
-/** Options with everything said, and checked. */
+/** Validated options with defaults applied. */
 export interface TickSettings {
   readonly job: string;
   /** What the first release calls it, whose replicas may run beside this one; absent when that is the same. */
@@ -95,28 +99,30 @@ export function tickSettings(options: OncePerTickOptions, site: string): TickSet
   refuseUnknown(`option of @OncePerTick on ${site}`, options, NAMES);
   const { job = site, keep = '10m', onCrash = 'skip', ttl = '10s', atMost } = options;
   if (typeof job !== 'string' || job === '' || job.length > 150) {
-    throw new LockConfigurationError(`job of ${site} is ${show(job)}; give a text of 1 to 150 characters.`);
+    throw new LockConfigurationError(
+      `job of ${site} is ${show(job)}; expected a string of 1 to 150 characters.`,
+    );
   }
   if (onCrash !== 'skip' && onCrash !== 'retry') {
-    throw new LockConfigurationError(`onCrash of ${site} is ${show(onCrash)}; give 'skip' or 'retry'.`);
+    throw new LockConfigurationError(`onCrash of ${site} is ${show(onCrash)}; expected 'skip' or 'retry'.`);
   }
   const retries = onCrash === 'retry';
   if (retries && options.retry !== undefined) {
     throw new LockConfigurationError(
-      `${site} has onCrash: 'retry' and retry; with retry a run whose replica died is tried again anyway, so leave onCrash out.`,
+      `${site} has both onCrash: 'retry' and retry; retry already covers crashed runs, so remove onCrash.`,
     );
   }
   const isShort = retries || options.retry !== undefined;
   if (!isShort && options.ttl !== undefined) {
     throw new LockConfigurationError(
-      `ttl of ${site} has no meaning with onCrash: 'skip', where a claim lasts for keep; leave it out.`,
+      `ttl of ${site} has no effect with onCrash: 'skip', where a claim lasts for keep; remove it.`,
     );
   }
   const keepMs = durationMs(`keep of ${site}`, keep, KEEP);
   const ttlMs = isShort ? durationMs(`ttl of ${site}`, ttl, TTL) : keepMs;
   if (isShort && ttlMs * 4 > keepMs) {
     throw new LockConfigurationError(
-      `ttl of ${site} (${ttlMs} ms) is longer than a quarter of keep (${keepMs} ms), so a run that has ended could be taken for one that goes on; shorten ttl, or lengthen keep.`,
+      `ttl of ${site} (${ttlMs} ms) is longer than a quarter of keep (${keepMs} ms), so a finished run could be mistaken for a running one; shorten ttl, or lengthen keep.`,
     );
   }
   const atMostMs = atMost === undefined ? undefined : durationMs(`atMost of ${site}`, atMost, AT_MOST);
@@ -133,15 +139,17 @@ function policyOf(options: OncePerTickOptions, site: string): JobPolicy {
   const { retry, misfire = 'skip', after, place = 'any' } = options;
   if (!JOB_PLACES.includes(place)) {
     throw new LockConfigurationError(
-      `place of ${site} is ${show(place)}; give 'any', 'in-turn' or 'least-busy'.`,
+      `place of ${site} is ${show(place)}; expected 'any', 'in-turn' or 'least-busy'.`,
     );
   }
   if (misfire !== 'skip' && misfire !== 'last' && misfire !== 'all') {
-    throw new LockConfigurationError(`misfire of ${site} is ${show(misfire)}; give 'skip', 'last' or 'all'.`);
+    throw new LockConfigurationError(
+      `misfire of ${site} is ${show(misfire)}; expected 'skip', 'last' or 'all'.`,
+    );
   }
   if (after !== undefined && (typeof after !== 'string' || after === '')) {
     throw new LockConfigurationError(
-      `after of ${site} is ${show(after)}; give the name of another job, like 'Imports.load'.`,
+      `after of ${site} is ${show(after)}; expected the name of another job, such as 'Imports.load'.`,
     );
   }
   return {
@@ -155,14 +163,14 @@ function policyOf(options: OncePerTickOptions, site: string): JobPolicy {
 function retryOf(retry: JobRetry, site: string): NonNullable<JobPolicy['retry']> {
   if (typeof retry !== 'object' || retry === null) {
     throw new LockConfigurationError(
-      `retry of ${site} is ${show(retry)}; give an object like { times: 3, backoff: '10s' }.`,
+      `retry of ${site} is ${show(retry)}; expected an object such as { times: 3, backoff: '10s' }.`,
     );
   }
   refuseUnknown(`option of retry on ${site}`, retry, RETRY_NAMES);
   const { times, backoff = '10s' } = retry;
   if (!Number.isInteger(times) || times < 1 || times > MOST_RETRIES) {
     throw new LockConfigurationError(
-      `retry.times of ${site} is ${show(times)}; give a whole number from 1 to ${MOST_RETRIES}.`,
+      `retry.times of ${site} is ${show(times)}; expected an integer from 1 to ${MOST_RETRIES}.`,
     );
   }
   return { times, backoffMs: durationMs(`retry.backoff of ${site}`, backoff, BACKOFF) };

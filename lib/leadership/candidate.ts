@@ -93,7 +93,7 @@ export class Candidate {
     this.decided.abort();
     if (this.retiring.signal.aborted) return;
     const { group } = this;
-    const message = `This replica stands for election in "${group}" no more: the application is closing.`;
+    const message = `This replica is no longer a candidate in "${group}": the application is closing.`;
     this.retiring.abort(new NotLeaderError(message, { group }));
   }
 

@@ -25,7 +25,7 @@ export interface ContestHost {
 
 /** So many wait for the end of a leader; who comes next leads within milliseconds. */
 const STANDBYS = 3;
-const ENOUGH = new Error('Enough others stand in line.');
+const ENOUGH = new Error('Enough other candidates are already waiting.');
 
 /**
  * Waits for the lock of a group, for as long as it takes. Whoever stands in the server's line has to show life there

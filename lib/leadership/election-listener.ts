@@ -7,7 +7,7 @@ import { siteOf } from '../locks/site.js';
 
 /** The options of `@OnElected` and `@OnDeposed`. */
 export interface ElectionListenerOptions {
-  /** The `name` of the lock service whose elections count. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
@@ -26,7 +26,7 @@ export function electionListener(
     const { locks } = options;
     if (typeof descriptor.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
-        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on a method of a provider's instances, with parentheses: ${decorator}().`,
+        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
       );
     }
     // nothing calls them by it; it tells whose elections they want to hear of

@@ -16,7 +16,7 @@ export class Elections {
   /** Elections are in nobody's request, whoever was the first to ask about one. */
   private readonly root = new AsyncResource('nestjs-interlock.elections');
 
-  /** @throws LockConfigurationError when a setting is wrong */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(
     private readonly runner: GuardRunner,
     settings: LeadershipSettings,
@@ -98,7 +98,7 @@ export class Elections {
     await this.runner.work.drain();
     await Promise.all(groups.map(async ({ candidate }) => candidate?.close()));
     this.closing.abort(
-      new NotLeaderError('This replica will not lead any more: the application is closing.', {
+      new NotLeaderError('This replica will not become the leader: the application is closing.', {
         group: DEFAULT_GROUP,
       }),
     );

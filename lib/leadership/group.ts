@@ -106,7 +106,7 @@ export class Group implements Voters {
 
   failed(error: unknown): void {
     this.host.warn(
-      `The election of a leader for "${this.name}" failed, and is repeated: ${errorMessage(error)}`,
+      `The leader election for "${this.name}" failed and will be retried: ${errorMessage(error)}`,
     );
   }
 
@@ -125,7 +125,7 @@ export class Group implements Voters {
       await call(leadership);
     } catch (error) {
       this.host.warn(
-        `${site} failed when this replica was ${when} as the leader of "${this.name}" (term ${leadership.term}); the election goes on. ${errorMessage(error)}`,
+        `${site} failed when this replica was ${when} as the leader of "${this.name}" (term ${leadership.term}); the election continues. ${errorMessage(error)}`,
       );
     }
   }

@@ -19,27 +19,27 @@ const OPTIONS: ReadonlySet<string> = new Set(['onFollower', 'locks']);
 /** The options of `@LeaderOnly`. */
 export interface LeaderOnlyOptions {
   /**
-   * What a call does on a replica that does not lead. `skip`: it resolves with undefined, and nothing has run. `throw`:
-   * it rejects with `NotLeaderError`, which says who leads. Default `skip`; on handlers `throw`. Say `throw` under a
+   * The behaviour of a call on a follower. `skip` resolves with undefined without running the method. `throw`
+   * rejects with a `NotLeaderError` that names the leader. Default `skip`; `throw` on handlers. Use `throw` with a
    * third-party queue, where a skipped job would count as done; `@Consumes` returns a skipped message to its queue.
    */
   readonly onFollower?: OnFollower;
-  /** The `name` of the lock service whose elections count. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
 /**
- * Runs a method only on the replica that leads a group. On scheduled and all other methods of providers, and on handlers;
- * above or below other decorators. Inside, `currentLease()` is the lease of the term: its signal aborts at the end of the
- * leadership, and its fence is the term.
+ * Runs a method only on a group's leader. Works on any provider method or handler, above or below other
+ * decorators. Inside, `currentLease()` is the leadership lease: its signal aborts when the term ends, and its
+ * fencing token is the term.
  *
- * While the leadership changes hands nobody runs it: what must be done for each date has `@OncePerTick`. Two runs may
- * overlap on the leader, when one takes longer than the time to the next; add `@Locked` below for one at a time.
+ * No replica runs the method during a failover; use `@OncePerTick` if every tick must run. Runs on the leader
+ * can overlap; add `@Locked` below to serialize them.
  *
- * The method returns a Promise from then on; one that is declared to return an Observable still does.
- * Each subscription to an Observable asks anew who leads.
+ * The decorated method returns a Promise, or an Observable if declared so. Each subscription checks
+ * leadership again.
  *
- * @throws LockConfigurationError at the definition of the class, when something is wrong
+ * @throws LockConfigurationError at class definition, if an argument is invalid
  *
  * @example
  * @Interval(5_000)

@@ -5,7 +5,7 @@ import { LockConfigurationError, NotLeaderError, show, type LeaderInfo } from '.
 import type { Elections } from './elections.js';
 import type { Term } from './term.js';
 
-/** What a call comes to on a replica that does not lead: undefined, or a `NotLeaderError`. */
+/** The result of a call on a follower: undefined (`skip`) or a `NotLeaderError` (`throw`). */
 export type OnFollower = 'skip' | 'throw';
 
 /** One call of a method that only the leader runs. */
@@ -95,16 +95,16 @@ export class LeaderRunner {
 /** @throws LockConfigurationError when it is no such choice */
 export function checkOnFollower(value: unknown, site: string): OnFollower {
   if (value === 'skip' || value === 'throw') return value;
-  throw new LockConfigurationError(`onFollower of ${site} is ${show(value)}; give 'skip' or 'throw'.`);
+  throw new LockConfigurationError(`onFollower of ${site} is ${show(value)}; expected 'skip' or 'throw'.`);
 }
 
 /** @param leader who leads instead, as far as that is known */
 export function notLeader(group: string, leader?: LeaderInfo): NotLeaderError {
   const who = leader
-    ? `${leader.identity} does${leader.address === undefined ? '' : `, at ${leader.address}`}`
-    : 'who does is not known here';
+    ? `the leader is ${leader.identity}${leader.address === undefined ? '' : `, at ${leader.address}`}`
+    : 'the leader is unknown';
   return new NotLeaderError(
-    `This replica does not lead "${group}": ${who}. Nothing has run; ask the leader, or wait for leadership.`,
+    `This replica does not lead "${group}": ${who}. Nothing has run; send the request to the leader.`,
     { group, leader },
   );
 }

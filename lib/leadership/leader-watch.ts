@@ -6,9 +6,9 @@ import { outsideOfScopes } from '../core/scope-storage.js';
 import { leaderKey, replicaOf } from './leadership-settings.js';
 import { serializable } from '../core/serializable.js';
 
-/** Who leads a group. */
+/** The leader of a group. */
 export interface Leader extends LeaderInfo {
-  /** The group that it leads. */
+  /** The election group. */
   readonly group: string;
 }
 

@@ -16,10 +16,10 @@ import { leaderServiceToken } from './leader.tokens.js';
 const OPTIONS: ReadonlySet<string> = new Set(['locks']);
 
 /**
- * Lets requests and messages through on the replica that leads, and refuses them elsewhere with a `NotLeaderError` that
- * says who does. As it is, it is about the group `default`; {@link LeaderGuard.of} makes those for others.
+ * Admits requests and messages on the leader, and rejects them on followers with a `NotLeaderError` that
+ * names the leader. Uses the group `default`; see {@link LeaderGuard.of} for other groups.
  *
- * It looks before the handler runs. A handler that must not outlast the leadership has `@LeaderOnly`.
+ * It checks only before the handler runs. Use `@LeaderOnly` if the handler must not outlast the term.
  *
  * @example
  * @UseGuards(LeaderGuard.of('reports'))
@@ -30,12 +30,12 @@ const OPTIONS: ReadonlySet<string> = new Set(['locks']);
 export class LeaderGuard implements CanActivate {
   protected readonly group: string = DEFAULT_GROUP;
 
-  /** @param leaders the elections of the module; without them every request is refused */
+  /** @param leaders the module's leader service; without it, every request is rejected */
   constructor(@Optional() @Inject(leaderServiceToken()) protected readonly leaders?: LeaderService) {
     leaders?.join(this.group);
   }
 
-  /** @throws LockConfigurationError at once, when the group's name is none */
+  /** @throws LockConfigurationError immediately if the group name is invalid */
   static of(group: string, options: { readonly locks?: string } = {}): Type<LeaderGuard> {
     checkGroup(group);
     refuseUnknown('option of LeaderGuard', options, OPTIONS);

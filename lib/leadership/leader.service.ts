@@ -18,28 +18,28 @@ import type { Leadership } from './term.js';
 
 /** The options of `LeaderService.wrap`. */
 export interface LeaderWrapOptions {
-  /** What a call does on a replica that does not lead. Default `skip`. */
+  /** The behaviour of a call on a follower. Default `skip`. */
   readonly onFollower?: OnFollower;
 }
 
 const WAIT_OPTIONS: ReadonlySet<string> = new Set(['group', 'signal']);
 const WRAP_OPTIONS: ReadonlySet<string> = new Set(['onFollower']);
 
-/** How long a caller waits for the end of a group. */
+/** The options of `LeaderService.waitForLeadership`. */
 export interface LeadershipWait {
   /** Default: 'default'. */
   readonly group?: string;
-  /** Gives up waiting when it aborts. */
+  /** Cancels the wait. */
   readonly signal?: AbortSignal;
 }
 
 /**
- * Elections among the replicas of an application: at most one of them leads a group at a time, and each leadership is
- * a term whose number is above those of all earlier ones.
+ * Leader election among an application's replicas. Each group has at most one leader at a time, and term
+ * numbers increase monotonically.
  *
- * A replica stands for election in a group from the application's bootstrap on, when a decorator or the settings name
- * that group (a decorator on a scheduled method only where something fires that); else as soon as it asks about its own part in it (`isLeader`, `term`, `assertLeader`,
- * `waitForLeadership`, `wrap`). To ask who leads (`whoLeads`, `leader$`) makes nobody a candidate.
+ * A replica becomes a candidate at bootstrap for groups named in the settings or by a decorator (on a
+ * scheduled method, only if a scheduler runs it). For other groups it does so on the first call of
+ * `isLeader`, `term`, `assertLeader`, `waitForLeadership` or `wrap`. `whoLeads` and `leader$` only observe.
  */
 @StandsFor(leaderServiceToken())
 @Injectable()
@@ -53,7 +53,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   /** @internal For those who come after the start. */
   [WELCOME]: ((instance: object) => void) | undefined;
 
-  /** @throws LockConfigurationError when a setting is wrong */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(locks: LockService, settings: LeadershipSettings = {}) {
     this.guards = runnerOf(locks);
     const inspect = (key: string): ReturnType<LockService['inspect']> => locks.inspect(key);
@@ -61,21 +61,21 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     this.runner = new LeaderRunner(this.elections, this.guards);
   }
 
-  /** Whether this replica leads, by the clock as it is now. */
+  /** Whether this replica is the leader, checked against the clock. */
   isLeader(group: string = DEFAULT_GROUP): boolean {
     return this.elections.term(group) !== undefined;
   }
 
-  /** The number of the leadership of this replica; undefined when it does not lead. */
+  /** Returns this replica's term number; undefined on a follower. */
   term(group: string = DEFAULT_GROUP): bigint | undefined {
     return this.elections.term(group)?.term;
   }
 
   /**
-   * To be called right before a step that only a leader may do. The write itself should carry the term, as a fence:
-   * a process can stand still between this line and the next.
+   * Call immediately before a leader-only step. The process can pause after the check, so the write should
+   * also carry the term as a fencing token.
    *
-   * @returns the present leadership
+   * @returns the current leadership
    * @throws NotLeaderError
    */
   assertLeader(group: string = DEFAULT_GROUP): Leadership {
@@ -85,10 +85,10 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * Resolves as soon as this replica leads.
+   * Resolves when this replica is the leader.
    *
-   * @throws NotLeaderError when it never will: it is no candidate, or the application is closing
-   * @throws the reason of `signal` when that aborts first
+   * @throws NotLeaderError if it is not a candidate or the application is shutting down
+   * @throws the reason of `signal` if it aborts first
    */
   async waitForLeadership(options: LeadershipWait = {}): Promise<Leadership> {
     refuseUnknown('option of waitForLeadership', options, WAIT_OPTIONS);
@@ -99,48 +99,48 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     const joined = this.join(group);
     if (joined.candidate) return joined.whenElected(...signals);
     throw new NotLeaderError(
-      `This replica never leads "${group}": its settings say candidate: false. Wait on one that stands for election.`,
+      `This replica never leads "${group}": it is configured with candidate: false. Set candidate: true for this group.`,
       { group },
     );
   }
 
   /**
-   * Gives the leadership up: the signals of its term abort, `@OnDeposed` runs, and the next candidate leads within
-   * milliseconds. This replica stands back for one `retry`, and then stands for election again.
+   * Resigns: the term's signals abort, `@OnDeposed` runs, and the next candidate takes over within
+   * milliseconds. This replica becomes a candidate again after one `retry` interval.
    *
-   * Resolves when the lock has been given back; in the work of the leadership itself (a method under `@LeaderOnly`,
-   * `@OnElected`) at once, because the lock is kept until that work has ended.
+   * Resolves when the lock is released. Inside `@LeaderOnly` or `@OnElected` it resolves immediately, because
+   * the lock is held until that method ends.
    *
-   * @returns false when it did not lead
+   * @returns false if this replica was not the leader
    */
   resign(group: string = DEFAULT_GROUP): Promise<boolean> {
     return this.elections.resign(group);
   }
 
   /**
-   * Who leads, by the server's word; null when nobody does.
+   * Reads the current leader from the server; null if there is none.
    *
-   * @throws LockUnavailableError when the server does not answer
+   * @throws LockUnavailableError if the server does not respond
    */
   whoLeads(group: string = DEFAULT_GROUP): Promise<Leader | null> {
     return this.elections.of(group).watch.ask();
   }
 
   /**
-   * Who leads, and every change; whoever subscribes late begins with the present leader. Changes elsewhere are seen
-   * within one `retry`, those of this replica at once. While the server is silent, nothing new is said.
+   * Emits the current leader and every change: local changes immediately, remote ones within one `retry`
+   * interval. Emits no updates while the server is unresponsive.
    */
   leader$(group: string = DEFAULT_GROUP): Observable<Leader | null> {
     const { watch } = this.elections.of(group);
     const changes = defer(() => (this.elections.over.aborted ? EMPTY : watch.changes));
     return safeStream(changes, (error) =>
-      this.logger.warn(`A listener of leader$ threw, and goes on listening: ${errorMessage(error)}`),
+      this.logger.warn(`A listener of leader$ threw and remains subscribed: ${errorMessage(error)}`),
     );
   }
 
   /**
-   * A function that does what `fn` does while this replica leads, and nothing otherwise: for callbacks that no
-   * decorator reaches, like those of jobs that are made at run time.
+   * Returns a function that runs `fn` only on the leader. Use it for callbacks that cannot be decorated, such
+   * as dynamically created jobs.
    */
   wrap<A extends unknown[], T>(
     fn: (...args: A) => Promise<T> | T,
@@ -181,7 +181,10 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     this.elections.start();
   }
 
-  /** Jobs end first, still as leaders; then every leadership is resigned, so that the next replica goes on at once. */
+  /**
+   * Waits for running jobs while still the leader, then resigns so that another replica takes over
+   * immediately.
+   */
   onModuleDestroy(): Promise<void> {
     // Nest 11 closes an application once more when a signal comes meanwhile, and has to wait the second time as well
     return (this.ending ??= this.guards.windDown(() => this.elections.end()));

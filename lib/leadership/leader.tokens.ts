@@ -3,8 +3,8 @@ import { checkName } from '../locks/lock.tokens.js';
 const LEADERS = 'nestjs-interlock.leaders';
 
 /**
- * The injection token of a `LeaderService`: of the one without a name, for which the class stands as well, or of the
- * one that belongs to the lock service of that `name`.
+ * Returns the injection token of the `LeaderService` for the lock service `name`. The default one can also be
+ * injected by class.
  */
 export function leaderServiceToken(name?: string): symbol {
   return Symbol.for(name === undefined ? LEADERS : `${LEADERS}:${checkName(name)}`);

@@ -3,34 +3,34 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { deadlineOf } from '../core/holding/hold.js';
 import { refuseUnknown } from '../core/options.js';
 
-/** How one group elects its leader. `ttl > renewDeadline > retry × 1.2`. */
+/** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */
 export interface ElectionSettings {
-  /** Whether this replica stands for election; one that does not can see who leads. Default true. */
+  /** Whether this replica can be elected. A non-candidate can still observe the leader. Default true. */
   readonly candidate?: boolean;
-  /** How long a leader that is not heard of any more keeps the others out. Default '15s'. */
+  /** Lease duration: how long an unresponsive leader blocks a new election. Default '15s'. */
   readonly ttl?: Duration;
-  /** A leader whose last confirmed renewal was sent so long ago steps down by itself. Default: two thirds of `ttl`. */
+  /** A leader steps down this long after sending its last confirmed renewal. Default: two thirds of `ttl`. */
   readonly renewDeadline?: Duration;
   /**
-   * How often a leader renews, how long it stands back after it resigned, and how often others look who leads.
+   * The interval for renewals and leader polling, and the delay before rejoining after a resignation.
    * Default: a fifth of `renewDeadline`.
    */
   readonly retry?: Duration;
   /**
-   * How long the end of a leadership waits for guarded methods that still run, and then for `@OnDeposed`, before
-   * somebody else can lead. Default: what lies between `renewDeadline` and `ttl`.
+   * How long stepping down waits for running guarded methods, and then for `@OnDeposed`, before releasing the
+   * lock. Default: `ttl` minus `renewDeadline`.
    */
   readonly stepDownTimeout?: Duration;
 }
 
-/** How the groups of an application elect their leaders. */
+/** Election settings for all groups. */
 export interface LeadershipSettings extends ElectionSettings {
   /**
-   * Where others reach this replica when it leads, for `whoLeads` and `NotLeaderError`: a URL without a query, or any
-   * other text of letters, digits and `_ . : @ / -`. Together with the `identity` at most 92 characters.
+   * The address advertised in `whoLeads` and `NotLeaderError`: a URL without a query, or any string of
+   * letters, digits and `_ . : @ / -`. At most 92 characters together with `identity`.
    */
   readonly address?: string;
-  /** What is otherwise for some groups, by their names. All of these elect from the start. */
+  /** Overrides by group name. Elections for these groups start at bootstrap. */
   readonly groups?: Readonly<Record<string, ElectionSettings>>;
 }
 
@@ -98,7 +98,7 @@ export function leaderKey(group: string): string {
 export function checkGroup(group: unknown): string {
   if (typeof group === 'string' && /^[\w.:@/-]{1,100}$/.test(group)) return group;
   throw new LockConfigurationError(
-    `The name of a group is ${show(group)}; give 1 to 100 letters, digits or any of _ . : @ / -`,
+    `The name of a group is ${show(group)}; expected 1 to 100 letters, digits or any of _ . : @ / -`,
   );
 }
 
@@ -116,7 +116,7 @@ export function replicaOf(owner: string): {
 function checkGroups(groups: unknown): Readonly<Record<string, ElectionSettings>> {
   if (typeof groups !== 'object' || groups === null || Array.isArray(groups)) {
     throw new LockConfigurationError(
-      `groups of leadership is ${show(groups)}; give an object like { reports: { ttl: '5s' } }.`,
+      `groups of leadership is ${show(groups)}; expected an object such as { reports: { ttl: '5s' } }.`,
     );
   }
   for (const settings of Object.values(groups)) refuseUnknown('setting of a group', settings, GROUP_NAMES);
@@ -127,7 +127,7 @@ function candidateName(identity: string, address: unknown): string {
   if (address === undefined) return identity;
   if (typeof address !== 'string' || !/^[A-Za-z0-9_.:@/-]+$/.test(address)) {
     throw new LockConfigurationError(
-      `address of leadership is ${show(address)}; give letters, digits or any of _ . : @ / - (a URL without a query).`,
+      `address of leadership is ${show(address)}; expected letters, digits or any of _ . : @ / - (a URL without a query).`,
     );
   }
   const name = `${identity}/${address}`;
@@ -140,7 +140,7 @@ function candidateName(identity: string, address: unknown): string {
 function electionOf(settings: ElectionSettings, whose: string): Election {
   const { candidate = true, ttl = 15_000 } = settings;
   if (typeof candidate !== 'boolean')
-    throw new LockConfigurationError(`candidate of ${whose} is ${show(candidate)}; give true or false.`);
+    throw new LockConfigurationError(`candidate of ${whose} is ${show(candidate)}; expected true or false.`);
   const ttlMs = durationMs(`ttl of ${whose}`, ttl, TTL);
   const { renewDeadline = Math.round((ttlMs * 2) / 3) } = settings;
   const renewDeadlineMs = durationMs(`renewDeadline of ${whose}`, renewDeadline, PART);
@@ -149,7 +149,7 @@ function electionOf(settings: ElectionSettings, whose: string): Election {
   const spareMs = deadlineOf(0, ttlMs) - renewDeadlineMs;
   if (spareMs <= 0) {
     throw new LockConfigurationError(
-      `renewDeadline of ${whose} (${renewDeadlineMs} ms) is not shorter than its ttl (${ttlMs} ms) less 1 % for clocks that drift and 2 ms; a leader would step down when somebody else can lead already. Make it about two thirds of ttl.`,
+      `renewDeadline of ${whose} (${renewDeadlineMs} ms) is not shorter than its ttl (${ttlMs} ms) minus a clock drift margin of 1% and 2 ms, so two replicas could lead at once. Set it to about two thirds of ttl.`,
     );
   }
   if (renewDeadlineMs <= retryMs * LEAST_RATIO) {

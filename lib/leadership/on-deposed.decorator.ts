@@ -2,8 +2,8 @@ import { DEFAULT_GROUP } from './leadership-settings.js';
 import { electionListener, type ElectionListenerOptions } from './election-listener.js';
 
 /**
- * Calls a method of a provider once for each time that this replica was elected, when that leadership is over: resigned,
- * lost, or at the end of the application. The lock is given back when it has finished, or after `stepDownTimeout`.
+ * Calls a provider method once per term when this replica's leadership ends through resignation, loss or
+ * shutdown. The lock is released when the method finishes, or after `stepDownTimeout`.
  *
  * @example
  * @OnDeposed('reports')

@@ -2,9 +2,8 @@ import { DEFAULT_GROUP } from './leadership-settings.js';
 import { electionListener, type ElectionListenerOptions } from './election-listener.js';
 
 /**
- * Calls a method of a provider each time this replica is elected, with the `Leadership`: its group, its term, and a
- * signal that lives as long as it does. What the method throws is logged, and the leadership goes on. It may work for as
- * long as it leads, and should end when the signal aborts.
+ * Calls a provider method with the `Leadership` each time this replica is elected. Errors are logged and do
+ * not end the term. The method may run for the whole term and should stop when the signal aborts.
  *
  * @example
  * @OnElected('reports')

@@ -7,11 +7,11 @@ import { outsideOfScopes } from '../core/scope-storage.js';
 import { settledWithin } from '../core/bounded.js';
 import type { Election } from './leadership-settings.js';
 
-/** One leadership of this replica, from an election to its end. */
+/** One leadership term of this replica. */
 export interface Leadership {
-  /** The group that is led. */
+  /** The election group. */
   readonly group: string;
-  /** The fence of the lock: above those of all earlier leaders of the group. */
+  /** The fencing token, greater than those of all earlier leaders of the group. */
   readonly term: bigint;
   /** Aborts at the end of the leadership, with the reason: `LockLostError` or `NotLeaderError`. */
   readonly signal: AbortSignal;

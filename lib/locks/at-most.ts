@@ -35,7 +35,7 @@ export async function withLimit<T>(
   if (cancelled) onceAborted(cancelled, () => limit.abort(cancelled.reason));
   const timer = host.clock.setTimer(
     () => {
-      const message = `${site} has run for longer than its atMost of ${atMostMs} ms, and is told to stop; ${quote(lease.key)} is kept until it does.`;
+      const message = `${site} has run for longer than its atMost of ${atMostMs} ms and was signalled to stop; ${quote(lease.key)} is held until it does.`;
       limit.abort(new LockError(message, { key: lease.key }));
       host.warn(message);
     },

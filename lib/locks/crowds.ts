@@ -40,6 +40,6 @@ export class Crowds {
 
 function textOf(crowd: Crowd): string {
   if (crowd.type === 'crowded')
-    return `${crowd.waiting} callers of this process wait for the lock ${quote(crowd.key)}. If they become ever more, shorten the work under the lock or the wait, lock smaller parts, or let several in by permits.`;
-  return `${crowd.waiting} steps wait in this process for their turn at the lock server, which takes ${crowd.room} at a time. No lock is lost by that, but callers wait: ask for less at once; a database takes more with a larger pool.`;
+    return `${crowd.waiting} callers in this process are waiting for the lock ${quote(crowd.key)}. If contention keeps growing, shorten the critical section or use finer-grained keys.`;
+  return `${crowd.waiting} requests are queued in this process for the lock server, which accepts ${crowd.room} at a time. Held locks are unaffected, but callers are delayed: reduce concurrency or, on a database, increase the pool size.`;
 }

@@ -6,11 +6,11 @@ import type { LockService } from './lock.service.js';
 import { lockServiceToken } from './lock.tokens.js';
 import { NestProviders } from './nest-providers.js';
 
-/** Where a feature beside the locks belongs. */
+/** Registration options of a feature module. */
 export interface FeatureExtras {
-  /** The `name` of the lock service whose server it uses. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
-  /** Whether all modules see it without importing it. Default true. */
+  /** Whether the module is global. Default true. */
   readonly global?: boolean;
 }
 
@@ -45,7 +45,7 @@ export function featureModuleOf(
 ): DynamicModule {
   const { locks, global = true } = extras;
   if (typeof global !== 'boolean')
-    throw new LockConfigurationError(`global is ${show(global)}; give true or false.`);
+    throw new LockConfigurationError(`global is ${show(global)}; expected true or false.`);
   const parts = services.map(({ token, make }): Exclude<Provider, Type> => ({
     provide: token(locks),
     inject: [lockServiceToken(locks), ModulesContainer],

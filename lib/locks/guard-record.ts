@@ -4,7 +4,7 @@ const RECORDS = Symbol.for('nestjs-interlock.guards');
 
 /** What a decorator of ours left on a method. */
 export interface GuardRecord {
-  /** By which decorator. */
+  /** The kind of decorator. */
   readonly kind: string;
   readonly property: string | symbol;
   /** The key, the group or the job, as people would write it. */

@@ -176,7 +176,7 @@ export class GuardRunner {
         () => subscriber.complete(),
         (error: unknown) => subscriber.error(error),
       );
-      return () => gone.abort(new LockError('Nobody is subscribed any more.'));
+      return () => gone.abort(new LockError('The subscriber has unsubscribed.'));
     });
   }
 
@@ -244,6 +244,6 @@ function firstOf({ keys }: GuardedCall): string {
 }
 
 function whyBusy({ holder }: LockTimeoutError, isUnsent: boolean): string {
-  if (isUnsent) return 'its turn to be asked for did not come within the wait';
-  return holder === undefined ? 'somebody else is ahead' : `it is held by ${identityOf(holder)}`;
+  if (isUnsent) return 'the wait timed out before the request was sent';
+  return holder === undefined ? 'another waiter is ahead' : `it is held by ${identityOf(holder)}`;
 }

@@ -11,32 +11,32 @@ import {
 } from '../core/options.js';
 import { AT_MOST } from './at-most.js';
 
-/** What a handler of a busy key gets to know. */
+/** The argument of an `onBusy` callback. */
 export interface Busy {
-  /** Who is in the way, and how long one waited. */
+  /** The timeout error, with the current holder and the time waited. */
   readonly error: LockTimeoutError;
   /** The arguments of the call that did not run. */
   readonly args: readonly unknown[];
 }
 
-/** What a busy key does to a call. */
+/** The behaviour of a call when its key is busy. */
 export type OnBusy = 'throw' | 'skip' | ((busy: Busy) => unknown);
 
 /** The options of `@Locked` and of the lock interceptor. */
 export interface LockedOptions extends GuardOptions {
   /**
-   * What happens when the key is not free within `wait`. `throw`: the call rejects with `LockTimeoutError`.
-   * `skip`: it resolves with undefined, and nothing has run. A function: it resolves with what that returns, or
-   * rejects with what that throws. An Observable emits what a call would resolve with, undefined included, and
-   * completes. Default `throw`; on scheduled methods without `@OncePerTick` `skip`.
+   * The behaviour when the key is not free within `wait`. `throw` rejects with `LockTimeoutError`. `skip`
+   * resolves with undefined without running the method. A function supplies the result or error. An
+   * Observable emits that result, even undefined, and completes. Default `throw`; `skip` on scheduled methods
+   * without `@OncePerTick`.
    */
   readonly onBusy?: OnBusy;
   /**
-   * How long the work may take: after that `currentLease().signal` aborts, and `assertHeld()` throws. The lock is kept
-   * until the work has ended, so that it never meets its successor. Default: without end.
+   * Time limit after which `currentLease().signal` aborts and `assertHeld()` throws. The lock is held until
+   * the work ends, so it never overlaps the next holder. Default: none.
    */
   readonly atMost?: Duration;
-  /** The `name` of the lock service to use. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
@@ -79,7 +79,7 @@ const ANY_DEFAULTS = { ttlMs: 86_400_000, waitMs: 0, turnsMs: 0 };
 export function splitOptions(site: string, options: LockedOptions, key: unknown): SplitOptions {
   if (typeof options !== 'object' || options === null) {
     throw new LockConfigurationError(
-      `The options of the lock on ${site} are ${show(options)}; give an object like { wait: '2s' }.`,
+      `The options of the lock on ${site} are ${show(options)}; expected an object such as { wait: '2s' }.`,
     );
   }
   const { onBusy, locks, atMost, ...rest } = options;
@@ -90,13 +90,13 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
     if (atMost !== undefined) atMostMs = durationMs('atMost', atMost, AT_MOST);
   } catch (error) {
     if (!(error instanceof LockConfigurationError)) throw error;
-    throw new LockConfigurationError(`The lock on ${site} is set up wrongly: ${error.message}`, {
+    throw new LockConfigurationError(`The lock on ${site} is misconfigured: ${error.message}`, {
       cause: error,
     });
   }
   if (onBusy !== undefined && onBusy !== 'throw' && onBusy !== 'skip' && typeof onBusy !== 'function') {
     throw new LockConfigurationError(
-      `onBusy of the lock on ${site} is ${show(onBusy)}; give 'throw', 'skip' or a function.`,
+      `onBusy of the lock on ${site} is ${show(onBusy)}; expected 'throw', 'skip' or a function.`,
     );
   }
   return { options: { pattern: patternOf(key, site), ...rest }, onBusy, locks, atMostMs };

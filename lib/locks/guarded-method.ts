@@ -23,7 +23,7 @@ export function guardedMethod(
   }
   if (typeof target === 'function') {
     throw new LockConfigurationError(
-      `${name} is on ${site}, but Nest hands its services to instances; make it an instance method, or use ${byHand(name)}.`,
+      `${name} is on ${site}, but Nest injects services only into instances; make it an instance method, or use ${byHand(name)}.`,
     );
   }
   refuseGenerator(decorator, value, site);
@@ -35,7 +35,7 @@ export function refuseGenerator<T>(decorator: string, value: T, site: string): T
   if (typeof value !== 'object' && typeof value !== 'function') return value;
   if (!/Generator/.test(Object.prototype.toString.call(value)) && !isAsyncGenerator(value)) return value;
   throw new LockConfigurationError(
-    `${nameOf(decorator)} is on ${site}, and a generator works only while somebody iterates, without the lock by then; let the method return a Promise or an Observable.`,
+    `${nameOf(decorator)} is on ${site}, but a generator runs only when it is iterated, after the lock is released; return a Promise instead.`,
   );
 }
 
@@ -58,7 +58,7 @@ export function refuseLazy<T>(decorator: string, value: T, site: string): T {
   if (!isObservable(value)) return refuseGenerator(decorator, value, site);
   if (isConnectable(value)) return value;
   throw new LockConfigurationError(
-    `${nameOf(decorator)} is on ${site}, and an Observable works only while somebody is subscribed, which the guard does not last for; let the method return a Promise.`,
+    `${nameOf(decorator)} is on ${site}, but an Observable runs only when it is subscribed to, after the guard has ended; return a Promise instead.`,
   );
 }
 

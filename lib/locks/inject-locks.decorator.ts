@@ -2,7 +2,7 @@ import { Inject } from '@nestjs/common';
 import { lockServiceToken } from './lock.tokens.js';
 
 /**
- * Injects a `LockService` by the name under which its module was set up; without a name, the default one.
+ * Injects the `LockService` registered under `name`, or the default one.
  *
  * @example
  * constructor(@InjectLocks('billing') private readonly locks: LockService) {}

@@ -4,8 +4,7 @@ import { siteOf } from './site.js';
 const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
 
 /**
- * Names a parameter for the key templates of `@Locked` on the same method, whatever a minifier makes of the
- * parameter's own name.
+ * Names a parameter for the method's `@Locked` key templates, in a way that survives minification.
  *
  * @example
  * @Locked('seat:<seat>')
@@ -16,7 +15,7 @@ export function KeyParam(name: string): ParameterDecorator {
     const site = siteOf(target, property ?? 'constructor');
     if (typeof name !== 'string' || !/^[^<>.\s\d][^<>.\s]*$/.test(name)) {
       throw new LockConfigurationError(
-        `@KeyParam on ${site} has the name ${show(name)}; give one that can stand in <…>: no digit first, no dot, no space.`,
+        `@KeyParam on ${site} has the name ${show(name)}; expected a placeholder name: no leading digit, dot or space.`,
       );
     }
     if (property === undefined) {

@@ -17,20 +17,20 @@ import {
 } from '../seam/errors.js';
 import { StaleFenceError } from '../core/fence-guard.js';
 
-/** What a client may be told: no keys of other people, no servers, no stacks. */
+/** A response that is safe for clients: no keys, server details or stack traces. */
 interface Refusal {
   readonly statusCode: number;
   readonly error: string;
   readonly message: string;
   readonly retryAfterSeconds?: number;
-  /** Where the leader is, by its own advertisement. */
+  /** The leader's advertised address. */
   readonly leader?: string;
 }
 
 /**
- * Makes answers of lock errors: 409 for a busy key, 503 with Retry-After when the lock server is out of reach
- * or the lock was lost, 503 with the `leader`'s address where only the leader serves, 500 for the rest. For messages and
- * WebSockets, an error with the same body; elsewhere, as in resolvers of GraphQL, an `HttpException` with it is thrown.
+ * Maps lock errors to responses: 409 for a busy key, 503 with Retry-After for an unreachable server or lost
+ * lock, 503 with the `leader` address on a follower, and 500 otherwise. Microservices and WebSockets get an
+ * error with the same body; other contexts, such as GraphQL resolvers, get an `HttpException`.
  *
  * @example
  * app.useGlobalFilters(new LockExceptionFilter(app.get(HttpAdapterHost)));
@@ -40,7 +40,7 @@ interface Refusal {
 export class LockExceptionFilter implements ExceptionFilter {
   private readonly logger = new Logger(LockExceptionFilter.name);
 
-  /** @param adapterHost Nest's own, which knows the HTTP platform */
+  /** @param adapterHost Nest's HTTP adapter host */
   constructor(private readonly adapterHost: HttpAdapterHost) {}
 
   catch(error: LockError, host: ArgumentsHost): void | Observable<never> {
@@ -56,7 +56,7 @@ export class LockExceptionFilter implements ExceptionFilter {
     throw new HttpException(refusal, refusal.statusCode, { cause: error });
   }
 
-  /** Override to answer otherwise. */
+  /** Override to customize the response. */
   protected refusalOf(error: LockError): Refusal {
     if (error instanceof LockTimeoutError) {
       return {

@@ -18,19 +18,19 @@ import { lockServiceToken } from './lock.tokens.js';
 import { runnerOf } from './runner-of.js';
 import { disconnectSignal } from './client-disconnect.js';
 
-/** How the key of a request is made: a template over the request, several, or a function of the context. */
+/** A request's key: one or more templates over the request, or a function of the execution context. */
 export type RequestKey = string | readonly string[] | ((context: ExecutionContext) => Keys);
 
 /**
- * Holds a lock while a handler runs, for keys that come from the request and are no arguments of the handler.
+ * Holds a lock while a handler runs, for keys that come from the request rather than its arguments.
  * It works on HTTP, RPC and WebSocket handlers, after the guards and before the pipes, until the handler's
- * result is complete. Whoever unsubscribes (a time-out, the end of an SSE connection) leaves the line, or ends the
- * handler's Observable with its lock; a Promise cannot be ended, so its lock is held until it settles. A request
+ * result is complete. Unsubscribing (a timeout, a closed SSE connection) cancels the wait, or ends the
+ * handler's Observable and its lock. A Promise cannot be cancelled, so its lock is held until it settles. A request
  * whose HTTP client disconnects leaves the wait queue, and its handler does not run.
  *
- * In a template, `<params.id>`, `<query.name>`, `<body.order.id>`, `<headers.name>` are of the HTTP request;
- * `<data.id>` is of a message, and `<user.id>` whatever a guard has put on the request (or the client). The values become
- * a key as those of `@Locked` do.
+ * In a template, `<params.id>`, `<query.name>`, `<body.order.id>`, `<headers.name>` read the HTTP request,
+ * `<data.id>` reads a message, and `<user.id>` reads a value that a guard set on the request (or client). Values
+ * are encoded as for `@Locked`.
  *
  * @example
  * @Post('orders/:id/pay')
@@ -40,7 +40,7 @@ export type RequestKey = string | readonly string[] | ((context: ExecutionContex
 export abstract class LockInterceptor implements NestInterceptor {
   abstract intercept(context: ExecutionContext, next: CallHandler): Observable<unknown>;
 
-  /** @throws LockConfigurationError at once, when the key or an option is wrong */
+  /** @throws LockConfigurationError immediately if the key or an option is invalid */
   static on(key: RequestKey, options: LockedOptions = {}): Type<LockInterceptor> {
     const site = `the interceptor on ${typeof key === 'function' ? 'a key function' : JSON.stringify(key)}`;
     const { options: lock, onBusy = 'throw', locks, atMostMs } = splitOptions(site, options, key);
@@ -81,7 +81,7 @@ function requestKeys(key: RequestKey, site: string): (context: ExecutionContext)
   const templates = texts.map((text) => {
     if (typeof text === 'string') return new KeyTemplate(text, site);
     throw new LockConfigurationError(
-      `The key of ${site} is ${show(text)}; give a text like 'order:<params.id>', a list of them, or a function of the ExecutionContext.`,
+      `The key of ${site} is ${show(text)}; expected a string such as 'order:<params.id>', a list of them, or a function of the ExecutionContext.`,
     );
   });
   return (context) => {

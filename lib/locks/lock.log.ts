@@ -59,32 +59,32 @@ export class LockLog implements EventLog {
       case 'renewed-late':
         return this.warnOnce(
           'renewed-late',
-          `The event loop was blocked for ${Math.round(event.lagMs)} ms, so the lock ${quote(event.key)} was renewed that much too late; after its ttl of ${event.ttlMs} ms it would be lost. Move long computations into a worker thread, or give it a longer ttl.`,
+          `The event loop was blocked for ${Math.round(event.lagMs)} ms, so the lock ${quote(event.key)} was renewed late; after its ttl of ${event.ttlMs} ms it would be lost. Move long computations into a worker thread, or increase ttl.`,
         );
       case 'held-long':
         return this.warnOnce(
           'held-long',
-          `The lock ${quote(event.key)} (fence ${event.fence}) has been held for ${Math.round(event.heldMs)} ms, many times its ttl of ${event.ttlMs} ms. If its release was forgotten, use @Locked or using; if the work is hanging, limit it by atMost.`,
+          `The lock ${quote(event.key)} (fence ${event.fence}) has been held for ${Math.round(event.heldMs)} ms, many times its ttl of ${event.ttlMs} ms. If its release was forgotten, use @Locked or using; if the work is hanging, set atMost on @Locked and stop when currentLease().signal aborts.`,
         );
       case 'crowded':
       case 'congested':
         return this.crowds.add(event);
       case 'cleanups-left':
         return this.warn(
-          `The locks were closed before ${event.count} clean-ups were done; what is left on the lock server is gone at its ttl.`,
+          `The lock service shut down with ${event.count} cleanups pending; their entries on the lock server expire with their ttl.`,
         );
       case 'elected':
-        return this.logger.log(`This replica leads "${event.group}" from here on (term ${event.term}).`);
+        return this.logger.log(`This replica now leads "${event.group}" (term ${event.term}).`);
       case 'deposed':
-        return this.logger.log(`This replica does not lead "${event.group}" any more (term ${event.term}).`);
+        return this.logger.log(`This replica no longer leads "${event.group}" (term ${event.term}).`);
       case 'job-failed':
         // its schedule has logged what it threw
         if (event.cause === 'cron' && event.outcome === 'failed') return;
         return this.warn(
-          `The job ${event.outcome === 'missed' ? `${event.run} was due, and did not run` : `${event.job} came to nothing (${event.outcome}, attempt ${event.attempt})`}: ${event.error}`,
+          `The job ${event.outcome === 'missed' ? `${event.run} was due but did not run` : `${event.job} did not succeed (${event.outcome}, attempt ${event.attempt})`}: ${event.error}`,
         );
       case 'steered':
-        return this.logger.log(`By the console, ${quote(event.by)} did ${event.action}: ${event.says}`);
+        return this.logger.log(`Console user ${quote(event.by)} performed ${event.action}: ${event.says}`);
       case 'waiting':
       case 'acquired':
       case 'reentered':
@@ -113,21 +113,21 @@ export class LockLog implements EventLog {
   }
 
   listenerThrew(error: unknown): void {
-    const message = `A listener of events$ threw, and goes on listening: ${errorMessage(error)}`;
+    const message = `A listener of events$ threw and remains subscribed: ${errorMessage(error)}`;
     this.warnOnce(message, message);
   }
 
   /** Nobody else sees these locks. @param why there may be others */
   alone(why: string): void {
     this.warn(
-      `The locks are kept inside this process, and ${why}: other replicas do not see them. Give LockModule a backend, like redis(url), unless there is only one replica.`,
+      `The locks are stored in this process's memory, and ${why}: other replicas do not see them. Configure a backend on LockModule, such as redis(url), unless there is only one replica.`,
     );
   }
 
   /** A lease that ends before a busy process, or the network, has drawn breath. */
   short(ttlMs: number): void {
     this.warn(
-      `The ttl of the locks is ${ttlMs} ms, because a number is one of milliseconds; for seconds write '${ttlMs}s'. A lease as short as that is lost by each pause of the event loop.`,
+      `The ttl of the locks is ${ttlMs} ms, because numbers are milliseconds; for seconds write '${ttlMs}s'. Any event loop pause can expire such a short lease.`,
     );
   }
 
@@ -156,7 +156,7 @@ export class LockLog implements EventLog {
     if (this.owed.has(key)) return;
     this.owed.add(key);
     this.outage.unconfirmed(
-      `Something of ${quote(key)} may be left on the lock server (${message.replace(/\.$/, '')}); it is cleaned up in the background, and gone at its ttl at the latest.`,
+      `An entry for ${quote(key)} may remain on the lock server (${message.replace(/\.$/, '')}); it is cleaned up in the background, or expires with its ttl.`,
     );
   }
 }

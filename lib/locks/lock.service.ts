@@ -17,8 +17,8 @@ import { lockServiceToken } from './lock.tokens.js';
 const SHORT_TTL_MS = 1_000;
 
 /**
- * The locks of an application, on the backend that its `LockModule` names. It starts with the application,
- * which does not come up without it, and is the last to go: jobs end first, then handlers, then the locks.
+ * Distributed locks on the backend configured in `LockModule`. The application does not start without it. It
+ * shuts down last, after jobs and then handlers.
  */
 @StandsFor(lockServiceToken())
 @Injectable()
@@ -28,10 +28,10 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   private readonly log: LockLog;
 
   /**
-   * `LockModule` makes these; by hand it is for tests.
+   * Created by `LockModule`. Construct it directly only in tests.
    *
-   * @param name of a further service, for its log and its events
-   * @throws LockConfigurationError when a setting is wrong
+   * @param name the name of an additional service, for logs and events
+   * @throws LockConfigurationError if a setting is invalid
    */
   constructor(backend: LockBackend, settings: LockSettings = {}, name?: string) {
     super(backend, settings, name);
@@ -42,7 +42,7 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     this[RUNNER] = new GuardRunner(this as unknown as GuardHost);
   }
 
-  /** @throws LockUnavailableError when the lock server cannot be used: the application does not come up then */
+  /** @throws LockUnavailableError if the lock server is not usable, which fails application startup */
   async onModuleInit(): Promise<void> {
     await this.start();
     const { remote } = this.backend.traits;
@@ -52,15 +52,15 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
     if (remote && ttlMs < SHORT_TTL_MS) this.log.short(ttlMs);
   }
 
-  /** No new jobs from here on; those that run may end. Handlers are served still, so the locks stay. */
+  /** Stops starting jobs and lets running ones finish. Locks stay available for handlers. */
   async onModuleDestroy(): Promise<void> {
     const { work, windDown } = this[RUNNER];
     await windDown(() => work.drain());
   }
 
   /**
-   * The same as `stop()`: whoever waits is rejected, and what is held is given back. In an application whose queues may
-   * need the locks for longer, its module calls `stop()` after them.
+   * Calls `stop()`, which rejects waiters and releases held locks. If the application's queues may need the
+   * locks for longer, the module calls `stop()` after they have closed.
    */
   async onApplicationShutdown(): Promise<void> {
     if (!this[RUNNER].closesLast) await this.stop();

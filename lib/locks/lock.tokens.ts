@@ -3,9 +3,8 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 const DEFAULT = 'nestjs-interlock.locks';
 
 /**
- * The injection token of a lock service: of the one without a name, for which the class `LockService` stands
- * as well, or of the one that was set up with that `name`. Needed to replace a service in a test, or to inject
- * it into a factory; classes use {@link InjectLocks}.
+ * Returns the injection token of the lock service `name`, or of the default one, which can also be injected
+ * as `LockService`. Use it in factories and test overrides; classes use {@link InjectLocks}.
  *
  * @example
  * { provide: Billing, inject: [lockServiceToken('billing')], useFactory: (locks: LockService) => new Billing(locks) }
@@ -25,6 +24,6 @@ export function isLockServiceToken(token: unknown): token is symbol {
 export function checkName(name: unknown): string {
   if (typeof name === 'string' && /^[\w.-]{1,64}$/.test(name)) return name;
   throw new LockConfigurationError(
-    `The name of a lock service is ${show(name)}; give 1 to 64 letters, digits or any of _ . -, or leave it out for the default one.`,
+    `The name of a lock service is ${show(name)}; expected 1 to 64 letters, digits or any of _ . -, or no name for the default service.`,
   );
 }

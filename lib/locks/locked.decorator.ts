@@ -16,8 +16,9 @@ import { invoke } from './invoke.js';
 const DECORATOR = "@Locked('key')";
 
 /**
- * Refuses the method whose arguments cannot be given to a key function of A. TypeScript takes the bound of P for P
- * then, and lets it pass because parameters of methods are bivariant; but unlike any inferred list it is readonly.
+ * Rejects a method whose arguments do not fit a key function of A. TypeScript then infers P as its constraint
+ * and accepts it, because method parameters are bivariant. Unlike an inferred tuple, the constraint is
+ * readonly.
  */
 type Fits<P extends readonly unknown[], A extends readonly unknown[]> = A extends readonly []
   ? unknown
@@ -32,7 +33,7 @@ type KeyedDecorator<A extends readonly unknown[], T extends object> = {
     property: string | symbol,
     descriptor: TypedPropertyDescriptor<(...args: P) => R> & Fits<P, A>,
   ): void;
-  /** Nobody calls it so. Of two signatures TypeScript compares less, and `applyDecorators` takes it. */
+  /** Never called. TypeScript compares overloads more loosely, so `applyDecorators` accepts this type. */
   (nothing: never): void;
 };
 
@@ -41,28 +42,28 @@ type KeyedDecorator<A extends readonly unknown[], T extends object> = {
  * gateway or message handler; above or below its other decorators, but above one that opens a transaction: the
  * lock has to outlast the commit. If an interceptor or a caller opens the transaction, set `holdUntil: 'request'`.
  *
- * The method returns a Promise from then on. One that is declared to return an Observable still does: each
- * subscription takes the lock, and gives it back at completion, error or unsubscription. A returned stream keeps it until
+ * The decorated method returns a Promise, or an Observable if declared so. Each
+ * subscription acquires the lock and releases it on completion, error or unsubscription. A returned stream keeps it until
  * it has been read, or has no reader.
  *
  * On scheduled methods the defaults are `wait: 0` and `onBusy: 'skip'`. With `@OncePerTick` above they are `wait: Infinity`
- * and `onBusy: 'throw'`: its tick is claimed by then, and nobody else will run it.
+ * and `onBusy: 'throw'`: the tick is already claimed, so no other replica will run it.
  *
  * @param key a template like `'order:<order.id>'`, a list of templates (all are locked, or none), or a function
  *   of the arguments. In a template, `<name>` is the parameter of that name or marked `@KeyParam('name')`,
  *   `<0>` the first one, and `<name.path>` a property of it; `<class>` is the name of the instance's class, and
  *   `<this.name>` a property of the instance. `@Locked('seat:<id>')` and `locks.acquire('seat:' + id)`
- *   are the same lock; of several placeholders the last stands as it is, and in those before it `%`, `:`, `/` and the
- *   signs between placeholders are percent-encoded.
- * @throws LockConfigurationError at the definition of the class, when the key or an option is wrong
- * @throws LockTimeoutError, LockUnavailableError, LockKeyError from the method; its body has not run then
+ *   are the same lock. The last placeholder's value is used verbatim; in earlier ones, `%`, `:`, `/` and the
+ *   separator characters are percent-encoded.
+ * @throws LockConfigurationError at class definition, if the key or an option is invalid
+ * @throws LockTimeoutError, LockUnavailableError, LockKeyError from the method, before its body runs
  *
  * @example
  * @Locked('seat:<seatId>', { wait: '2s' })
  * async sell(seatId: string, buyer: Buyer) {}
  */
 export function Locked(key: string | readonly string[], options?: LockedOptions): MethodDecorator;
-/** The same with a key that is made of the arguments and of `this`; the function has to fit those of the method. */
+/** Derives the key from the arguments and `this`. The function's parameters must match the method's. */
 export function Locked<A extends readonly unknown[] = [], T extends object = object>(
   key: KeySource<A, T>,
   options?: LockedOptions,

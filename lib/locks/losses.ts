@@ -55,5 +55,5 @@ export class Losses {
 
 function whyLost({ reason, blockedMs }: Loss): string {
   if (blockedMs === undefined) return `${reason}.`;
-  return `the event loop of this process stood still for ${Math.round(blockedMs)} ms, longer than its lease lasted. Move long computations into a worker thread, or give it a longer ttl.`;
+  return `the event loop was blocked for ${Math.round(blockedMs)} ms, longer than the lease. Move long computations into a worker thread, or increase ttl.`;
 }

@@ -40,7 +40,7 @@ export function markMethod<T>(
     const site = siteOf(target, property);
     if (typeof descriptor.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
-        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on a method of a provider's instances.`,
+        `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider.`,
       );
     }
     const marks = [...marksOf<T>(feature, target), { decorator, property, note: note(site) }];

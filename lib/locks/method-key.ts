@@ -9,7 +9,7 @@ import { parametersOf, type Parameters } from './parameter-names.js';
 /** The placeholder for the name of the instance's class. */
 const OF_CLASS = '<class>';
 
-/** How the key of a call is made: a template, several, or a function of the arguments, with the instance as `this`. */
+/** A call's key: one or more templates, or a function of the arguments with the instance as `this`. */
 export type KeySource<A extends readonly unknown[] = readonly never[], T = object> =
   string | readonly string[] | ((this: T, ...args: A) => Keys);
 
@@ -37,7 +37,7 @@ export function methodKeys(
   const texts = typeof source === 'string' ? [source] : source;
   if (!Array.isArray(texts) || texts.length === 0 || texts.some((text) => typeof text !== 'string')) {
     throw new LockConfigurationError(
-      `The key of the lock on ${site} is ${show(source)}; give a text like 'order:<id>', a list of them, or a function of the arguments.`,
+      `The key of the lock on ${site} is ${show(source)}; expected a string such as 'order:<id>', a list of them, or a function of the arguments.`,
     );
   }
   const marked = keyParamsOf(target, property);
@@ -80,7 +80,7 @@ function refuseBraces(
     const isNamed = signatures.some(({ names }) => names.includes(head) || Number(head) < names.length);
     if (!isNamed && !marked.has(head)) continue;
     throw new LockConfigurationError(
-      `${braces} in the key "${text}" of the lock on ${site} would stand there as it is, so all calls would have one key; a placeholder is written <${inside}>.`,
+      `${braces} in the key "${text}" of the lock on ${site} is literal text, so all calls would share one key; a placeholder is written <${inside}>.`,
     );
   }
 }
@@ -125,20 +125,20 @@ function argument(index: number, text: string, signatures: readonly Parameters[]
     if (args[index] !== undefined) return args[index];
     if (usual !== null) return usual;
     throw new LockKeyError(
-      `${site} has no key: ${text} was left out, and what it is by default only the method knows, because that is no plain text, number or boolean. Pass it, or make the key by a function. Nothing has run.`,
+      `${site} has no key: ${text} was omitted, and its default value is not a string, number or boolean literal. Pass the argument, or use a key function. Nothing has run.`,
     );
   };
 }
 
 function wholeList(text: string, head: string, index: number, site: string): LockConfigurationError {
   return new LockConfigurationError(
-    `${text} in the key of the lock on ${site} is a list, as ...${head}; name one of it, like <${head}.0>. If a decorator below @Locked wraps the method, so that its parameters cannot be seen, write the position: <${index}>.`,
+    `${text} in the key of the lock on ${site} is the rest parameter ...${head}; select one element, such as <${head}.0>. If a decorator below @Locked wraps the method, so that its parameters cannot be seen, write the position: <${index}>.`,
   );
 }
 
 function unnamedOwner(text: string, owner: number, site: string): LockConfigurationError {
   return new LockConfigurationError(
-    `${text} in the key of the lock on ${site} is a property of a parameter without a name of its own; write the position of the parameter before it: ${text.replace('<', `<${owner}.`)}.`,
+    `${text} in the key of the lock on ${site} is a property of a destructured parameter; write the position of the parameter before it: ${text.replace('<', `<${owner}.`)}.`,
   );
 }
 
@@ -173,6 +173,6 @@ export function keysOf(make: KeyMaker, args: readonly unknown[], self: object, s
   const keys: unknown = make(args, self);
   if (typeof keys === 'string' || Array.isArray(keys)) return keys as Keys;
   throw new LockKeyError(
-    `The key function of ${site} returned ${show(keys)}; it has to return a text or a list of texts. Nothing has run.`,
+    `The key function of ${site} returned ${show(keys)}; it must return a string or an array of strings. Nothing has run.`,
   );
 }

@@ -81,7 +81,7 @@ export class Outage {
     this.brokenSinceMs = undefined;
     this.downSinceMs.clear();
     if (brokenSinceMs !== undefined)
-      this.logger.log(`The lock server answers again${this.since(brokenSinceMs)}.`);
+      this.logger.log(`The lock server is responding again${this.since(brokenSinceMs)}.`);
   }
 
   private write(): void {

@@ -24,7 +24,7 @@ export function runnerOf(locks: Partial<Guarding>): GuardRunner {
 function refusingRunner(): GuardRunner {
   const refuse = (): never => {
     throw new LockConfigurationError(
-      'What is provided in the place of a LockService is none, so nothing that is guarded runs; for tests there is LockTestingModule in nestjs-interlock/testing.',
+      'The injected provider is not a LockService, so guarded methods cannot run. In tests, use LockTestingModule from nestjs-interlock/testing.',
     );
   };
   const settings = settingsOf({});

@@ -6,7 +6,7 @@ const INTERVAL = 'SCHEDULE_INTERVAL_OPTIONS';
 /** The token under which `ScheduleModule` provides its options. */
 export const SCHEDULE_OPTIONS = 'SCHEDULE_MODULE_OPTIONS';
 
-/** The time of a cron job as its decorator says it; `cronTime` is a pattern, or a date. */
+/** A cron schedule as declared by its decorator. `cronTime` is a cron expression or a date. */
 export interface CronOptions {
   readonly cronTime?: unknown;
   readonly timeZone?: unknown;
@@ -14,7 +14,7 @@ export interface CronOptions {
   readonly disabled?: unknown;
 }
 
-/** When a method is run, and by what. */
+/** A method's schedule. */
 export type Schedule =
   | { readonly kind: 'cron'; readonly name: string | undefined; readonly options: CronOptions }
   | { readonly kind: 'interval'; readonly everyMs: number }

@@ -77,7 +77,7 @@ export function runnerFor(instance: unknown, name: string | undefined, site: str
   const runner = (service as Partial<Guarding>)[RUNNER];
   if (runner) return runner;
   throw new LockConfigurationError(
-    `${site} is guarded by a lock, but what is provided as ${String(token)} is no LockService. Provide one; for tests there is LockTestingModule in nestjs-interlock/testing. Nothing has run.`,
+    `${site} is guarded by a lock, but the provider ${String(token)} is not a LockService. In tests, use LockTestingModule from nestjs-interlock/testing. Nothing has run.`,
   );
 }
 
@@ -90,6 +90,6 @@ export function missing(instance: unknown, name: string | undefined, site: strin
   }
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
-    `${site} is guarded by a lock, but no lock service has reached this instance: either no module imports ${module}, or the instance was made by "new" and is no provider, or a factory made it, or LockModule.forRootAsync needs it, and the application has not started yet or is closed, or a factory makes it anew for each request, or its constructor calls the method. Import the module and let Nest make the instance; in unit tests use provideLocks() of nestjs-interlock/testing. Nothing has run.`,
+    `${site} is guarded by a lock, but no lock service was injected into this instance. Possible causes: no module imports ${module}; the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use provideLocks() from nestjs-interlock/testing. Nothing has run.`,
   );
 }

@@ -24,46 +24,46 @@ import { LockService } from '../locks/lock.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
 import { checkName, isLockServiceToken, lockServiceToken } from '../locks/lock.tokens.js';
 
-/** What a lock service is set up with. */
+/** The options of a lock service. */
 export interface LockModuleOptions extends LockSettings {
-  /** Where the locks are kept. Default: `memory()`, inside this process. */
+  /** The lock backend. Default: `memory()`, which is local to this process. */
   readonly backend?: LockBackend;
-  /** How leaders are elected. */
+  /** Leader election settings. */
   readonly leadership?: LeadershipSettings;
-  /** Whether the runs of guarded jobs are recorded, where the backend can keep that. Default true. */
+  /** Whether to record the runs of guarded jobs, if the backend supports it. Default true. */
   readonly records?: boolean;
   /** Whether a global interceptor makes each request a boundary for `holdUntil: 'request'`. Default true. */
   readonly requestScope?: boolean;
   /**
-   * Of the application, for people who look which replica has which: 1 to 50 characters. Default: what npm says when it has
-   * started the process, from package.json.
+   * The application version shown for this replica, 1 to 50 characters. Default: the package.json version, if
+   * npm started the process.
    */
   readonly version?: string;
 }
 
-/** What has to be known before the options of `forRootAsync` are. */
+/** Options that must be known before the `forRootAsync` factory runs. */
 export interface LockModuleExtras {
-  /** For a further, independent lock service: `@InjectLocks(name)`, `{ locks: name }`. Default: none. */
+  /** Names an additional, independent service, for `@InjectLocks(name)` and `{ locks: name }`. Default: none. */
   readonly name?: string;
-  /** Whether all modules see it without importing it. Default true. */
+  /** Whether the module is global. Default true. */
   readonly global?: boolean;
 }
 
-/** Makes the options of a lock service, as a provider. */
+/** A provider that creates the options of a lock service. */
 export interface LockOptionsFactory {
-  /** Called once, at the start of the application; what it rejects with stops that. */
+  /** Called once at startup. A rejection fails startup. */
   createLockOptions(): LockModuleOptions | Promise<LockModuleOptions>;
 }
 
-/** How the options of a lock service come about; one of `useFactory`, `useClass`, `useExisting`. */
+/** The options of `forRootAsync`. Set exactly one of `useFactory`, `useClass` and `useExisting`. */
 export interface LockModuleAsyncOptions extends LockModuleExtras, Pick<ModuleMetadata, 'imports'> {
-  /** The providers that are the arguments of `useFactory`, in their order. Default: none. */
+  /** The providers passed to `useFactory`, in order. Default: none. */
   readonly inject?: (InjectionToken | OptionalFactoryDependency)[];
-  /** Makes the options; its arguments are what `inject` names, of which TypeScript knows nothing. */
+  /** Creates the options from the providers in `inject`. Argument types are not checked. */
   readonly useFactory?: (...args: never[]) => LockModuleOptions | Promise<LockModuleOptions>;
-  /** A class that makes the options; it is instantiated for that. */
+  /** An options factory class to instantiate. */
   readonly useClass?: Type<LockOptionsFactory>;
-  /** A provider of one of the `imports` that makes the options. */
+  /** An existing options factory from one of the `imports`. */
   readonly useExisting?: InjectionToken<LockOptionsFactory>;
 }
 
@@ -140,7 +140,7 @@ export class LockModule {
     if (modules) refuseTwins(modules);
   }
 
-  /** @throws LockConfigurationError at once, when an option is wrong */
+  /** @throws LockConfigurationError immediately if an option is invalid */
   static forRoot(options: LockModuleOptions & LockModuleExtras = {}): DynamicModule {
     checkObject(options);
     refuseUnknown('setting', options, ROOT_SETTINGS);
@@ -153,9 +153,9 @@ export class LockModule {
   }
 
   /**
-   * The same with options that depend on other providers. Guarded methods of those classes, and of those that their
-   * constructors take, work from `onModuleInit` on. Keep guarded methods out of what is needed by a token that is no class,
-   * or by a factory: Nest 11 would wait for it for ever.
+   * Like `forRoot`, with options that depend on other providers. Guarded methods of those classes and of
+   * their constructor dependencies work from `onModuleInit` on. Avoid guarded methods in dependencies reached
+   * through a non-class token or a factory: Nest 11 would hang at startup.
    *
    * @example
    * LockModule.forRootAsync({
@@ -170,7 +170,7 @@ export class LockModule {
     const unknown = Object.keys(options).find((option) => !ASYNC_OPTIONS.has(option));
     if (unknown !== undefined) {
       throw new LockConfigurationError(
-        `LockModule.forRootAsync has no option ${show(unknown)}; there are ${[...ASYNC_OPTIONS].join(', ')}. Settings like ttl belong in what the factory returns.`,
+        `LockModule.forRootAsync has no option ${show(unknown)}; expected one of: ${[...ASYNC_OPTIONS].join(', ')}. Settings like ttl belong in the factory's result.`,
       );
     }
     const optionsToken = optionsTokenOf(name);
@@ -215,12 +215,12 @@ function optionsProviders(options: LockModuleAsyncOptions, token: symbol): Provi
   const given = [useFactory, useClass, useExisting].filter((way) => way !== undefined);
   if (given.length !== 1) {
     throw new LockConfigurationError(
-      `LockModule.forRootAsync was given ${given.length} of useFactory, useClass and useExisting; give exactly one.`,
+      `LockModule.forRootAsync was given ${given.length} of useFactory, useClass and useExisting; expected exactly one.`,
     );
   }
   if (!useFactory && options.inject) {
     throw new LockConfigurationError(
-      'LockModule.forRootAsync was given inject, which is for the arguments of useFactory; a class is injected by its constructor.',
+      'LockModule.forRootAsync was given inject, which applies only to useFactory; remove it and use constructor injection in the class.',
     );
   }
   if (useFactory) {
@@ -244,33 +244,33 @@ function neededBy({ inject = [], useClass, useExisting }: LockModuleAsyncOptions
 
 function checkObject(options: unknown): void {
   if (typeof options === 'object' && options !== null && !Array.isArray(options)) return;
-  throw new LockConfigurationError(`The options of LockModule are ${show(options)}; give an object.`);
+  throw new LockConfigurationError(`The options of LockModule are ${show(options)}; expected an object.`);
 }
 
 function checkExtras(name: string | undefined, global: unknown): void {
   if (name !== undefined) checkName(name);
   if (global === undefined || typeof global === 'boolean') return;
-  throw new LockConfigurationError(`global is ${show(global)}; give true or false.`);
+  throw new LockConfigurationError(`global is ${show(global)}; expected true or false.`);
 }
 
-/** @throws LockConfigurationError when an option is wrong */
+/** @throws LockConfigurationError if an option is invalid */
 function checkOptions(options: LockModuleOptions): void {
   checkObject(options);
   const misplaced = ['name', 'global'].find((extra) => extra in options);
   if (misplaced !== undefined) {
     throw new LockConfigurationError(
-      `${misplaced} has to be known before the factory runs; give it to LockModule.forRootAsync beside the factory.`,
+      `${misplaced} must be known before the factory runs; pass it directly to LockModule.forRootAsync.`,
     );
   }
   refuseUnknown('setting', options, SETTINGS);
   const { backend, leadership, records, version, requestScope, ...settings } = options;
   flag('requestScope', requestScope, true);
   if (records !== undefined && typeof records !== 'boolean')
-    throw new LockConfigurationError(`records is ${show(records)}; give true or false.`);
+    throw new LockConfigurationError(`records is ${show(records)}; expected true or false.`);
   const isVersion = typeof version === 'string' && version.length > 0 && version.length <= LONGEST_VERSION;
   if (version !== undefined && !isVersion)
     throw new LockConfigurationError(
-      `version is ${show(version)}; give that of your application, like '2.3.1'.`,
+      `version is ${show(version)}; expected your application's version, such as '2.3.1'.`,
     );
   const { identity } = settingsOf(settings);
   if (leadership !== undefined) new ElectionPlan(leadership, identity);
@@ -279,11 +279,11 @@ function checkOptions(options: LockModuleOptions): void {
   const missing = BACKEND_METHODS.find((method) => !isBackend || typeof backend[method] !== 'function');
   if (missing === undefined) return;
   throw new LockConfigurationError(
-    `backend is ${show(backend)} without ${missing}(); give memory(), redis(…), or another LockBackend.`,
+    `backend is ${show(backend)} without ${missing}(); expected memory(), redis(…), or another LockBackend.`,
   );
 }
 
-/** @throws LockConfigurationError when an option is wrong */
+/** @throws LockConfigurationError if an option is invalid */
 function makeService(options: LockModuleOptions, name: string | undefined): LockService {
   checkOptions(options);
   const {

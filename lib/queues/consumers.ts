@@ -103,7 +103,7 @@ export class Consumers {
 
   private tell(site: string, { queue, id, deliveries }: Message, error: unknown): void {
     this.runner.warn(
-      `${site} failed with the message ${id} of the queue ${queue}, in its delivery ${deliveries}: ${quote(errorMessage(error))}`,
+      `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(errorMessage(error))}`,
     );
   }
 }

@@ -5,13 +5,16 @@ import { durationMs, type Duration } from '../seam/duration.js';
 import { checkQueue } from './queue-name.js';
 import { countOf, VISIBILITY } from './queue-settings.js';
 
-/** How a method consumes a queue. */
+/** The options of `@Consumes`. */
 export interface ConsumesOptions {
-  /** How many messages this process works on at a time. Default 1. */
+  /** How many messages this process handles concurrently. Default 1. */
   readonly concurrency?: number;
-  /** How long a message is kept from others when nothing more is heard of this process. Default: that of the queue, '30s'. */
+  /**
+   * Visibility timeout: how long a message stays hidden if this process stops renewing it. Default: the
+   * queue's, '30s'.
+   */
   readonly visibility?: Duration;
-  /** The `name` of the lock service on whose server the queue is. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
@@ -29,9 +32,9 @@ const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'visibility', 'lock
 const MOST_AT_ONCE = 1_000;
 
 /**
- * Calls a method of a provider with each `Message` of a queue, from the bootstrap of the application on. When it returns, the
- * message is done; when it throws, the message comes again after a pause, and is a dead letter after its last delivery. At the
- * end of the application no more are taken, and those under way may end.
+ * Calls a provider method with each `Message` of a queue, starting at bootstrap. Returning acknowledges the
+ * message. Throwing redelivers it after a delay, or moves it to the dead-letter queue after its last
+ * delivery. Shutdown stops receiving and lets running handlers finish.
  *
  * @example
  * @Consumes('mail', { concurrency: 10 })

@@ -19,13 +19,13 @@ export interface OnSignalNote {
 
 /** The options of {@link OnSignal}. */
 export interface OnSignalOptions {
-  /** The `name` of the lock service whose server the signals are on. Default: the one without a name. */
+  /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
 
 /**
- * Calls a method of a provider at each signal of that name, from the application's bootstrap to its end: with the signal,
- * and then with the parts of its name that stand in the places of `<…>`, in their order. What the method throws is logged.
+ * Calls a provider method for each matching signal, from bootstrap to shutdown. It receives the signal, then
+ * the values of the `<…>` placeholders in order. Errors are logged.
  *
  * @example
  * @OnSignal('order.<id>')
@@ -47,7 +47,7 @@ function noteOf(name: unknown, { locks }: OnSignalOptions, site: string, method:
   const broken = parts.find((part, index) => /[<>]/.test(part) && places[index] === undefined);
   if (broken !== undefined) {
     throw new LockConfigurationError(
-      `${quote(broken)} in the signal of ${site} is no placeholder; "<name>" stands for a whole part between dots, as in "order.<id>.paid".`,
+      `${quote(broken)} in the signal of ${site} is not a valid placeholder; "<name>" matches a whole segment between dots, as in "order.<id>.paid".`,
     );
   }
   const names = places.filter((place) => place !== undefined);
@@ -55,7 +55,7 @@ function noteOf(name: unknown, { locks }: OnSignalOptions, site: string, method:
   const moved = names.find((place, index) => known.includes(place) && known.indexOf(place) !== index + 1);
   if (moved !== undefined) {
     throw new LockConfigurationError(
-      `${site} would get another value as its parameter ${moved} than <${moved}> of its signal: first comes the signal, then the placeholders in their order. Write (${['signal', ...names].join(', ')}).`,
+      `The parameter ${moved} of ${site} would not receive <${moved}>: the arguments are the signal, then the placeholders in order. Write (${['signal', ...names].join(', ')}).`,
     );
   }
   const pattern = checkPattern(

@@ -38,7 +38,7 @@ export class SignalMethods {
     for (const { site, note } of fleetingMethods<OnSignalNote>(ON_SIGNAL, this.providers)) {
       if (note.locks !== this.locks) continue;
       this.guards.warn(
-        `${site} hears no signals: Nest makes its class anew for each request, or wherever it is injected. Put @OnSignal on a provider of the default scope.`,
+        `${site} receives no signals because its provider is request-scoped or transient. Put @OnSignal on a singleton provider.`,
       );
     }
     if (this.listeners.length === 0) return;
@@ -100,7 +100,10 @@ class SignalMethod implements Waiting {
     try {
       await call(signalOf(letter), ...values);
     } catch (error) {
-      this.guards.warn(`${site} failed at the signal ${quote(letter.name)}: ${errorMessage(error)}`, error);
+      this.guards.warn(
+        `${site} failed to handle the signal ${quote(letter.name)}: ${errorMessage(error)}`,
+        error,
+      );
     }
   }
 }

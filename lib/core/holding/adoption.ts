@@ -84,7 +84,7 @@ export class Adoption {
     assertRenewed(parts, answers);
     const lease = this.acquirer.adopt(parts, sentAtMs, terms);
     if (lease) return lease;
-    throw new LockUnavailableError(`Could not adopt ${quote(name)}: the answer came too late.`, {
+    throw new LockUnavailableError(`Could not adopt ${quote(name)}: the response arrived too late.`, {
       key: name,
     });
   }
@@ -112,7 +112,7 @@ function assertRenewed(parts: readonly HandlePart[], answers: readonly RenewOutc
       const message = `Could not adopt ${quote(key)}: the lock server did not confirm it; try again.`;
       throw new LockUnavailableError(message, { key });
     }
-    const message = `The lock ${quote(key)} of this handle is not its owner's any more; acquire it anew.`;
+    const message = `The lock ${quote(key)} is no longer held by the owner of this handle; acquire it again.`;
     throw new LockLostError(message, { key, reason: 'gone', fence });
   });
 }

@@ -87,7 +87,5 @@ function isPacked(part: unknown): part is Packed {
 }
 
 function notAHandle(): LockConfigurationError {
-  return new LockConfigurationError(
-    'This is no handle of a lease; pass on what lease.handle() returned, unchanged.',
-  );
+  return new LockConfigurationError('Invalid lease handle; pass the result of lease.handle() unchanged.');
 }

@@ -103,7 +103,7 @@ export class HeldLocks implements LeaseHost {
       (mode === terms.mode && (mode === 'shared' || (terms.take <= take && terms.of === of)));
     if (!covers) {
       throw new LockError(
-        `${quote(hold.name)} is held ${mode} around this call, and asking for it ${terms.mode} in there would wait for itself for ever. Take the stronger lock first, or ask outside of it.`,
+        `${quote(hold.name)} is held in ${mode} mode around this call, so acquiring it in ${terms.mode} mode here would deadlock. Acquire the stronger lock first.`,
         { key: hold.name },
       );
     }
@@ -168,9 +168,9 @@ export class HeldLocks implements LeaseHost {
     if (await this.keeper.extend(hold, ttlMs)) return;
     if (hold.loss) throw hold.loss;
     if (hold.state === 'released')
-      throw new LockError(`The lock ${quote(hold.name)} was released meanwhile.`, { key: hold.name });
+      throw new LockError(`The lock ${quote(hold.name)} has already been released.`, { key: hold.name });
     throw new LockUnavailableError(
-      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease goes on by the shorter of the old and the new ttl. Try again.`,
+      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. Try again.`,
       { key: hold.name },
     );
   }

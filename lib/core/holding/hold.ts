@@ -21,7 +21,7 @@ export function deadlineOf(sentAtMs: number, ttlMs: number): number {
   return sentAtMs + ttlMs - (ttlMs * DRIFT_RATE + DRIFT_MS);
 }
 
-/** Those of this process who want the same key. */
+/** The local waiters for the same key. */
 interface Company {
   readonly isAwaited: boolean;
   freed(): void;
@@ -29,52 +29,52 @@ interface Company {
 }
 
 /**
- * One key that this process holds: the server's grant, how long we may believe in it, and how many leases
- * share it. It sends nothing itself.
+ * A key held by this process: the server's grant, its local deadline and the number of leases that share it.
+ * Sends no requests itself.
  */
 export class Hold implements Link<Hold> {
-  /** `held`, until it is `released` by us or `lost`; the last two are for ever. */
+  /** `released` and `lost` are final. */
   state: 'held' | 'released' | 'lost' = 'held';
   loss: LockLostError | undefined;
-  /** It turned out at its release that the server did not know it as ours any more. */
+  /** A loss that was discovered only on release. */
   lateLoss: LockLostError | undefined;
-  /** Leases that share this hold by re-entry. */
+  /** The number of reentrant leases that share this lock. */
   shares = 1;
-  /** By the local clock; from before the send of the last request that was confirmed. */
+  /** Local deadline, measured from before the last confirmed request was sent. */
   deadlineMs = 0;
   renewAtMs = 0;
-  /** The longest ttl that was ever asked for, heard or not: so long the server may keep what we leave behind. */
+  /** The longest TTL requested, confirmed or not. Bounds how long the server may keep the entry. */
   longestTtlMs: number;
   /**
-   * The shortest ttl of those claims and renewals that were not answered in time. One of them may still be on its way,
-   * and would set the server's lease to its ttl whenever it arrives: no longer one is to be relied on.
+   * The shortest TTL of any timed-out claim or renewal. Such a request may still arrive and reset the lease
+   * to its TTL, so a longer one cannot be relied on.
    */
   stragglerTtlMs: number | undefined;
   private wantedEveryMs: number | undefined;
   /** The renewal in flight; it never rejects. */
   renewal: Promise<unknown> | undefined;
-  /** The server is being asked whether it is still ours, and for nothing more. */
+  /** Whether an ownership check is in flight. */
   looking = false;
-  /** Somebody wanted to know whether it is still ours while a renewal or a look was in flight. */
+  /** Whether revalidation was requested while a renewal or ownership check was in flight. */
   doubted = false;
-  /** It was lost because the event loop stood still for so long. */
+  /** How long the event loop was blocked, if that caused the loss. */
   blockedMs: number | undefined;
-  /** True when somebody else may go on with it by its handle, and nobody here keeps it alive. */
+  /** Whether the lock was left to an adopter of its handle and is not renewed here. */
   handedOver = false;
-  /** Where its callers may pass it on among themselves. */
+  /** The window for local handoffs. */
   turns: Turns | undefined;
-  /** True when its fence is one of those that a process was given for that, which the server does not know it by. */
+  /** Whether its fencing token was reserved for a local handoff and differs from the server's. */
   wasPassedOn = false;
-  /** True when somebody else may know of it by its handle. */
+  /** Whether a handle has been issued. */
   isShown = false;
   /** True when a claim of this owner may still be on its way to the server. */
   uncertain = false;
-  /** What its key has in common with others, for those who listen. */
+  /** The key pattern, for events. */
   pattern: string | undefined;
-  /** That it is held for long has been told, or is meant to be. */
+  /** Whether a long hold has been reported or is intended. */
   isKnownToLast = false;
 
-  /** In the keeper's list. */
+  /** Link in the renewal list. */
   before: Hold | undefined;
   after: Hold | undefined;
 
@@ -93,7 +93,7 @@ export class Hold implements Link<Hold> {
     this.confirm(grant.sentAtMs);
   }
 
-  /** From when on it counts as held, by the local clock. */
+  /** The local time of acquisition. */
   get sinceMs(): number {
     return this.grant.cameAtMs ?? this.grant.sentAtMs;
   }
@@ -107,28 +107,28 @@ export class Hold implements Link<Hold> {
     return this.line?.isAwaited === true;
   }
 
-  /** The key is on its way back: tells, once, those of this process who wait for it. */
+  /** Notifies local waiters, once, that the key is being released. */
   end(): void {
     const { line } = this;
     this.line = undefined;
     line?.freed();
   }
 
-  /** Whether the server and this process agree on it, and nothing is on its way that would change that. */
+  /** Whether local and server state agree and no request in flight could change that. */
   get isWhole(): boolean {
     const isQuiet = !this.renewal && !this.looking && !this.doubted && this.stragglerTtlMs === undefined;
     const isPlain = !this.uncertain && !this.handedOver && !this.isShown && this.minHoldMs === 0;
     return isQuiet && isPlain && this.longestTtlMs === this.grant.claim.ttlMs;
   }
 
-  /** The next one of this process has it from here on; false when it has to go back to the server. */
+  /** Hands the lock to the next local waiter. Returns false if it must be released on the server. */
   passOn(legacy: Legacy): boolean {
     if (!this.line?.passOn(legacy)) return false;
     this.line = undefined;
     return true;
   }
 
-  /** The server confirmed the lease by the answer to a request that was sent at `sentAtMs`. */
+  /** Records that the server confirmed the lease for a request sent at `sentAtMs`. */
   confirm(sentAtMs: number): void {
     if (this.turns) this.turns.confirmedAtMs = sentAtMs;
     this.deadlineMs = deadlineOf(sentAtMs, this.reliableTtlMs);
@@ -139,18 +139,18 @@ export class Hold implements Link<Hold> {
     return Math.min(this.reliableTtlMs / 3, this.wantedEveryMs ?? Infinity);
   }
 
-  /** To be called before anybody looks after it. */
+  /** Call before automatic renewal starts. */
   renewAtLeastEvery(ms: number): void {
     this.wantedEveryMs = ms;
     this.confirm(this.grant.sentAtMs);
   }
 
-  /** How long a lease that the server confirms now lasts at least. */
+  /** The minimum duration of a lease that the server confirms now. */
   get reliableTtlMs(): number {
     return Math.min(this.grant.claim.ttlMs, this.stragglerTtlMs ?? Infinity);
   }
 
-  /** When the keeper has to look at it next. */
+  /** The time of the next renewal or expiry check. */
   get dueAtMs(): number {
     return this.renewal ? this.deadlineMs : Math.min(this.renewAtMs, this.deadlineMs);
   }
@@ -170,12 +170,12 @@ export class Hold implements Link<Hold> {
     return Math.max(0, Math.ceil(this.sinceMs + this.minHoldMs - this.clock.now()));
   }
 
-  /** Keeps the key busy until so long from now at least. */
+  /** Keeps the key busy for at least `ms` from now. */
   lingerAtLeast(ms: number): void {
     this.minHoldMs = Math.max(this.minHoldMs, this.clock.now() - this.sinceMs + ms);
   }
 
-  /** Aborts with a LockLostError at a loss; already aborted when asked for after it. */
+  /** Aborts with a LockLostError on loss; already aborted if read after the loss. */
   get signal(): AbortSignal {
     this.controller ??= new AbortController();
     if (this.loss) this.controller.abort(this.loss);
@@ -192,9 +192,9 @@ export class Hold implements Link<Hold> {
   }
 
   /**
-   * Marks the loss and tells everybody. False when it is not held any more anyway.
+   * Records the loss and notifies listeners. Returns false if the lock was no longer held.
    *
-   * @param lagMs by how much the event loop was late for it
+   * @param lagMs the event loop lag
    */
   lose(reason: LossReason, lagMs = 0): boolean {
     if (this.state !== 'held') return false;
@@ -206,12 +206,12 @@ export class Hold implements Link<Hold> {
     return true;
   }
 
-  /** It was released, and gone by then: nobody is told by the signal, because the work is over. */
+  /** Records a loss discovered on release. The signal does not abort, because the work has finished. */
   noteGone(): void {
     if (!this.handedOver) this.lateLoss = this.lossBy('gone');
   }
 
-  /** What is said of it. */
+  /** Creates the error for a loss. */
   protected lossBy(reason: LossReason): LockLostError {
     const { name: key, grant } = this;
     return new LockLostError(lossMessage(this, reason), { key, reason, fence: grant.fence });
@@ -227,13 +227,13 @@ function lossMessage(hold: Hold, reason: LossReason): string {
   const what = `The lock ${quote(hold.name)} (fence ${hold.grant.fence}) was lost`;
   switch (reason) {
     case 'gone':
-      return `${what}: the server says that it is not ours any more (expired, evicted or wiped). Stop the work it guards.`;
+      return `${what}: the server reports that this owner no longer holds it (expired, evicted or wiped). Stop the work it guards.`;
     case 'silent':
       if (hold.blockedMs !== undefined)
-        return `${what}: the event loop of this process stood still for ${Math.round(hold.blockedMs)} ms, so it was not renewed within its ttl of ${hold.grant.claim.ttlMs} ms, and somebody else may hold it now. Stop the work it guards; move long computations into a worker thread, or give it a longer ttl.`;
-      return `${what}: no renewal was confirmed within its ttl of ${hold.grant.claim.ttlMs} ms, so somebody else may hold it now. Stop the work it guards.`;
+        return `${what}: the event loop was blocked for ${Math.round(hold.blockedMs)} ms, so it was not renewed within its ttl of ${hold.grant.claim.ttlMs} ms and may have another holder. Stop the work it guards; move long computations into a worker thread, or increase ttl.`;
+      return `${what}: no renewal was confirmed within its ttl of ${hold.grant.claim.ttlMs} ms, so it may have another holder. Stop the work it guards.`;
     case 'shutdown':
-      return `${what}: the service was shut down while it was held. Let the work end before the application closes.`;
+      return `${what}: the service was shut down while it was held. Finish the work before the application closes.`;
   }
 }
 

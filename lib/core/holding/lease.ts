@@ -7,78 +7,78 @@ import type { Hold } from './hold.js';
 const NO_LEASES: readonly HeldLease[] = [];
 
 /**
- * One or several locks that were acquired together. It ends by `release()`, at the end of the `using` or
- * `@Locked` that made it, or by a loss.
+ * One or more locks acquired together. A lease ends on `release()`, when its `using` or `@Locked` call ends,
+ * or when a lock is lost.
  */
 export interface Lease {
-  /** The key, as the caller wrote it; of several the first in their global order. */
+  /** The key as the caller passed it; with several keys, the first in acquisition order. */
   readonly key: string;
-  /** `key` as the lock server has it, with the prefix. */
+  /** `key` as stored on the server, with the prefix. */
   readonly serverKey: string;
-  /** All of them, as the caller wrote them, in their global order. */
+  /** All keys as the caller passed them, in acquisition order. */
   readonly keys: readonly string[];
-  /** A number above those of all earlier holders of this key; of several keys, that of `key`. */
+  /** The fencing token of `key`, greater than those of all its earlier holders. */
   readonly fence: bigint;
-  /** The fence of each key, by the key as the caller wrote it. */
+  /** The fencing token of each of `keys`. */
   readonly fences: ReadonlyMap<string, bigint>;
   /**
-   * Aborts when a lock is lost, with a `LockLostError` as its reason; also when the time of `atMost` or a leadership is
-   * over, its own or one around it, with another `LockError`. Never by a release.
+   * Aborts with a `LockLostError` when a lock is lost, and with another `LockError` when its own or an
+   * enclosing `atMost` or leadership term ends. A release does not abort it.
    */
   readonly signal: AbortSignal;
-  /** Whether it is neither released nor lost, by the clock as it is now. */
+  /** Whether the lease is neither released nor lost, checked against the clock. */
   readonly held: boolean;
-  /** How many milliseconds longer the locks are certainly ours without another renewal; 0 when they are not held. */
+  /** Milliseconds for which the locks stay valid without another renewal; 0 if they are not held. */
   readonly expiresInMs: number;
   /**
-   * Reads the clock, so it tells the truth after a blocked event loop too, when no signal has fired yet.
-   * Call it right before a step that cannot be undone.
+   * Checks the lease against the clock, so it detects expiry after a blocked event loop before the signal
+   * fires. Call it immediately before an irreversible step.
    *
-   * @throws LockLostError when a lock was lost
-   * @throws LockError when the lease was released, or the time of `atMost` or a leadership is over
+   * @throws LockLostError if a lock was lost
+   * @throws LockError if the lease was released, or `atMost` or a leadership term has ended
    */
   assertHeld(): void;
   /**
-   * Sets the remaining lease to `ttl` from now, and renewals to the same.
+   * Sets the lease to expire `ttl` from now. Later renewals use the same TTL.
    *
    * @param ttl from 20 ms to 24 hours
-   * @throws LockLostError when a lock was lost
-   * @throws LockError when the lease was released
-   * @throws LockConfigurationError when the ttl is none
-   * @throws LockUnavailableError when the server did not confirm it; the lease goes on, by the shorter
-   *   of the old and the new ttl
+   * @throws LockLostError if a lock was lost
+   * @throws LockError if the lease was released
+   * @throws LockConfigurationError if `ttl` is invalid
+   * @throws LockUnavailableError if the server did not confirm; the lease continues with the shorter of the
+   *   old and new TTL
    */
   extend(ttl: Duration): Promise<void>;
   /**
-   * Gives the locks back. A second call gives the same answer.
+   * Releases the locks. Repeated calls return the same result.
    *
-   * @returns false when a lock was not ours any more
-   * @throws LockUnavailableError when the server did not confirm it; it is cleaned up in the background,
-   *   and free at its ttl at the latest
+   * @returns false if a lock had already been lost
+   * @throws LockUnavailableError if the server did not confirm; the release is retried in the background
+   *   until the TTL expires
    */
   release(): Promise<boolean>;
   /**
-   * A text by which `LockService.adopt`, also in another process, goes on with these locks. When this lease was
-   * acquired with `renew: false`, they are in the hands of whoever has the text from now on: neither the end of its
-   * scope here nor a shutdown gives them back, only `release()` or their ttl does.
+   * Returns a string with which `LockService.adopt` takes over these locks, in any process. If the lease was
+   * acquired with `renew: false`, this transfers ownership: only `release()` or the TTL frees the locks, not
+   * the end of the scope or a shutdown.
    *
-   * @throws LockLostError when a lock was lost
-   * @throws LockError when the lease was released
+   * @throws LockLostError if a lock was lost
+   * @throws LockError if the lease was released
    */
   handle(): string;
-  /** Releases, for `await using`; never throws: what fails is in `events$`. */
+  /** Releases the locks, for `await using`. Never throws; failures are reported in `events$`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** What a lease needs of the service that granted it. */
+/** The service operations that a lease needs. */
 export interface LeaseHost {
   releaseAll(holds: readonly Hold[]): Promise<boolean>;
-  /** Ends them here, and leaves them on the server to whoever has the handle; says whether all were still ours. */
+  /** Ends the locks locally and leaves them on the server for an adopter. Returns whether all were held. */
   leaveAll(holds: readonly Hold[]): boolean;
   extendAll(holds: readonly Hold[], ttl: Duration): Promise<void>;
   releaseFailed(key: string, error: unknown): void;
   handleOf(holds: readonly Hold[]): string;
-  /** Whoever reads the clock and sees that the deadline has passed says so. */
+  /** Reports that the local deadline has passed. */
   overdue(hold: Hold): void;
 }
 
@@ -121,7 +121,7 @@ export class HeldLease implements Lease {
   private joined: JoinedSignal | undefined;
   private endListeners: (() => void)[] | undefined;
   private limit: AbortSignal | undefined;
-  /** Those around it whose end is that of this work as well. */
+  /** Enclosing leases whose end also aborts this work. */
   private around = NO_LEASES;
   /** @internal Whether some of its work did not begin, because the application is closing. */
   leftWorkOut = false;
@@ -186,7 +186,7 @@ export class HeldLease implements Lease {
     for (const { signal } of this.around) if (signal.aborted) throw signal.reason;
     if (this.released) {
       throw new LockError(
-        `The lock ${quote(this.key)} was released, so it guards nothing any more; do the work before the release.`,
+        `The lock ${quote(this.key)} was released, so it no longer guards anything; do the work before the release.`,
         { key: this.key },
       );
     }
@@ -259,7 +259,7 @@ export class HeldLease implements Lease {
     if (!loss) return;
     const { key = this.key } = loss;
     throw new LockUnavailableError(
-      `The lock ${quote(key)} was lost (${loss.reason}) between its grant and the work that it was to guard. Nothing guarded has run; try again.`,
+      `The lock ${quote(key)} was lost (${loss.reason}) immediately after it was acquired. The guarded code did not run; try again.`,
       { key, cause: loss },
     );
   }
@@ -292,7 +292,7 @@ export class HeldLease implements Lease {
     return released;
   }
 
-  /** At the end of its scope: gives the locks back, unless somebody else goes on with them. */
+  /** Releases the locks at the end of the scope, unless they were transferred with a handle. */
   private end(): Promise<boolean> {
     if (this.released || !this.holds.every(({ handedOver }) => handedOver)) return this.release();
     this.joined?.end();

@@ -248,7 +248,7 @@ export class Releaser implements Counter {
     this.cleanups.owe(hold.name, key, hold.longestTtlMs, () =>
       this.backend.release(hold.grant, hold.lingerMs),
     );
-    return this.notConfirmed(hold, cause, 'It is being repeated in the background; the');
+    return this.notConfirmed(hold, cause, 'It is being retried in the background; the');
   }
 
   private notConfirmed({ name, longestTtlMs }: Hold, cause: Error, outlook = 'The'): Error {

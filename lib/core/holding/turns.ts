@@ -17,15 +17,15 @@ export function turnsOf(terms: Terms): number {
   return mode === 'exclusive' && onLost === 'report' && renew && minHoldMs === 0 && isPlain ? turnsMs : 0;
 }
 
-/** The time in which one process passes a key on among its callers, and the fences that it has for them. */
+/** The window in which a process hands a key off among its callers, with the reserved fencing tokens. */
 export class Turns {
   private next = 0n;
   private end = 0n;
   private asked = 0;
 
   /**
-   * @param confirmedAtMs when the request was sent by which the server last confirmed the lease that they all have
-   * @param endsAtMs when the key has to go back to the server, so that others get their turn
+   * @param confirmedAtMs when the request that last confirmed the shared lease was sent
+   * @param endsAtMs when the key must be released on the server, so that other processes can acquire it
    */
   constructor(
     public confirmedAtMs: number,
@@ -34,8 +34,8 @@ export class Turns {
   ) {}
 
   /**
-   * How many fences to ask for; 0 when there are to be no more. Few, until they are known to be used: a server that counts
-   * the fences of all keys together would run ahead of its clock, and after a loss of its data that clock is all it has.
+   * Returns how many fencing tokens to reserve, or 0 for no more. Starts small: a counter shared by all keys
+   * could otherwise outrun the server's clock, which is its only source of tokens after data loss.
    */
   want(): number {
     const most = Math.ceil(this.lengthMs * FENCES_A_MS) - this.asked;
@@ -58,21 +58,21 @@ export class Turns {
   }
 }
 
-/** What a caller gives back, for the next one of the same process. */
+/** A released lock offered to the next local waiter. */
 export class Legacy {
-  /** @param taken to be called when the next holder is certain, before anybody is told of him */
+  /** @param taken called once the next holder is chosen, before any notification */
   constructor(
     private readonly before: { readonly grant: Grant },
     readonly turns: Turns,
     readonly taken: () => void,
   ) {}
 
-  /** Whether the lease that there is does for one who wants that. */
+  /** Whether the existing lease satisfies these options. */
   suits(terms: Terms): boolean {
     return turnsOf(terms) > 0 && terms.ttlMs === this.before.grant.claim.ttlMs;
   }
 
-  /** The same lease, under a fence of its own. */
+  /** Returns the same lease with a new fencing token. */
   take(nowMs: number): Grant {
     const { before, turns } = this;
     return { ...before.grant, fence: turns.takeFence(), sentAtMs: turns.confirmedAtMs, cameAtMs: nowMs };

@@ -31,7 +31,7 @@ export class Admission {
     this.keyNames = new KeyNames(settings.prefix);
   }
 
-  /** Acquires all keys in their global order, or none. Throws for wrong calls, never for a busy key. */
+  /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
   obtain(keys: Keys, terms: Terms): Promise<Reply> {
     const wanted = this.keyNames.of(keys);
     refuseMode(this.backend, terms);
@@ -112,7 +112,7 @@ export class Admission {
 export function refuseTurns({ reserve, traits: { name } }: LockBackend, turnsMs: number): void {
   if (turnsMs === 0 || reserve) return;
   throw new LockConfigurationError(
-    `The backend "${name}" keeps no fences for callers whom it does not see, so there are no turns (${turnsMs} ms) on it; leave the option out, and each caller asks the server.`,
+    `The backend "${name}" cannot reserve fencing tokens, so it does not support turns (${turnsMs} ms); remove the option.`,
   );
 }
 

@@ -237,7 +237,7 @@ export class Contender implements Entrant, LineMember, Call<Grant | Place>, Erra
       return;
     }
     this.uncertain = true;
-    const error = new Error(`it was granted, but the answer took longer than the ttl of ${ttlMs} ms`);
+    const error = new Error(`it was granted, but the response took longer than the ttl of ${ttlMs} ms`);
     this.conclude({ kind: 'unavailable', certainty: 'denied', error });
   }
 

@@ -17,7 +17,7 @@ export function isAnswer(value: Partial<Grant & Place> | null | undefined): bool
 export const NO_ANSWER: Failure = {
   ok: false,
   certainty: 'unknown',
-  error: new BackendError('the lock backend answered neither with a grant nor with a place', 'unknown'),
+  error: new BackendError('the lock backend returned neither a grant nor a queue entry', 'unknown'),
 };
 
 /** Its end would never come by ours. */
@@ -25,7 +25,7 @@ export const OTHER_CLOCK: Failure = {
   ok: false,
   certainty: 'unknown',
   error: new BackendError(
-    'the lock backend granted it with a sentAtMs that is yet to come; it has to be read from the clock of the context, before the request is sent',
+    "the lock backend returned a grant whose sentAtMs is in the future; read it from the context's clock before sending the request",
     'unknown',
   ),
 };
