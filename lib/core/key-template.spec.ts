@@ -53,7 +53,7 @@ describe('a key template', () => {
     ['null', null, 'null'],
     ['NaN', NaN, 'NaN'],
     ['Infinity', Infinity, 'Infinity'],
-    ['an empty text', '', 'an empty text'],
+    ['an empty string', '', 'an empty string'],
     ['an object', {}, 'an object'],
     ['a list', ['a'], 'an array'],
     ['a function', (): string => 'a', 'function'],
@@ -61,21 +61,17 @@ describe('a key template', () => {
     ['a text object', new String('a'), 'an object'],
     ['one that would make a text of itself', { toString: () => 'a' }, 'an object'],
     ['an object without a class', Object.create(null) as object, 'an object'],
-    [
-      'a Date',
-      new Date(0),
-      'an object (a Date; say which part of it counts, by a path or by a function as the key)',
-    ],
+    ['a Date', new Date(0), 'an object (a Date; select one of its properties with a path or a key function)'],
     [
       'a URL',
       new URL('a:b'),
-      'an object (a URL; say which part of it counts, by a path or by a function as the key)',
+      'an object (a URL; select one of its properties with a path or a key function)',
     ],
   ])('refuses %s', (_what, value, shown) => {
     const message = keyError('order:<id>', { id: value });
     expect(message).toContain(`Seats.sell has no key for "order:<id>": <id> is ${shown}`);
     expect(message).toMatch(
-      /A <id> must be a text that is not empty, a finite number, a bigint or a boolean\. Nothing has run\.$/,
+      /A <id> must be a non-empty string, a finite number, a bigint or a boolean\. Nothing has run\.$/,
     );
     expect(keyError('order:<order.id>', { order: { id: value } })).toContain(`<order.id> is ${shown}`);
   });
@@ -93,34 +89,34 @@ describe('a key template', () => {
   });
 
   it.each([
-    ['', "Seats.sell has an empty key; name what is to be locked, like 'order:<id>'."],
+    ['', "Seats.sell has an empty key; name the resource to lock, such as 'order:<id>'."],
     [
       'seat:<id',
-      `The key "seat:<id" of Seats.sell has a "<" or ">" without its counterpart; they enclose placeholders, like in 'order:<id>'.`,
+      `The key "seat:<id" of Seats.sell has an unmatched "<" or ">"; they enclose placeholders, as in 'order:<id>'.`,
     ],
     [
       'seat:id>',
-      `The key "seat:id>" of Seats.sell has a "<" or ">" without its counterpart; they enclose placeholders, like in 'order:<id>'.`,
+      `The key "seat:id>" of Seats.sell has an unmatched "<" or ">"; they enclose placeholders, as in 'order:<id>'.`,
     ],
     [
       'seat:${id}',
-      `The key "seat:\${id}" of Seats.sell has a "\${", so it would be one key for all values; a placeholder is written <name>, like in 'order:<id>'.`,
+      `The key "seat:\${id}" of Seats.sell has a "\${", so it would be one key for all values; a placeholder is written <name>, as in 'order:<id>'.`,
     ],
     [
       'seat:<>',
-      '<> in the key "seat:<>" of Seats.sell is no placeholder; write <name>, <name.path>, <0> or <0.path>.',
+      '<> in the key "seat:<>" of Seats.sell is not a valid placeholder; write <name>, <name.path>, <0> or <0.path>.',
     ],
     [
       '<a b>',
-      '<a b> in the key "<a b>" of Seats.sell is no placeholder; write <name>, <name.path>, <0> or <0.path>.',
+      '<a b> in the key "<a b>" of Seats.sell is not a valid placeholder; write <name>, <name.path>, <0> or <0.path>.',
     ],
     [
       '<a.>',
-      '<a.> in the key "<a.>" of Seats.sell is no placeholder; write <name>, <name.path>, <0> or <0.path>.',
+      '<a.> in the key "<a.>" of Seats.sell is not a valid placeholder; write <name>, <name.path>, <0> or <0.path>.',
     ],
     [
       '<01>',
-      '<01> in the key "<01>" of Seats.sell is no placeholder; write <name>, <name.path>, <0> or <0.path>.',
+      '<01> in the key "<01>" of Seats.sell is not a valid placeholder; write <name>, <name.path>, <0> or <0.path>.',
     ],
     [
       '<a.__proto__>',
@@ -136,15 +132,15 @@ describe('a key template', () => {
     ],
     [
       '<a><b>',
-      `The key "<a><b>" of Seats.sell has nothing between two placeholders, so different values could make the same key; separate them by a sign, like in '<a>:<b>'.`,
+      `The key "<a><b>" of Seats.sell has nothing between two placeholders, so different values could produce the same key; separate them with punctuation, as in '<a>:<b>'.`,
     ],
     [
       '<a>and<b>',
-      `The key "<a>and<b>" of Seats.sell has only "and" between two placeholders, so different values could make the same key; separate them by a sign, like in '<a>:<b>'.`,
+      `The key "<a>and<b>" of Seats.sell has only "and" between two placeholders, so different values could produce the same key; separate them with punctuation, as in '<a>:<b>'.`,
     ],
     [
       '<a>%<b>',
-      `The key "<a>%<b>" of Seats.sell has only "%" between two placeholders, so different values could make the same key; separate them by a sign, like in '<a>:<b>'.`,
+      `The key "<a>%<b>" of Seats.sell has only "%" between two placeholders, so different values could produce the same key; separate them with punctuation, as in '<a>:<b>'.`,
     ],
   ])('%j is refused at its definition, in a sentence', (text, message) => {
     expect(refusal(() => new KeyTemplate(text, 'Seats.sell'))).toBe(message);

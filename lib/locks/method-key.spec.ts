@@ -41,7 +41,7 @@ it.each([
       return Seats;
     };
     expect(define).toThrow(
-      `${wrong} in the key "${text}" of the lock on Seats.sell would stand there as it is, so all calls would have one key; a placeholder is written ${right}.`,
+      `${wrong} in the key "${text}" of the lock on Seats.sell is literal text, so all calls would share one key; a placeholder is written ${right}.`,
     );
   },
 );

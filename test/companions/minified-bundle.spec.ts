@@ -99,7 +99,7 @@ describe.each([
     await end(newer.child, 'SIGTERM');
     for (const job of ['invoices', 'letters']) expect(ticksOf(job)).toEqual([...new Set(ticksOf(job))]);
     // neither of the two reports has a name in its schedule
-    const warning: unknown = expect.stringContaining('give { job } to @OncePerTick');
+    const warning: unknown = expect.stringContaining('set { job } on @OncePerTick');
     expect([older.warnings, newer.warnings]).toEqual(Array(2).fill([warning, warning]));
   });
 });

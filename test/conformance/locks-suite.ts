@@ -962,7 +962,7 @@ function processes(scene: Scene, options: LocksSuiteOptions): void {
   if (options.turns)
     scene(`[3] refuses turns without the server: ${options.turns.absent}`, async (stage) => {
       const { locks } = await stage.service();
-      await expect(locks.acquire('k', { turns: 5 })).rejects.toThrow('no turns (5 ms)');
+      await expect(locks.acquire('k', { turns: 5 })).rejects.toThrow('does not support turns (5 ms)');
     });
   else
     scene('[6, 47] nor when processes pass the key on among their own callers', (stage) =>

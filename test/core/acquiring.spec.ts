@@ -36,7 +36,7 @@ describe('acquiring', () => {
     const error = await rig.failure(0, other.locks.acquire('k', { wait: 0 }));
     expect(error).toEqual(
       new LockTimeoutError(
-        'Could not lock "k" at the first try: it is held by web-1 (lease: 10000 ms more, unless renewed). Give more time with wait, or catch this error (@Locked does it with onBusy).',
+        'Could not lock "k" on the first attempt: it is held by web-1 (lease: 10000 ms more, unless renewed). Increase wait, or handle this error (with onBusy on @Locked).',
         { key: 'k', waitedMs: 0 },
       ),
     );
@@ -137,7 +137,7 @@ describe('acquiring', () => {
     const error = await rig.failure(0, rig.locks.acquire('k', { ttl: 300 }));
     expect(error).toMatchObject({
       name: 'LockUnavailableError',
-      message: expect.stringContaining('it was granted, but the answer took longer than the ttl of 300 ms'),
+      message: expect.stringContaining('it was granted, but the response took longer than the ttl of 300 ms'),
     });
     await rig.clock.settle();
     expect(count(rig.backend, 'abandon')).toBe(1);

@@ -245,7 +245,7 @@ describe('what a service owes', () => {
     const other = rig.replica();
     expect(await rig.failure(0, rig.locks.acquire('k', { wait: 0 }))).toMatchObject({
       name: 'LockUnavailableError',
-      message: expect.stringContaining('what the lost call may have left behind is being cleaned up'),
+      message: expect.stringContaining('any lock that the request acquired is released in the background'),
     });
     await rig.clock.settle();
     expect(await other.locks.tryAcquire('k').then((lease) => lease?.release())).toBe(true);

@@ -28,7 +28,7 @@ describe('the fence guard', () => {
     guard.check('seat', 7n);
     for (const wrong of [undefined, null, NaN, 8, '8', {}] as unknown as bigint[]) {
       expect(() => guard.accepts('seat', wrong)).toThrow(LockConfigurationError);
-      expect(() => guard.check('seat', wrong)).toThrow(/give the lease's fence, a bigint/);
+      expect(() => guard.check('seat', wrong)).toThrow(/expected lease\.fence, a bigint/);
     }
     expect(guard.accepts('seat', 6n)).toBe(false);
     expect(guard.accepts('seat', 7n)).toBe(true);
@@ -46,7 +46,7 @@ describe('the fence guard', () => {
     const stale = (): void => guard.check('seat:1', 8n);
     expect(stale).toThrow(new StaleFenceError('seat:1', 8n, 9n));
     expect(stale).toThrow(
-      'The write under "seat:1" carries fence 8, but fence 9 was seen already: its holder has lost the lock. Drop the write.',
+      'The write under "seat:1" has fencing token 8, but token 9 was already seen: its holder has lost the lock. Discard the write.',
     );
     expect(stale).toThrow(LockError);
     expect(stale).toThrow(expect.objectContaining({ fence: 8n, newestFence: 9n, key: 'seat:1' }));

@@ -3,7 +3,7 @@ import { LockConfigurationError, LockLostError } from '../../lib/seam/errors.js'
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, got, setUp } from '../support/rig.js';
 
-const NO_HANDLE = 'This is no handle of a lease; pass on what lease.handle() returned, unchanged.';
+const NO_HANDLE = 'Invalid lease handle; pass the result of lease.handle() unchanged.';
 
 describe('a handle', () => {
   it('[31] is adopted and released elsewhere', async () => {
@@ -118,7 +118,7 @@ describe('a handle', () => {
     const handle = lease.handle();
     await rig.clock.advance(1_500);
     await expect(rig.locks.adopt(handle)).rejects.toEqual(
-      new LockLostError('The lock "k" of this handle is not its owner\'s any more; acquire it anew.', {
+      new LockLostError('The lock "k" is no longer held by the owner of this handle; acquire it again.', {
         key: 'k',
         reason: 'gone',
         fence: lease.fence,
@@ -216,10 +216,10 @@ describe('a handle', () => {
     const { locks } = setUp();
     const lease = await locks.acquire('k');
     await expect(locks.adopt(lease.handle(), { renew: 'no' } as never)).rejects.toThrow(
-      new LockConfigurationError('renew is "no"; give true or false.'),
+      new LockConfigurationError('renew is "no"; expected true or false.'),
     );
     await expect(locks.adopt(lease.handle(), { ttl: '1m' } as never)).rejects.toThrow(
-      new LockConfigurationError('There is no option "ttl" of adopt; there are renew, once.'),
+      new LockConfigurationError('There is no option "ttl" of adopt; expected one of: renew, once.'),
     );
     await lease.release();
   });

@@ -52,7 +52,7 @@ describe('the health of locks', () => {
     ['only spare ones are down', [up('a'), down('b', spare), down('c', spare)], 'degraded', /b \(replica\)/],
     ['only spare ones are up', [down('a'), up('b', spare), up('c', spare)], 'down', /a \(primary\)/],
     ['the only one is down', [down('a')], 'down', /^a \(primary\): connection refused\.$/],
-    ['there is none', [], 'down', /knows no server/],
+    ['there is none', [], 'down', /reported no servers/],
   ])('when %s', async (_, nodes, status, error) => {
     const rig = withNodes(() => Promise.resolve(nodes));
     await rig.locks.start();
@@ -120,7 +120,7 @@ describe('the health of locks', () => {
     [{ timeout: 0 }, /timeout is 0/],
     [{ timeout: Infinity }, /timeout is Infinity/],
     [{ maxAge: -1 }, /maxAge is -1/],
-    [{ probe: 'all' as 'lock' }, /probe is "all"; give 'ping' or 'lock'/],
+    [{ probe: 'all' as 'lock' }, /probe is "all"; expected 'ping' or 'lock'/],
     [{ cache: 1 } as HealthOptions, /no option "cache" of health/],
   ])('refuses %j in a sentence', async (options, message) => {
     const rig = setUp();

@@ -124,7 +124,7 @@ describe('inspect, list and forceRelease', () => {
     const lease = await rig.locks.acquire('k');
     rig.backend.plan = ({ method }) => (['inspect', 'evict', 'list'].includes(method) ? fault : undefined);
     for (const [what, call] of [
-      ['look at "k"', () => rig.locks.inspect('k')],
+      ['inspect "k"', () => rig.locks.inspect('k')],
       ['release "k"', () => rig.locks.forceRelease('k')],
       ['list the locks', () => rig.locks.list().next()],
     ] as const) {

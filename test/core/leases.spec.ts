@@ -30,7 +30,7 @@ describe('a lease', () => {
     expect(next.atMs).toBeGreaterThanOrEqual(told.atMs!);
     expect(told.reason).toEqual(
       new LockLostError(
-        'The lock "k" (fence 1) was lost: no renewal was confirmed within its ttl of 1000 ms, so somebody else may hold it now. Stop the work it guards.',
+        'The lock "k" (fence 1) was lost: no renewal was confirmed within its ttl of 1000 ms, so it may have another holder. Stop the work it guards.',
         { key: 'k', reason: 'silent', fence: 1n },
       ),
     );
@@ -308,7 +308,7 @@ describe('a lease', () => {
       name: 'LockUnavailableError',
       key: 'k',
       message:
-        'The release of "k" was not confirmed: the lock server did not answer within 1000 ms. It is being repeated in the background; the key is free within its ttl of 30000 ms at the latest.',
+        'The release of "k" was not confirmed: the lock server did not respond within 1000 ms. It is being retried in the background; the key is free within its ttl of 30000 ms at the latest.',
     });
   });
 
@@ -377,9 +377,7 @@ describe('a lease', () => {
     expect(() => lease.assertHeld()).toThrow(LockLostError);
     expect(told.reason).toMatchObject({
       reason: 'silent',
-      message: expect.stringContaining(
-        'the event loop of this process stood still for 667 ms, so it was not renewed',
-      ),
+      message: expect.stringContaining('the event loop was blocked for 667 ms, so it was not renewed'),
     });
     await rig.clock.settle();
     expect(rig.events).toContainEqual(
@@ -462,7 +460,7 @@ describe('a lease', () => {
     await lease.release();
     await expect(lease.extend('1s')).rejects.toThrow(
       new LockError(
-        'The lock "k" was released, so it guards nothing any more; do the work before the release.',
+        'The lock "k" was released, so it no longer guards anything; do the work before the release.',
         { key: 'k' },
       ),
     );
@@ -487,7 +485,7 @@ describe('a lease', () => {
       expect(error).toMatchObject({
         name: 'LockUnavailableError',
         message:
-          'The lock server did not confirm the extension of "k"; the lease goes on by the shorter of the old and the new ttl. Try again.',
+          'The lock server did not confirm the extension of "k"; the lease continues with the shorter of the old and the new ttl. Try again.',
       });
       await rig.clock.advance(10_000);
       expect(lease.held).toBe(true);
@@ -576,7 +574,7 @@ describe('a lease', () => {
     await lease.release();
     expect(lease).toMatchObject({ held: false, expiresInMs: 0 });
     const message =
-      'The lock "k" was released, so it guards nothing any more; do the work before the release.';
+      'The lock "k" was released, so it no longer guards anything; do the work before the release.';
     expect(() => lease.assertHeld()).toThrow(new LockError(message, { key: 'k' }));
     expect(() => lease.handle()).toThrow(new LockError(message, { key: 'k' }));
   });

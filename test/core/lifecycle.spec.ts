@@ -142,7 +142,7 @@ describe('the shutdown', () => {
       expect(reason).toMatchObject({
         reason: 'shutdown',
         message: expect.stringContaining(
-          'the service was shut down while it was held. Let the work end before the application closes.',
+          'the service was shut down while it was held. Finish the work before the application closes.',
         ),
       });
     }
@@ -296,7 +296,7 @@ describe('the shutdown', () => {
     await rig.clock.settle();
     expect(waiting.error).toMatchObject({
       name: 'LockUnavailableError',
-      message: 'The lock service is shut down; let the work end before the application closes.',
+      message: 'The lock service is shut down; finish the work before the application closes.',
     });
     expect(rig.clock.pendingTimers).toBe(0);
   });

@@ -66,7 +66,7 @@ describe('many calls at once', () => {
     expect(refused.at(-1)?.error).toMatchObject({
       name: 'LockTimeoutError',
       message:
-        'Could not lock "k399" within 500 ms: it was not its turn to be asked for, because 395 others of this process were before it, of which 196 had theirs by then. Give more time with wait, or ask for less at once.',
+        'Could not lock "k399" within 500 ms: the request was never sent, because 395 requests were queued ahead of it in this process and only 196 had started. Increase wait or reduce concurrency.',
     });
     expect([count(replica.backend, 'claim'), count(replica.backend, 'abandon')]).toEqual([200, 0]);
     for (const { value } of calls) void value?.release();
@@ -136,7 +136,7 @@ describe('many calls at once', () => {
     expect(calls.at(-1)?.error).toMatchObject({
       name: 'LockUnavailableError',
       message:
-        'Could not lock "k99": it was not sent, because the lock server has done nothing for anybody for 500 ms. Nothing guarded has run; see whether the lock server is up and accepts writes.',
+        'Could not lock "k99": it was not sent, because the lock server has completed no request for 500 ms. The guarded code did not run; check that the lock server is up and accepts writes.',
     });
     expect(count(rig.backend, 'claim')).toBeLessThanOrEqual(ROOM + 1);
   });

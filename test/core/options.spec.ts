@@ -24,24 +24,27 @@ const WRONG_OPTIONS: [unknown, string][] = [
   [{ wait: 0.5 }, 'wait is 0.5; use an integer number of milliseconds.'],
   [{ wait: -Infinity }, 'wait is -Infinity; use an integer number of milliseconds.'],
   [{ wait: '31 days' }, 'wait is "31 days"; it must be between 0 ms and 2592000000 ms, or Infinity.'],
-  [{ signal: {} }, 'signal is an object; give an AbortSignal.'],
-  [{ signal: new AbortController() }, 'signal is an object; give an AbortSignal.'],
-  [{ signal: null }, 'signal is null; give an AbortSignal.'],
-  [{ mode: 'exclusiv' }, `mode is "exclusiv"; give 'exclusive' or 'shared'.`],
-  [{ mode: 'permits' }, `mode is "permits"; give 'exclusive' or 'shared'.`],
-  [{ mode: null }, `mode is null; give 'exclusive' or 'shared'.`],
-  [{ permits: 0 }, 'permits is 0; give a whole number from 1 to 1000000.'],
-  [{ permits: -3 }, 'permits is -3; give a whole number from 1 to 1000000.'],
-  [{ permits: 2.5 }, 'permits is 2.5; give a whole number from 1 to 1000000.'],
-  [{ permits: '3' }, 'permits is "3"; give a whole number from 1 to 1000000.'],
-  [{ permits: 1_000_001 }, 'permits is 1000001; give a whole number from 1 to 1000000.'],
-  [{ permits: 3, take: 4 }, 'take is 4; give a whole number from 1 to 3.'],
-  [{ permits: 3, take: 0 }, 'take is 0; give a whole number from 1 to 3.'],
-  [{ take: 1 }, 'take is 1, but permits is not given; say how many permits there are.'],
-  [{ permits: 3, mode: 'shared' }, `mode ('shared') and permits (3) exclude each other; give one of them.`],
-  [{ renew: 'yes' }, 'renew is "yes"; give true or false.'],
-  [{ renew: 0 }, 'renew is 0; give true or false.'],
-  [{ reentrant: null }, "reentrant is null; give true or false, or 'serial'."],
+  [{ signal: {} }, 'signal is an object; expected an AbortSignal.'],
+  [{ signal: new AbortController() }, 'signal is an object; expected an AbortSignal.'],
+  [{ signal: null }, 'signal is null; expected an AbortSignal.'],
+  [{ mode: 'exclusiv' }, `mode is "exclusiv"; expected 'exclusive' or 'shared'.`],
+  [{ mode: 'permits' }, `mode is "permits"; expected 'exclusive' or 'shared'.`],
+  [{ mode: null }, `mode is null; expected 'exclusive' or 'shared'.`],
+  [{ permits: 0 }, 'permits is 0; expected an integer from 1 to 1000000.'],
+  [{ permits: -3 }, 'permits is -3; expected an integer from 1 to 1000000.'],
+  [{ permits: 2.5 }, 'permits is 2.5; expected an integer from 1 to 1000000.'],
+  [{ permits: '3' }, 'permits is "3"; expected an integer from 1 to 1000000.'],
+  [{ permits: 1_000_001 }, 'permits is 1000001; expected an integer from 1 to 1000000.'],
+  [{ permits: 3, take: 4 }, 'take is 4; expected an integer from 1 to 3.'],
+  [{ permits: 3, take: 0 }, 'take is 0; expected an integer from 1 to 3.'],
+  [{ take: 1 }, 'take is 1, but permits is not set; set permits to the size of the semaphore.'],
+  [
+    { permits: 3, mode: 'shared' },
+    `mode ('shared') and permits (3) are mutually exclusive; set only one of them.`,
+  ],
+  [{ renew: 'yes' }, 'renew is "yes"; expected true or false.'],
+  [{ renew: 0 }, 'renew is 0; expected true or false.'],
+  [{ reentrant: null }, "reentrant is null; expected true, false or 'serial'."],
   [{ minHold: -1 }, 'minHold is -1; it must be between 0 ms and 86400000 ms.'],
   [{ minHold: Infinity }, 'minHold is Infinity; use an integer number of milliseconds.'],
   [
@@ -52,15 +55,15 @@ const WRONG_OPTIONS: [unknown, string][] = [
     { minHold: '31s' },
     'minHold (31000 ms) is longer than ttl (30000 ms), so it would not hold if this process died; set ttl to at least minHold.',
   ],
-  [{ onLost: 'ignore' }, `onLost is "ignore"; give 'report' or 'throw'.`],
+  [{ onLost: 'ignore' }, `onLost is "ignore"; expected 'report' or 'throw'.`],
   [{ tll: 5 }, `There is no option "tll"; ${THERE_ARE}`],
   [{ timeout: 5 }, `There is no option "timeout"; ${THERE_ARE}`],
   [{ ttlMs: undefined }, `There is no option "ttlMs"; ${THERE_ARE}`],
   [JSON.parse('{ "__proto__": {} }'), `There is no option "__proto__"; ${THERE_ARE}`],
-  [5, `The options are 5; give an object like { ttl: '30s' }.`],
-  ['5s', `The options are "5s"; give an object like { ttl: '30s' }.`],
-  [[], `The options are an array; give an object like { ttl: '30s' }.`],
-  [null, `The options are null; give an object like { ttl: '30s' }.`],
+  [5, `The options are 5; expected an object such as { ttl: '30s' }.`],
+  ['5s', `The options are "5s"; expected an object such as { ttl: '30s' }.`],
+  [[], `The options are an array; expected an object such as { ttl: '30s' }.`],
+  [null, `The options are null; expected an object such as { ttl: '30s' }.`],
 ];
 
 const SETTINGS_ARE =
@@ -79,15 +82,15 @@ const WRONG_SETTINGS: [unknown, string][] = [
   [{ shutdownTimeout: '11m' }, 'shutdownTimeout is "11m"; it must be between 0 ms and 600000 ms.'],
   [
     { identity: 'a b' },
-    'identity is "a b"; give 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
+    'identity is "a b"; expected 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
   ],
   [
     { identity: '' },
-    'identity is ""; give 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
+    'identity is ""; expected 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
   ],
   [
     { identity: 'a~b' },
-    'identity is "a~b"; give 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
+    'identity is "a~b"; expected 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
   ],
   [
     { prefix: 'a:b' },
@@ -95,8 +98,8 @@ const WRONG_SETTINGS: [unknown, string][] = [
   ],
   [{ Ttl: 5_000 }, `There is no setting "Ttl"; ${SETTINGS_ARE}`],
   [{ namespace: 'x' }, `There is no setting "namespace"; ${SETTINGS_ARE}`],
-  [5, `The settings are 5; give an object like { ttl: '30s' }.`],
-  [null, `The settings are null; give an object like { ttl: '30s' }.`],
+  [5, `The settings are 5; expected an object such as { ttl: '30s' }.`],
+  [null, `The settings are null; expected an object such as { ttl: '30s' }.`],
 ];
 
 describe('the options of a call', () => {
@@ -127,7 +130,7 @@ describe('the options of a call', () => {
   it('[3] a body that is no function is refused before the key is locked', async () => {
     const { locks, backend } = setUp();
     await expect(locks.using('k', {}, undefined as unknown as () => void)).rejects.toThrow(
-      new LockConfigurationError('using has nothing to run; give it a function as its last argument.'),
+      new LockConfigurationError('using has nothing to run; pass a function as its last argument.'),
     );
     expect(() => locks.wrap(undefined as unknown as () => void, 'k')).toThrow(
       new LockConfigurationError('wrap has no function to wrap.'),

@@ -225,7 +225,7 @@ describe('re-entry', () => {
       const error = await rig.failure(0, rig.locks.acquire('k', { ...inner, wait: Infinity }));
       expect(error).toEqual(
         new LockError(
-          `"k" is held ${held} around this call, and asking for it ${wanted} in there would wait for itself for ever. Take the stronger lock first, or ask outside of it.`,
+          `"k" is held in ${held} mode around this call, so acquiring it in ${wanted} mode here would deadlock. Acquire the stronger lock first.`,
           { key: 'k' },
         ),
       );

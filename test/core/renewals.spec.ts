@@ -238,7 +238,7 @@ describe('renewals', () => {
     expect(freed.value).toBe(true);
     expect(late.error).toMatchObject({
       name: 'LockError',
-      message: 'The lock "two" was released meanwhile.',
+      message: 'The lock "two" has already been released.',
     });
     expect(await made.locks.inspect('two')).toBeNull();
     expect(renewals.overlaps).toBe(0);

@@ -255,8 +255,8 @@ describe('turns', () => {
   it('are refused in a sentence where the backend keeps no fences', async () => {
     const rig = setUp({ between: without });
     await expect(rig.locks.acquire('k', TURNS)).rejects.toThrow(
-      'The backend "memory" keeps no fences for callers whom it does not see, so there are no turns (5 ms) on it; leave the option out, and each caller asks the server.',
+      'The backend "memory" cannot reserve fencing tokens, so it does not support turns (5 ms); remove the option.',
     );
-    expect(() => setUp({ between: without, turns: 5 })).toThrow('no turns (5 ms)');
+    expect(() => setUp({ between: without, turns: 5 })).toThrow('does not support turns (5 ms)');
   });
 });

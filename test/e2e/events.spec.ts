@@ -97,7 +97,7 @@ describe('the log of a lock service', () => {
       await clock.advance(4_000);
       expect(await failure).toMatchObject({ name: 'LockUnavailableError' });
       expect(logged).toHaveLength(time);
-      expect(logged.at(-1)).toMatch(/^warn: Something of "k" may be left on the lock server \(.+\); it is /);
+      expect(logged.at(-1)).toMatch(/^warn: An entry for "k" may remain on the lock server \(.+\); it is /);
       backend.plan = [];
       await clock.advance(10_000);
     }
@@ -171,7 +171,9 @@ describe('the log of a lock service', () => {
     await Promise.all(waits);
     await lease.release();
     await locks.stop();
-    expect(logged).toEqual([expect.stringMatching(/^warn: 1001 callers of this process wait for .*"k"/)]);
+    expect(logged).toEqual([
+      expect.stringMatching(/^warn: 1001 callers in this process are waiting for .*"k"/),
+    ]);
   });
 
   it('warns of locks that no other replica sees, in production alone', async () => {
@@ -186,7 +188,9 @@ describe('the log of a lock service', () => {
     } finally {
       process.env['NODE_ENV'] = before;
     }
-    expect(logged).toEqual([expect.stringMatching(/^warn: The locks are kept inside this process.*redis/)]);
+    expect(logged).toEqual([
+      expect.stringMatching(/^warn: The locks are stored in this process's memory.*redis/),
+    ]);
   });
 
   it('warns of a listener that throws, and the listener goes on', async () => {
@@ -200,7 +204,7 @@ describe('the log of a lock service', () => {
     await locks.using('k', () => undefined);
     await locks.stop();
     expect(heard).toBe(2);
-    expect(logged).toEqual(['warn: A listener of events$ threw, and goes on listening: out of paper']);
+    expect(logged).toEqual(['warn: A listener of events$ threw and remains subscribed: out of paper']);
   });
 
   it('warns of a server that is down, and says when it is up again', async () => {
@@ -257,8 +261,8 @@ describe('an election', () => {
       { type: 'deposed', group: 'reports', term },
     ]);
     expect(logged.filter((line) => line.includes('"reports"'))).toEqual([
-      `log: This replica leads "reports" from here on (term ${term}).`,
-      `log: This replica does not lead "reports" any more (term ${term}).`,
+      `log: This replica now leads "reports" (term ${term}).`,
+      `log: This replica no longer leads "reports" (term ${term}).`,
     ]);
     const acquired = started.events.find(({ type }) => type === 'acquired');
     expect(acquired).toMatchObject({ key: 'leader:reports', pattern: 'leader:reports' });

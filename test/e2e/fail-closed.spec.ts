@@ -39,7 +39,7 @@ class Seats {
 }
 
 const WHY =
-  'either no module imports LockModule.forRoot(), or the instance was made by "new" and is no provider, or a factory made it, or LockModule.forRootAsync needs it, and the application has not started yet or is closed, or a factory makes it anew for each request, or its constructor calls the method. Import the module and let Nest make the instance; in unit tests use provideLocks() of nestjs-interlock/testing. Nothing has run.';
+  'no module imports LockModule.forRoot(); the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use provideLocks() from nestjs-interlock/testing. Nothing has run.';
 
 /** All three ways of a method to refuse; nothing may have run. */
 async function refusals(seats: Seats): Promise<unknown[]> {
@@ -60,7 +60,7 @@ describe('a locked method', () => {
     expect(sell).toBeInstanceOf(LockConfigurationError);
     expect(list).toBeInstanceOf(LockConfigurationError);
     expect((sell as Error).message).toBe(
-      `Seats.sell is guarded by a lock, but no lock service has reached this instance: ${WHY}`,
+      `Seats.sell is guarded by a lock, but no lock service was injected into this instance. Possible causes: ${WHY}`,
     );
     expect((list as Error).message).toContain('Seats.list is guarded by a lock');
     expect((bill as Error).message).toContain("LockModule.forRoot({ name: 'billing' })");
@@ -103,7 +103,7 @@ describe('a locked method', () => {
     const perRequest = { provide: Seats, scope: Scope.REQUEST, useFactory: () => new Seats() };
     const { app } = await guardedApp({ providers: [perRequest] });
     const [sell] = await refusals(await app.resolve(Seats));
-    expect((sell as Error).message).toContain('or a factory makes it anew for each request');
+    expect((sell as Error).message).toContain('or by a request-scoped factory');
   });
 
   it('[56] never runs the body of an instance that a factory made for a module that does not see the locks', async () => {
@@ -138,7 +138,7 @@ describe('a locked method', () => {
     }).compile();
     const [sell] = await refusals(module.get(Seats));
     expect((sell as Error).message).toContain(
-      'Seats.sell is guarded by a lock, but what is provided as Symbol(nestjs-interlock.locks) is no LockService.',
+      'Seats.sell is guarded by a lock, but the provider Symbol(nestjs-interlock.locks) is not a LockService.',
     );
     await module.close();
   });

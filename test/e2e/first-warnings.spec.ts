@@ -28,7 +28,7 @@ describe('an application that starts', () => {
   it('warns of a ttl that was probably meant in seconds', async () => {
     expect(await warningsOf({ backend: remote(), ttl: 30 })).toEqual([
       expect.stringContaining(
-        "The ttl of the locks is 30 ms, because a number is one of milliseconds; for seconds write '30s'.",
+        "The ttl of the locks is 30 ms, because numbers are milliseconds; for seconds write '30s'.",
       ),
     ]);
     expect(await warningsOf({ backend: remote(), ttl: '30s' })).toEqual([]);

@@ -71,9 +71,7 @@ it('thousands of calls at once have their locks, and metrics, events and log say
   // one line, and not one for each thousand
   await until(() => warnings.length > 0, 'the log says so as well');
   expect(warnings.filter((line) => !line.startsWith('The event loop was blocked'))).toEqual([
-    expect.stringMatching(
-      /^4000 steps wait in this process for their turn at the lock server, which takes 256/,
-    ),
+    expect.stringMatching(/^4000 requests are queued in this process for the lock server, which accepts 256/),
   ]);
 });
 

@@ -6,7 +6,7 @@ import { guardedApp } from '../support/guarded-app.js';
 
 it('[56] @Locked is refused on generators, which work only when the lock has been given back', () => {
   const problem =
-    /^@Locked is on Rows\.all, and a generator works only while somebody iterates, without the lock by then; /;
+    /^@Locked is on Rows\.all, but a generator runs only when it is iterated, after the lock is released; /;
   expect(() => {
     class Rows {
       @Locked('k')

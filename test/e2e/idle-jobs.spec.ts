@@ -52,7 +52,9 @@ describe('a replica that fires no jobs', () => {
 
   it('[54] takes part from the first call by hand on', async () => {
     const { app, clock } = await apps.start({ providers: [Jobs] });
-    expect(() => app.get(ShardService).owned('outbox')).toThrow(/^Nothing has joined the shards "outbox"/);
+    expect(() => app.get(ShardService).owned('outbox')).toThrow(
+      /^This process has not joined the shard group "outbox"/,
+    );
     expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual(['refreshed', 4]);
     await clock.advance(2_000);
     expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual(['refreshed', 4]);
@@ -73,7 +75,7 @@ describe('a replica that fires no jobs', () => {
     log.mockRestore();
     warn.mockRestore();
     expect(said.filter((text) => String(text).includes('Jobs.'))).toEqual([
-      'Nothing fires Jobs.refresh, Jobs.send, Jobs.audit, Reports.write in this process, which is right where other replicas do. If it should run them, import ScheduleModule.forRoot() of @nestjs/schedule, and switch off neither them nor their kind.',
+      'No scheduler runs Jobs.refresh, Jobs.send, Jobs.audit, Reports.write in this process, which is fine if other replicas do. To run them here, import ScheduleModule.forRoot() of @nestjs/schedule and do not disable these jobs or their schedule type.',
     ]);
   });
 });

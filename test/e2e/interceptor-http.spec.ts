@@ -260,7 +260,7 @@ describe('the key', () => {
     ['a body without the object on the path', '/body', {}],
     ['null on the path', '/body', { order: null }],
     ['an object where a value should be', '/body', { order: { id: {} } }],
-    ['an empty text', '/body', { order: { id: '' } }],
+    ['an empty string', '/body', { order: { id: '' } }],
     ['a key function that returns none', '/no-key', {}],
   ])('cannot be made of %s, so nothing runs and the answer is a 500', async (name, path, body) => {
     const { locks, post } = await start();
@@ -271,11 +271,11 @@ describe('the key', () => {
   });
 
   test.each([
-    ['no text', undefined, 'The key of the interceptor on undefined is undefined; give a text'],
-    ['an empty text', '', 'has an empty key'],
+    ['no text', undefined, 'The key of the interceptor on undefined is undefined; expected a string'],
+    ['an empty string', '', 'has an empty key'],
     ['an empty list', [], 'has an empty list of keys'],
-    ['a list with something else', ['a', 1], 'is 1; give a text'],
-    ['no placeholder', 'a:<>', 'is no placeholder'],
+    ['a list with something else', ['a', 1], 'is 1; expected a string'],
+    ['no placeholder', 'a:<>', 'is not a valid placeholder'],
   ])('that is %s is refused where it is written', (_, key, sentence) => {
     const on = () => LockInterceptor.on(key as never);
     expect(on).toThrow(LockConfigurationError);
@@ -284,10 +284,10 @@ describe('the key', () => {
 
   test('and options that are wrong are refused where they are written', () => {
     expect(() => LockInterceptor.on('key', { wait: -1 })).toThrow(
-      'The lock on the interceptor on "key" is set up wrongly: wait is -1',
+      'The lock on the interceptor on "key" is misconfigured: wait is -1',
     );
     expect(() => LockInterceptor.on('key', { onBusy: 'wait' as never })).toThrow(
-      'onBusy of the lock on the interceptor on "key" is "wait"; give \'throw\', \'skip\' or a function.',
+      'onBusy of the lock on the interceptor on "key" is "wait"; expected \'throw\', \'skip\' or a function.',
     );
   });
 });

@@ -236,7 +236,7 @@ describe('a method for the leader only', () => {
       group: 'reports',
       leader: { identity: 'replica-1', address: 'http://10.0.0.7:3000' },
       message:
-        'This replica does not lead "reports": replica-1 does, at http://10.0.0.7:3000. Nothing has run; ask the leader, or wait for leadership.',
+        'This replica no longer leads "reports": the leader is replica-1, at http://10.0.0.7:3000. Nothing has run; send the request to the leader.',
     });
   });
 
@@ -390,7 +390,7 @@ describe('a method for the leader only', () => {
   it('[56] never runs without a leader service', async () => {
     const jobs = new Jobs({} as LeaderService, {} as LockService);
     await expect(async () => jobs.byHand('me')).rejects.toThrow(
-      /^Jobs\.byHand is guarded by a lock, but no lock service has reached this instance/,
+      /^Jobs\.byHand is guarded by a lock, but no lock service was injected into this instance/,
     );
   });
 });
@@ -545,9 +545,9 @@ describe('the inventory', () => {
     });
     const warnings = methods.flatMap((method) => method.warnings);
     expect(warnings).toEqual([
-      'PerRequest.run is scheduled and guarded, but its class is made anew for each request, so it will never run by its schedule; make the class a singleton.',
+      'PerRequest.run is scheduled and guarded, but its class is request-scoped, so it will never run on its schedule; make the class a singleton.',
       expect.stringMatching(/^Others\.same .* has 2 instances/),
-      'PerRequest.run and Others.same are jobs with the same key "per-request", so one is left out while the other runs; give them different keys unless that is the purpose.',
+      'PerRequest.run and Others.same are jobs with the same key "per-request", so one is skipped while the other runs; give them different keys unless that is intended.',
       expect.stringMatching(/^Others\.import .* has 2 instances/),
     ]);
     await apps.clock.settle();
@@ -611,11 +611,11 @@ describe('the inventory', () => {
       providers: [Billing],
     });
     spy.mockRestore();
-    const problem = 'is for the lock service "biling", which no module provides, so';
-    const remedy = "correct its option locks, or import LockModule.forRoot({ name: 'biling' }).";
+    const problem = 'uses the lock service "biling", which no module provides, so';
+    const remedy = "correct its locks option, or import LockModule.forRoot({ name: 'biling' }).";
     expect(warned).toEqual([
       `Billing.elected ${problem} it is never called; ${remedy}`,
-      `Billing.pay ${problem} each call of it fails; ${remedy}`,
+      `Billing.pay ${problem} every call to it fails; ${remedy}`,
     ]);
   });
 
@@ -680,7 +680,7 @@ describe('the inventory', () => {
       elected(): void {}
     }
     await expect(apps.start({ providers: [PerRequest] })).rejects.toThrow(
-      '@OnElected is on PerRequest.elected, but its class is made anew for each request, so there is no instance to tell; make the class a singleton.',
+      '@OnElected is on PerRequest.elected, but its class is request-scoped, so there is no instance to notify; make the class a singleton.',
     );
   });
 
@@ -689,18 +689,20 @@ describe('the inventory', () => {
     expect(() => LeaderOnly('a b')({}, 'x', { value: () => undefined })).toThrow(/The name of a group/);
     expect(() =>
       LeaderOnly('a', { onFollower: 'wait' as never })({}, 'x', { value: () => undefined }),
-    ).toThrow("onFollower of Object.x is \"wait\"; give 'skip' or 'throw'.");
+    ).toThrow("onFollower of Object.x is \"wait\"; expected 'skip' or 'throw'.");
     expect(() =>
       LeaderOnly('a', { onfollower: 'throw' } as never)({}, 'x', { value: () => undefined }),
-    ).toThrow('There is no option "onfollower" of @LeaderOnly on Object.x; there are onFollower, locks.');
+    ).toThrow(
+      'There is no option "onfollower" of @LeaderOnly on Object.x; expected one of: onFollower, locks.',
+    );
     expect(() => OnElected('a', { lock: 'b' } as never)({}, 'x', { value: () => undefined })).toThrow(
-      'There is no option "lock" of @OnElected on Object.x; there are locks.',
+      'There is no option "lock" of @OnElected on Object.x; expected one of: locks.',
     );
     expect(() => OnDeposed('a', null as never)({}, 'x', { value: () => undefined })).toThrow(
-      'The options of @OnDeposed on Object.x are null; give an object like { locks: … }.',
+      'The options of @OnDeposed on Object.x are null; expected an object such as { locks: … }.',
     );
     expect(() => LeaderGuard.of('a', { lock: 'b' } as never)).toThrow(
-      'There is no option "lock" of LeaderGuard; there are locks.',
+      'There is no option "lock" of LeaderGuard; expected one of: locks.',
     );
     expect(() => OnElected()(class {}, 'x', { value: () => undefined })).toThrow(/which is static/);
   });

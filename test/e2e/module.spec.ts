@@ -78,13 +78,13 @@ describe('forRoot', () => {
   });
 
   test.each<[string, unknown, string]>([
-    ['null', null, 'The options of LockModule are null; give an object.'],
-    ['a text', 'redis://x', 'The options of LockModule are "redis://x"; give an object.'],
-    ['a list', [], 'The options of LockModule are an array; give an object.'],
+    ['null', null, 'The options of LockModule are null; expected an object.'],
+    ['a text', 'redis://x', 'The options of LockModule are "redis://x"; expected an object.'],
+    ['a list', [], 'The options of LockModule are an array; expected an object.'],
     [
       'an unknown setting',
       { tll: '5s' },
-      'There is no setting "tll"; there are backend, prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, leadership, records, version, requestScope, name, global.',
+      'There is no setting "tll"; expected one of: backend, prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant, leadership, records, version, requestScope, name, global.',
     ],
     [
       'a prefix with a colon',
@@ -94,24 +94,24 @@ describe('forRoot', () => {
     [
       'an identity with a space',
       { identity: 'me too' },
-      'identity is "me too"; give 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
+      'identity is "me too"; expected 1 to 64 letters, digits or any of _ . : @ - to name this replica.',
     ],
     [
       'a backend that is none',
       { backend: 'redis' },
-      'backend is "redis" without start(); give memory(), redis(…), or another LockBackend.',
+      'backend is "redis" without start(); expected memory(), redis(…), or another LockBackend.',
     ],
     [
       'half a backend',
       { backend: { start() {}, claim() {} } },
-      'backend is an object without abandon(); give memory(), redis(…), or another LockBackend.',
+      'backend is an object without abandon(); expected memory(), redis(…), or another LockBackend.',
     ],
     [
       'a name with a space',
       { name: 'a b' },
-      'The name of a lock service is "a b"; give 1 to 64 letters, digits or any of _ . -, or leave it out for the default one.',
+      'The name of a lock service is "a b"; expected 1 to 64 letters, digits or any of _ . -, or no name for the default service.',
     ],
-    ['global that is no boolean', { global: 'yes' }, 'global is "yes"; give true or false.'],
+    ['global that is no boolean', { global: 'yes' }, 'global is "yes"; expected true or false.'],
   ])('refuses %s at once, in a sentence', (_, options, sentence) => {
     const forRoot = () => LockModule.forRoot(options as never);
     expect(forRoot).toThrow(LockConfigurationError);
@@ -288,29 +288,29 @@ describe('forRootAsync', () => {
     [
       'none of the three',
       {},
-      'LockModule.forRootAsync was given 0 of useFactory, useClass and useExisting; give exactly one.',
+      'LockModule.forRootAsync was given 0 of useFactory, useClass and useExisting; expected exactly one.',
     ],
     [
       'two of the three',
       { useFactory: factory, useClass: Options },
-      'LockModule.forRootAsync was given 2 of useFactory, useClass and useExisting; give exactly one.',
+      'LockModule.forRootAsync was given 2 of useFactory, useClass and useExisting; expected exactly one.',
     ],
     [
       'all three',
       { useFactory: factory, useClass: Options, useExisting: Options },
-      'LockModule.forRootAsync was given 3 of useFactory, useClass and useExisting; give exactly one.',
+      'LockModule.forRootAsync was given 3 of useFactory, useClass and useExisting; expected exactly one.',
     ],
     [
       'inject without a factory',
       { useClass: Options, inject: [PREFIX] },
-      'LockModule.forRootAsync was given inject, which is for the arguments of useFactory; a class is injected by its constructor.',
+      'LockModule.forRootAsync was given inject, which applies only to useFactory; remove it and use constructor injection in the class.',
     ],
     [
       'a setting beside the factory',
       { useFactory: factory, ttl: '5s' },
-      'LockModule.forRootAsync has no option "ttl"; there are name, global, imports, inject, useFactory, useClass, useExisting. Settings like ttl belong in what the factory returns.',
+      'LockModule.forRootAsync has no option "ttl"; expected one of: name, global, imports, inject, useFactory, useClass, useExisting. Settings like ttl belong in the factory's result.',
     ],
-    ['nothing', undefined, 'The options of LockModule are undefined; give an object.'],
+    ['nothing', undefined, 'The options of LockModule are undefined; expected an object.'],
   ])('refuses %s at once', (_, options, sentence) => {
     const forRootAsync = () => LockModule.forRootAsync(options as never);
     expect(forRootAsync).toThrow(LockConfigurationError);
@@ -318,16 +318,16 @@ describe('forRootAsync', () => {
   });
 
   test.each<[string, unknown, string]>([
-    ['returns nothing', undefined, 'The options of LockModule are undefined; give an object.'],
+    ['returns nothing', undefined, 'The options of LockModule are undefined; expected an object.'],
     [
       'returns an unknown setting',
       { url: 'redis://x' },
-      'There is no setting "url"; there are backend, prefix,',
+      'There is no setting "url"; expected one of: backend, prefix,',
     ],
     [
       'returns a name, which comes too late',
       { name: 'billing' },
-      'name has to be known before the factory runs; give it to LockModule.forRootAsync beside the factory.',
+      'name must be known before the factory runs; pass it directly to LockModule.forRootAsync.',
     ],
   ])('does not boot when the factory %s', async (_, given, sentence) => {
     const module = LockModule.forRootAsync({ useFactory: () => given as LockModuleOptions });
@@ -459,7 +459,7 @@ describe('a backend that does not start', () => {
     await clock.advance(2_000);
     expect(await error).toMatchObject({
       name: 'LockUnavailableError',
-      message: 'The lock backend "memory" did not start: the lock server did not answer within 2000 ms',
+      message: 'The lock backend "memory" did not start: the lock server did not respond within 2000 ms',
     });
   });
 

@@ -65,7 +65,7 @@ it('an outage is one line, its end another one, and what was lost by it a third,
     expect(losses.length).toBeLessThan(lost.length / 2);
     // where the shards were looked after before the client noticed that the connection is gone, it says so
     expect(lines.length).toBeLessThanOrEqual(losses.length + 3);
-    expect(linesOf(context, 'debug').join()).toContain('may be left on the lock server');
+    expect(linesOf(context, 'debug').join()).toContain('may remain on the lock server');
   }
 });
 

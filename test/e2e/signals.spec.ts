@@ -100,7 +100,7 @@ describe('signals in an application', () => {
     await signals.broadcast('shop.1.sells.pens', {});
     expect(app.get(Orders).heard).toEqual([['1', 'pens']]);
     expect(warn.mock.calls.flat()).toContainEqual(
-      expect.stringContaining('Orders.sold failed at the signal "shop.1.sells.ink": out of paper'),
+      expect.stringContaining('Orders.sold failed to handle the signal "shop.1.sells.ink": out of paper'),
     );
   });
 
@@ -113,7 +113,9 @@ describe('signals in an application', () => {
     }
     await start(memory(), Basket);
     expect(warn.mock.calls.flat()).toContainEqual(
-      expect.stringContaining('Basket.changed hears no signals: Nest makes its class anew for each request'),
+      expect.stringContaining(
+        'Basket.changed receives no signals because its provider is request-scoped or transient',
+      ),
     );
   });
 
@@ -181,7 +183,7 @@ describe('signals in an application', () => {
   it('an application does not come up when its locks are where no signals are', async () => {
     const backend: LockBackend = Object.assign(memory(), { link: undefined });
     await expect(start(backend)).rejects.toThrow(
-      'Signals cannot be kept on the backend "memory": they need memory, redis, postgres or mysql.',
+      'Signals are not supported by the backend "memory": they need memory, redis, postgres or mysql.',
     );
   });
 
@@ -210,7 +212,9 @@ describe('@OnSignal', () => {
 
   it('refuses what cannot be meant', () => {
     const plain = (): void => undefined;
-    expect(define('order.x<id>', plain)).toThrow('"x<id>" in the signal of Orders.paid is no placeholder');
+    expect(define('order.x<id>', plain)).toThrow(
+      '"x<id>" in the signal of Orders.paid is not a valid placeholder',
+    );
     expect(define('order..x', plain)).toThrow('it has an empty segment');
     expect(define('', plain)).toThrow('it has an empty segment');
     expect(define('order.<id>', (id: string) => id)).toThrow('Write (signal, id).');

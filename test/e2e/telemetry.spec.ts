@@ -403,8 +403,8 @@ describe('the spans', () => {
   });
 
   it.each([
-    [{}, '… is held shared around this call'],
-    [{ keys: true }, '"patient:anna" is held shared around this call'],
+    [{}, '… is held in shared mode around this call'],
+    [{ keys: true }, '"patient:anna" is held in shared mode around this call'],
   ])('have no key, unless they were asked for keys: %j', async (options, message) => {
     instrument(options);
     const inner = (): Promise<unknown> => locks.acquire('patient:anna', { pattern: 'inner' });

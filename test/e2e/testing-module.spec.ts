@@ -369,7 +369,7 @@ describe('driven', () => {
     const refusal = failure(orders.settle('7'));
     await driver.advance('300ms');
     expect(await refusal).toMatchObject({
-      message: expect.stringContaining('did not answer within 300 ms'),
+      message: expect.stringContaining('did not respond within 300 ms'),
     });
     expect(orders.settled).toEqual([]);
   });

@@ -82,7 +82,7 @@ describe('LatchModule', () => {
     expect(await failure(app.init())).toMatchObject({
       name: 'LockConfigurationError',
       message: expect.stringMatching(
-        /^Latches, barriers and counters cannot be kept on the backend "memory"/,
+        /^Latches, barriers and counters are not supported by the backend "memory"/,
       ),
     });
     await app.close();

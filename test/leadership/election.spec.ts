@@ -490,7 +490,7 @@ describe('waiting for leadership', () => {
     expect(await closed).toBeInstanceOf(NotLeaderError);
     const wrong = { grp: 'reports' } as never;
     expect(await failure(second.leaders.waitForLeadership(wrong))).toMatchObject({
-      message: 'There is no option "grp" of waitForLeadership; there are group, signal.',
+      message: 'There is no option "grp" of waitForLeadership; expected one of: group, signal.',
     });
   });
 });

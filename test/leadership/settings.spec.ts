@@ -25,7 +25,10 @@ describe('the settings of an election', () => {
       { ttl: '10s', renewDeadline: '10s' },
       /renewDeadline of leadership \(10000 ms\) is not shorter than its ttl/,
     ],
-    [{ ttl: '10s', renewDeadline: 9_900 }, /not shorter than its ttl \(10000 ms\) less 1 %/],
+    [
+      { ttl: '10s', renewDeadline: 9_900 },
+      /not shorter than its ttl \(10000 ms\) minus a clock drift margin of 1%/,
+    ],
     [
       { renewDeadline: '6s', retry: '5s' },
       /leaves no room for a late renewal: it must be longer than 1.2 times/,
@@ -33,13 +36,13 @@ describe('the settings of an election', () => {
     [{ groups: { a: { ttl: 5_000, renewDeadline: '6s' } } }, /renewDeadline of leadership of "a"/],
     [{ ttl: -1 }, /ttl of leadership is -1; it must be between/],
     [{ retry: 0 }, /retry of leadership is 0/],
-    [{ address: 'http://a?b=c' }, /address of leadership is "http:\/\/a\?b=c"; give letters/],
+    [{ address: 'http://a?b=c' }, /address of leadership is "http:\/\/a\?b=c"; expected letters/],
     [{ address: 'h'.repeat(91) }, /together longer than 92; shorten one of them/],
     [{ groups: { 'a b': {} } }, /The name of a group is "a b"/],
     [{ groups: [] as never }, /groups of leadership is an array/],
     [{ lease: 5 } as never, /There is no leadership setting "lease"/],
     [{ groups: { a: { address: 'x' } as never } }, /There is no setting "address" of a group/],
-    [{ candidate: 'yes' as never }, /candidate of leadership is "yes"; give true or false/],
+    [{ candidate: 'yes' as never }, /candidate of leadership is "yes"; expected true or false/],
   ])('[53] %j are refused at the start', (settings, message) => {
     expect(() => plan(settings)).toThrow(LockConfigurationError);
     expect(() => plan(settings)).toThrow(message);

@@ -157,7 +157,7 @@ describe('QueueModule', () => {
     });
     const app = (await module.compile()).createNestApplication({ logger: false });
     await expect(app.init()).rejects.toThrow(
-      'Queues cannot be kept on the backend "memory": they need memory, redis, postgres or mysql.',
+      'Queues are not supported by the backend "memory": they need memory, redis, postgres or mysql.',
     );
     await app.close().catch(() => undefined);
   });

@@ -66,7 +66,7 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     await locks.start();
     road.keep();
     const failure: unknown = await locks.acquire('key', { wait: 0 }).catch((error: unknown) => error);
-    expect(String(failure)).toContain('did not answer');
+    expect(String(failure)).toContain('did not respond');
     road.hangUp();
     const deliver = road.open();
     await until(() => locks.gauges.owed === 0, 'the clean-up');

@@ -129,6 +129,6 @@ it('refuses jobs that wait for each other, at the start', async () => {
     async hen(): Promise<void> {}
   }
   await expect(apps.start(Circle)).rejects.toThrow(
-    /^Circle\.(egg|hen) begins after Circle\.(hen|egg) begins after .* so it would never begin/,
+    /^Circle\.(egg|hen) runs after Circle\.(hen|egg) runs after .* so it would never start/,
   );
 });

@@ -137,7 +137,7 @@ describe('the record of a job', () => {
     const module = await Test.createTestingModule({ imports, providers: [Retried] }).compile();
     const app = module.createNestApplication({ logger: false });
     await expect(app.init()).rejects.toThrow(
-      `Retried.report has the option retry, which goes by the records of jobs, and ${why}`,
+      `Retried.report has the option retry, which requires job records, but ${why}`,
     );
     await app.close();
   });

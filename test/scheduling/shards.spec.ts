@@ -189,7 +189,9 @@ describe('sixteen shards', () => {
     const told = shards.filter(({ signal }) => signal.aborted);
     expect([told.length, owned(second).length]).toEqual([8, 0]);
     expect(told[0]?.signal.reason).toBeInstanceOf(LockError);
-    expect(() => told[0]?.assertOwned()).toThrow(/goes to another replica; end the work on it/);
+    expect(() => told[0]?.assertOwned()).toThrow(
+      /is being reassigned to another replica; stop working on it/,
+    );
     gate.open();
     await run;
     await troupe.until(() => owned(second).length === 8, TTL_MS);
@@ -218,7 +220,7 @@ describe('sixteen shards', () => {
     expect(await run((shards) => shards.length)).toBe(16);
     expect(one.events.flatMap((event) => (event.type === 'skipped' ? [event.why] : []))).toEqual([
       'this replica owns no shards',
-      'its last run works on all of the shards still',
+      'its previous run is still working on all of the shards',
     ]);
   });
 
@@ -241,12 +243,14 @@ describe('sixteen shards', () => {
     const troupe = new Troupe();
     const one = await replica(troupe);
     expect(() => one.shards.join({ ...GROUP, shards: 8 })).toThrow(
-      'The shards "imports" are 16 with a ttl of 2000 ms in one place and 8 with 2000 ms in another; say the same in both.',
+      'The shard group "imports" is declared with 16 shards and a ttl of 2000 ms in one place and 8 with 2000 ms in another; use the same values in both.',
     );
-    expect(() => one.shards.owned('exports')).toThrow(/Nothing has joined the shards "exports"/);
+    expect(() => one.shards.owned('exports')).toThrow(
+      /This process has not joined the shard group "exports"/,
+    );
     expect(() => one.shards.join({ group: 'x', shards: 0 })).toThrow(/shards of "x" is 0/);
     expect(() => one.shards.join({ group: 'x', shards: 1, tll: 5 } as never)).toThrow(
-      'There is no option "tll" of shards; there are group, shards, ttl.',
+      'There is no option "tll" of shards; expected one of: group, shards, ttl.',
     );
   });
 });

@@ -204,7 +204,7 @@ describe('a run by hand', () => {
     const jobs = jobsOf(await apps.start(Reports));
     expect(await failureOf(jobs.trigger('Reports.parts'))).toMatchObject({
       message:
-        'Reports.parts cannot be run by hand: its shards are with several replicas, each of which runs it by its schedule.',
+        'Reports.parts cannot be triggered manually: its shards are spread over replicas, each of which runs it on its own schedule.',
     });
     expect(await failureOf(jobs.trigger('Report.nightly'))).toMatchObject({
       code: 'JOB_NOT_FOUND',

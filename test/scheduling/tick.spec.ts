@@ -249,7 +249,7 @@ describe('the nominal tick of a run', () => {
     const schedule = { kind: 'cron', name: undefined, options: { cronTime: '* * * * * *' } } as const;
     const none = new CronTicks(() => []);
     expect(() => none.latest(schedule, 'Jobs.run', 0, 1_000)).toThrow(
-      'Jobs.run runs once per tick, but nothing fires ticks here: import ScheduleModule.forRoot() of @nestjs/schedule. Nothing has run.',
+      'Jobs.run runs once per tick, but this process has no scheduler: import ScheduleModule.forRoot() of @nestjs/schedule. Nothing has run.',
     );
     const empty = new CronTicks(() => [{ getCronJobs: () => new Map(), addCronJob: () => undefined }]);
     expect(() => empty.latest(schedule, 'Jobs.run', 0, 1_000)).toThrow(/no cron job is registered/);

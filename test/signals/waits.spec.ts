@@ -155,7 +155,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     await expect(signals.wait('ord*')).rejects.toThrow('"*" must be a whole segment');
     await expect(signals.waitAny([])).rejects.toThrow('expected a non-empty array');
     await expect(signals.wait('x', { wait: 5 } as object)).rejects.toThrow(
-      'There is no option "wait" of a wait; there are timeout, signal.',
+      'There is no option "wait" of a wait; expected one of: timeout, signal.',
     );
     await expect(signals.wait('x', { timeout: -1 })).rejects.toThrow('timeout is -1');
     await expect(signals.broadcast('x', 1, { remember: '2 days' })).rejects.toThrow('remember is "2 days"');
