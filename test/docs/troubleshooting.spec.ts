@@ -19,17 +19,32 @@ function sources(): string {
   );
 }
 
-/** The messages of a page: code in the first column of its tables, cut where something differs. */
-function messagesOf(page: string): string[] {
-  const cells = [...readFileSync(join(root, page), 'utf8').matchAll(/^\| (`.+?`) +\|/gm)];
-  return cells.flatMap(([, cell = '']) =>
-    [...cell.matchAll(/`([^`]+)`/g)].map(([, message = '']) => message),
-  );
+const page = readFileSync(join(root, 'docs/troubleshooting.md'), 'utf8');
+
+/** Returns the first capture group of every match. */
+function captures(text: string, pattern: RegExp): string[] {
+  return [...text.matchAll(pattern)].map(([, capture = '']) => capture);
 }
+
+/** String literals in `lib` that look like error codes but belong to Node.js, Nest, a server or the environment. */
+const NOT_AN_ERROR_CODE =
+  /^(ERR_|SCHEDULER?_|(INTERLOCK_URL|REDIS_URL|NODE_ENV|MASTER_CHANGE|STRICT_TRANS_TABLES)$)/;
+
+test('docs/troubleshooting.md indexes exactly the error codes of the library', () => {
+  const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(
+    (code) => !NOT_AN_ERROR_CODE.test(code),
+  );
+  const headingsAndFirstCells = captures(page, /^(#.*|\|[^|]*)/gm).join('\n');
+  expect(defined).toContain('LOCK_TIMEOUT');
+  expect(new Set(captures(headingsAndFirstCells, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
+});
 
 test('every message of docs/troubleshooting.md is one of ours', () => {
   const ours = sources();
-  const messages = messagesOf('docs/troubleshooting.md');
+  // The message column is the first one, or follows the code.
+  const messages = captures(page, /^(?:\| `[A-Z_]+` +)?\| (`[^|]+)/gm).flatMap((cell) =>
+    captures(cell, /`([^`]+)`/g),
+  );
   expect(messages.length).toBeGreaterThan(80);
   const foreign = messages.filter((message) =>
     message.split('…').some((part) => !ours.includes(part.trim())),

@@ -236,7 +236,7 @@ describe('a method for the leader only', () => {
       group: 'reports',
       leader: { identity: 'replica-1', address: 'http://10.0.0.7:3000' },
       message:
-        'This replica no longer leads "reports": the leader is replica-1, at http://10.0.0.7:3000. Nothing has run; send the request to the leader.',
+        'This replica does not lead "reports": the leader is replica-1, at http://10.0.0.7:3000. Nothing has run; send the request to the leader.',
     });
   });
 

@@ -308,7 +308,7 @@ describe('forRootAsync', () => {
     [
       'a setting beside the factory',
       { useFactory: factory, ttl: '5s' },
-      'LockModule.forRootAsync has no option "ttl"; expected one of: name, global, imports, inject, useFactory, useClass, useExisting. Settings like ttl belong in the factory's result.',
+      'LockModule.forRootAsync has no option "ttl"; expected one of: name, global, imports, inject, useFactory, useClass, useExisting. Settings like ttl belong in the factory\'s result.',
     ],
     ['nothing', undefined, 'The options of LockModule are undefined; expected an object.'],
   ])('refuses %s at once', (_, options, sentence) => {

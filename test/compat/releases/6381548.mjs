@@ -1,3 +1,5 @@
+import { wordingReplacements } from './wording.mjs';
+
 /** @type {import('./index.mjs').Release} */
 export default {
   commit: '6381548',
@@ -48,5 +50,5 @@ export default {
       why: 'it replaces an internal method',
     },
   ],
-  replacements: [],
+  replacements: wordingReplacements('6381548'),
 };

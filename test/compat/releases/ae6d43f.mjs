@@ -1,3 +1,5 @@
+import { wordingReplacements } from './wording.mjs';
+
 /** @type {import('./index.mjs').Release} */
 export default {
   commit: 'ae6d43f',
@@ -63,6 +65,13 @@ export default {
     },
   ],
   replacements: [
+    ...wordingReplacements('ae6d43f'),
+    // The release asserted a bug: the first calls were skipped instead of awaiting the election and the shards.
+    {
+      file: 'e2e/idle-jobs.spec.ts',
+      before: 'toEqual([undefined, undefined])',
+      now: "toEqual(['refreshed', 4])",
+    },
     // the version number is that of the working tree
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: '`${process.cwd()}/package.json`' },
     { file: 'cli/command-line.spec.ts', before: "join(root, 'package.json')", now: "'package.json'" },
