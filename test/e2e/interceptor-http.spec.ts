@@ -260,7 +260,7 @@ describe('the key', () => {
     ['a body without the object on the path', '/body', {}],
     ['null on the path', '/body', { order: null }],
     ['an object where a value should be', '/body', { order: { id: {} } }],
-    ['an empty string', '/body', { order: { id: '' } }],
+    ['an empty text', '/body', { order: { id: '' } }],
     ['a key function that returns none', '/no-key', {}],
   ])('cannot be made of %s, so nothing runs and the answer is a 500', async (name, path, body) => {
     const { locks, post } = await start();
@@ -272,7 +272,7 @@ describe('the key', () => {
 
   test.each([
     ['no text', undefined, 'The key of the interceptor on undefined is undefined; expected a string'],
-    ['an empty string', '', 'has an empty key'],
+    ['an empty text', '', 'has an empty key'],
     ['an empty list', [], 'has an empty list of keys'],
     ['a list with something else', ['a', 1], 'is 1; expected a string'],
     ['no placeholder', 'a:<>', 'is not a valid placeholder'],

@@ -148,7 +148,7 @@ describe('the key of a locked method', () => {
     ['NaN', NaN],
     ['an object', { id: 1 }],
     ['a list', ['a']],
-    ['an empty string', ''],
+    ['an empty text', ''],
   ])('is refused for %s, and nothing runs or is sent', async (_what, value) => {
     const { orders: service, backend } = await orders();
     const calls = [
@@ -562,7 +562,7 @@ describe('the definition of a class is refused', () => {
     class Marked {}
     for (const name of ['', '0', 'a b', 'a.b', '<a>', undefined, 7]) {
       expect(() => mark(name, 'sell')).toThrow(
-        /^@KeyParam on Marked\.sell has the name .*; expected one that can stand in/,
+        /^@KeyParam on Marked\.sell has the name .*; expected a placeholder name/,
       );
     }
     expect(() => mark('a', undefined)).toThrow(/^@KeyParam\('a'\) is on a constructor of Marked/);

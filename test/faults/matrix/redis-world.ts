@@ -18,7 +18,7 @@ export const SETTINGS = [
 ].flat();
 const FILLERS = 500;
 /** What the error says of a connection that was there a moment ago. */
-const DISCONNECTED = 'cannot be reached|not answer|no connection|retries per request|isn.t writeable';
+const DISCONNECTED = 'cannot be reached|not respond|no connection|retries per request|isn.t writeable';
 
 /** What one redis-server, or several together, can be made to suffer. */
 export abstract class RedisWorld implements World, Servers {

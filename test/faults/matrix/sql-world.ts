@@ -7,7 +7,7 @@ import type { Denial, Servers, World } from './world.js';
 /** As whom the actors connect: an ordinary user, to whom something can be denied. */
 export const USER = 'app';
 /** What the error says of a connection that was there a moment ago. */
-export const DISCONNECTED = 'cannot be reached|not answer|outcome is unknown|ECONN|terminated|closed';
+export const DISCONNECTED = 'cannot be reached|not respond|outcome is unknown|ECONN|terminated|closed';
 
 /** What can be done to a database server of either kind. */
 export interface DatabaseServer {

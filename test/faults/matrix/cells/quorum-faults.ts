@@ -61,7 +61,7 @@ export const majorityAway: Play = {
     );
     for (const attempt of tries) {
       if (await attempt.granted) stage.blame('I8', `${attempt.id} was granted by a minority`);
-      else if (!/nodes are needed|not answer|not respond/.test(stage.whyNot(attempt)))
+      else if (!/nodes are needed|not respond/.test(stage.whyNot(attempt)))
         stage.blame('I8', `${attempt.id} without a majority: ${stage.whyNot(attempt)}`);
     }
     await sleep(1.2 * stage.ttlMs);

@@ -21,7 +21,7 @@ export const serverFrozen: Play = {
     await sleep(stage.roll() * stage.ttlMs + 300);
     await stage.world.servers.freeze();
     const endMs = nowMs() + 3 * stage.ttlMs;
-    await refusedInTime(stage, visitor, /not answer|not respond|cannot be reached/, 'frozen');
+    await refusedInTime(stage, visitor, /not respond|cannot be reached/, 'frozen');
     const result = await within(10_000, work);
     if (result !== RESULT) {
       const came = result === undefined ? 'did not come back for 10 s' : `came to ${JSON.stringify(result)}`;
@@ -57,8 +57,7 @@ async function refusedInTime(stage: Stage, actor: Actor, why: RegExp, name: stri
       if (said.startsWith('LockUnavailableError') && why.test(said)) return;
       const text = `${attempt.id}, with the server ${name}: ${said}`;
       // a server that could not run did not answer in time, whatever it has to say
-      if (/not (answer|respond) within/.test(said))
-        stage.blameUnlessStarved('I8', text, [actor], fromMs, SPARE_MS);
+      if (/not respond within/.test(said)) stage.blameUnlessStarved('I8', text, [actor], fromMs, SPARE_MS);
       else stage.blame('I8', text);
     }),
   );
