@@ -8,7 +8,7 @@ import { faulty } from '../../lib/testing/faulty-backend.js';
 import { changed, setUp } from '../support/rig.js';
 
 const THERE_ARE =
-  'there are ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, holdUntil.';
+  'expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, holdUntil.';
 
 const WRONG_OPTIONS: [unknown, string][] = [
   [{ ttl: -1 }, 'ttl is -1; it must be between 20 ms and 86400000 ms.'],
@@ -67,7 +67,7 @@ const WRONG_OPTIONS: [unknown, string][] = [
 ];
 
 const SETTINGS_ARE =
-  'there are prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant.';
+  'expected one of: prefix, identity, ttl, wait, turns, callTimeout, startTimeout, shutdownTimeout, clock, reentrant.';
 
 const WRONG_SETTINGS: [unknown, string][] = [
   [{ ttl: 5 }, 'ttl is 5; it must be between 20 ms and 86400000 ms.'],

@@ -148,7 +148,7 @@ describe('turns', () => {
     const passedOn = await next;
     const adopted = await rig.replica().locks.adopt(passedOn.handle());
     expect(adopted.fence).toBe(passedOn.fence);
-    expect(() => fenceGuard(adopted)).toThrow('has turns');
+    expect(() => fenceGuard(adopted)).toThrow('uses `turns`');
     await adopted.release();
     await passedOn.release();
   });

@@ -211,16 +211,20 @@ describe('sixteen shards', () => {
     const guard = {};
     const run = (body: (shards: readonly Shard[]) => unknown): Promise<unknown> =>
       one.shards.run({ site: 'Imports.run', sharding: GROUP, guard, scheduled: undefined, body });
-    await run(() => expect('it owns no shards yet').toBe(''));
-    await troupe.until(() => owned(one).length === 16, TTL_MS);
+    // The first call waits for the first assignment.
+    expect(await run((shards) => shards.length)).toBe(16);
     const first = run(() => gate.opened);
     await run(() => expect('the first one works on them').toBe(''));
     gate.open();
     await first;
     expect(await run((shards) => shards.length)).toBe(16);
+    one.backend.plan = () => 'before';
+    await troupe.until(() => owned(one).length === 0, 2 * TTL_MS);
+    await run(() => expect('it has lost its shards').toBe(''));
+    troupe.heal(one);
     expect(one.events.flatMap((event) => (event.type === 'skipped' ? [event.why] : []))).toEqual([
-      'this replica owns no shards',
       'its previous run is still working on all of the shards',
+      'this replica owns no shards',
     ]);
   });
 
