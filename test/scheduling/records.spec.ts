@@ -125,7 +125,7 @@ describe('the record of a job', () => {
     { settings: { records: false }, why: 'LockModule has records: false' },
     {
       settings: { backend: Object.assign(memory(), { link: undefined }) },
-      why: 'the backend "memory" keeps none',
+      why: 'the backend "memory" does not store them',
     },
   ])('is missed at the start by a job that needs it, where $why', async ({ settings, why }) => {
     class Retried {
