@@ -299,7 +299,7 @@ function onMariadb(): TroubledServers {
         end: () => server.query(`ALTER USER ${username} IDENTIFIED BY '${SECRET}'`),
       },
       // it takes connections while it starts, and does not greet them
-      'the data is being loaded': loading(/no answer within/, () => server),
+      'the data is being loaded': loading(/no response within/, () => server),
       'the server takes no writes': {
         is: 'down',
         says: /\(replica\): it is read-only, possibly a replica/,
