@@ -9,6 +9,8 @@ const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;
 export class RequestScope {
   /** Notified when a guard skips a method inside this scope. */
   onSkip: ((site: string, why: string) => void) | undefined;
+  /** Whether work continues whose end this scope cannot observe, so that a new lock might not cover it. */
+  hasUntrackedWork: (() => boolean) | undefined;
   private pending = 1;
   private readonly retained: HeldLease[] = [];
   private holds: Map<object, Map<string, Hold>> | undefined;
@@ -37,11 +39,14 @@ export class RequestScope {
     }
   }
 
-  /** Keeps the scope open until the work has settled. */
-  extendUntil(work: Promise<unknown>): void {
-    this.pending++;
-    const end = (): Promise<void> => this.end();
-    void work.then(end, end);
+  /** Keeps an open scope open until the returned function is first called. An ended scope stays ended. */
+  extend(): () => void {
+    let isExtended = this.isOpen;
+    if (isExtended) this.pending++;
+    return () => {
+      if (isExtended) void this.end();
+      isExtended = false;
+    };
   }
 
   /** Keeps the locks of a lease after the lease itself has ended. */
@@ -59,9 +64,12 @@ export class RequestScope {
   }
 
   /** Releases the retained locks unless work is still pending. Never rejects. */
-  async end(): Promise<void> {
-    if (--this.pending > 0) return;
-    await Promise.all(this.retained.splice(0).map((lease) => lease[Symbol.asyncDispose]()));
+  end(): Promise<unknown> | undefined {
+    if (--this.pending > 0) return undefined;
+    // A timer or connection created during the request keeps this object alive.
+    this.holds = this.hasUntrackedWork = undefined;
+    if (!this.holdsLocks) return undefined;
+    return Promise.all(this.retained.splice(0).map((lease) => lease[Symbol.asyncDispose]()));
   }
 }
 

@@ -1,5 +1,5 @@
 import type { InjectionToken, Provider } from '@nestjs/common';
-import { ApplicationConfig, ModulesContainer } from '@nestjs/core';
+import { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { aliasesOf } from '../locks/class-tokens.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LeaderService } from '../leadership/leader.service.js';
@@ -12,7 +12,7 @@ import { jobServiceToken } from '../jobs/job.tokens.js';
 import { NestProviders } from '../locks/nest-providers.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
-import { prepareHandlers } from '../locks/request-scope.interceptor.js';
+import { HandlerHook } from '../locks/handler-hook.js';
 
 /** What stands beside a lock service in its module, and is known outside of it. */
 export interface LockParts {
@@ -42,15 +42,12 @@ export function lockParts(name: string | undefined, source: InjectionToken<PartS
     {
       provide: Symbol.for('nestjs-interlock.handlers'),
       // the lock service is injected because creating it resolves the settings
-      inject: [ApplicationConfig, ModulesContainer, source, locks],
+      inject: [ExternalContextCreator, ModulesContainer, source, locks],
       useFactory: (
-        config: ApplicationConfig,
+        creator: ExternalContextCreator,
         modules: ModulesContainer,
         { requestScope = true }: PartSettings,
-      ) => {
-        prepareHandlers(config, new NestProviders(modules), requestScope);
-        return true;
-      },
+      ) => new HandlerHook(creator, new NestProviders(modules), requestScope),
     },
     {
       provide: leaders,

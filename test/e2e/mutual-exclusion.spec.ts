@@ -250,11 +250,12 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
   );
 
   test('a timeout during a pipe keeps the handler from starting unlocked', async () => {
-    const { room, pipe, timeOut } = await start();
+    const { room, pipe, locks, timeOut } = await start();
     await timeOut('pipe/1');
+    expect(locks.gauges.held).toBe(1);
     pipe.open();
-    await turns();
-    expect(room.visits).toEqual([]);
+    await until(() => locks.gauges.held === 0, 'the lock is released');
+    expect([room.visits.length, room.inside]).toEqual([1, 0]);
   });
 
   test('a disconnected client leaves the wait queue', async () => {

@@ -1,5 +1,5 @@
 import type { Clock } from '../../seam/clock.js';
-import { LockConfigurationError, quote } from '../../seam/errors.js';
+import { LockConfigurationError, LockError, quote } from '../../seam/errors.js';
 import type { NamedKey } from '../../seam/key.js';
 import { callSite, type UsageWarnings } from '../usage-warnings.js';
 import { keysHeldByCaller, scopesHolding } from '../context.js';
@@ -88,6 +88,10 @@ export class NestedEntries {
       await lease[Symbol.asyncDispose]();
       throw noRequestScope(lease.key);
     }
+    if (request.hasUntrackedWork?.()) {
+      await lease[Symbol.asyncDispose]();
+      throw cancelledRequest(lease.key);
+    }
     request.retain(this.service, lease);
     for (const key of lease.holdsByKey.keys()) {
       // The rest of the request can share the key from now on, but not while an enclosing call is still using it.
@@ -130,6 +134,13 @@ function requireRequestScope(name: string): RequestScope {
 function noRequestScope(key: string): LockConfigurationError {
   return new LockConfigurationError(
     `Could not lock ${quote(key)} with holdUntil: 'request': no request or message handler is active, so the code was not run. Wrap the whole unit of work in locks.scope(async () => …).`,
+    { key },
+  );
+}
+
+function cancelledRequest(key: string): LockError {
+  return new LockError(
+    `Could not lock ${quote(key)} with holdUntil: 'request': the request timed out or was cancelled first, so the code was not run. Retry the request.`,
     { key },
   );
 }

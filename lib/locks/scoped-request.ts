@@ -1,0 +1,144 @@
+import { isPromise } from 'node:util/types';
+import type { NestInterceptor } from '@nestjs/common';
+import { isObservable, Observable, Subject, takeUntil } from 'rxjs';
+import { needsSubscriber } from '../core/lazy-result.js';
+import { RequestScope } from '../core/request-scope.js';
+
+type Handler = () => Promise<unknown>;
+
+/** The state of one interceptor of a request, or of the handler after the last one. */
+interface Stage {
+  subscriptions: number;
+  /** Whether it was unsubscribed before it had a result. */
+  cancelled: boolean;
+  /** Whether the Promise of an `async intercept()` is unsettled. */
+  pending: boolean;
+}
+
+/** Keeps the scope of one request open until its handler and all its interceptors have finished. */
+export class ScopedRequest {
+  private scope = this.openScope();
+  private readonly stages: Stage[] = [];
+  /** Cancellations that were postponed so that a commit finishes under its lock. */
+  private readonly postponed: (() => void)[] = [];
+  private returnedObservable = false;
+
+  constructor(private readonly interceptors: readonly NestInterceptor[]) {}
+
+  /** Resolves with an Observable only if `execute` does. */
+  async run(
+    handler: Handler,
+    execute: (interceptors: readonly NestInterceptor[], handler: Handler) => Promise<unknown>,
+  ): Promise<unknown> {
+    const { scope } = this;
+    const chain = this.interceptors.map((interceptor, index) => this.track(interceptor, index));
+    try {
+      const result = await scope.enter(() =>
+        execute(chain, chain.length > 0 ? () => this.callHandler(handler) : handler),
+      );
+      return needsSubscriber(result) ? this.extendOver(result) : result;
+    } finally {
+      void scope.end();
+    }
+  }
+
+  private extendOver(result: Observable<unknown>): Observable<unknown> {
+    let end = this.scope.extend();
+    // Nest subscribes within this tick, or never, as after an SSE client has disconnected.
+    const unclaimed = setImmediate(end);
+    return new Observable((subscriber) => {
+      clearImmediate(unclaimed);
+      if (!this.scope.isOpen) {
+        const scope = (this.scope = this.openScope());
+        end = scope.extend();
+        void scope.end();
+      }
+      this.scope.enter(() => this.observe(result, 0).subscribe(subscriber));
+      end();
+    });
+  }
+
+  private callHandler(handler: Handler): Promise<unknown> {
+    const result = handler();
+    const end = this.scope.extend();
+    result.then((value) => {
+      // An Observable may never end unless it is cancelled.
+      this.returnedObservable = isObservable(value);
+      if (this.returnedObservable) for (const cancel of this.postponed.splice(0)) cancel();
+      return end();
+    }, end);
+    return result;
+  }
+
+  private track(interceptor: NestInterceptor, index: number): NestInterceptor {
+    return {
+      intercept: (context, next) => {
+        const result = interceptor.intercept(context, {
+          handle: () => this.observe(next.handle(), index + 1),
+        });
+        if (!isPromise(result)) return result;
+        const stage = this.stageAt(index);
+        const end = this.scope.extend();
+        const settled = (): void => {
+          stage.pending = false;
+          end();
+        };
+        stage.pending = true;
+        result.then(settled, settled);
+        return result;
+      },
+    };
+  }
+
+  /** Forwards the output of a stage, and keeps the scope open while it is subscribed. */
+  private observe(source: Observable<unknown>, index: number): Observable<unknown> {
+    return new Observable((subscriber) => {
+      const { scope } = this;
+      const stage = this.stageAt(index);
+      const end = scope.extend();
+      const stop = new Subject<void>();
+      let hasResult = false;
+      const cancel = (): void => {
+        stage.cancelled ||= !hasResult;
+        stop.next();
+      };
+      const finish = (notify: () => void): void => {
+        hasResult = true;
+        stage.subscriptions--;
+        notify();
+        end();
+      };
+      stage.subscriptions++;
+      source.pipe(takeUntil(stop)).subscribe({
+        next: (value) => {
+          hasResult = true;
+          subscriber.next(value);
+          if (subscriber.closed) cancel();
+        },
+        error: (error: unknown) => finish(() => subscriber.error(error)),
+        complete: () => finish(() => subscriber.complete()),
+      });
+      return () => {
+        // Unsubscribing from `from(promise)` would not stop its commit, only hide when it ends.
+        const mayCommit = !hasResult && !this.returnedObservable && index < this.interceptors.length;
+        if (mayCommit && scope.holdsLocks) this.postponed.push(cancel);
+        else cancel();
+      };
+    });
+  }
+
+  private stageAt(index: number): Stage {
+    return (this.stages[index] ??= { subscriptions: 0, cancelled: false, pending: false });
+  }
+
+  private openScope(): RequestScope {
+    const scope = new RequestScope();
+    // a cancelled interceptor that is still subscribed to the next stage
+    scope.hasUntrackedWork = () =>
+      this.stages.some(
+        ({ cancelled, pending, subscriptions }, index) =>
+          cancelled && !pending && (this.stages[index + 1]?.subscriptions ?? 0) > subscriptions,
+      );
+    return scope;
+  }
+}
