@@ -2,7 +2,7 @@ import type { AsyncLocalStorage } from 'node:async_hooks';
 import type { Hold } from './holding/hold.js';
 import type { HeldLease, Lease } from './holding/lease.js';
 import { scopeStorage } from './scope-storage.js';
-import { findRequestScope } from './request-scope.js';
+import { findRequestScope, type RequestScope } from './request-scope.js';
 
 /** The stretch of a program in which a lock is held: the callback of `using`, the body of `@Locked`. */
 export interface Scope {
@@ -12,6 +12,8 @@ export interface Scope {
   /** Whose locks these are; two services with the same keys have nothing in common. */
   readonly service: object;
   readonly outer: Scope | undefined;
+  /** The request scope in which it was opened. */
+  readonly request: RequestScope | undefined;
   /** False once the callback has ended: a context that escaped into a timer is no owner. */
   open: boolean;
   /** True for a subscriber, whose reentrant calls run one at a time. */
@@ -24,7 +26,7 @@ const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;
 
 /** Within the scope around the caller, if there is one. */
 export function openScope(lease: HeldLease, service: object): Scope {
-  return { lease, holds: undefined, service, outer: currentScope(), open: true };
+  return { lease, holds: undefined, service, outer: currentScope(), request: findRequestScope(), open: true };
 }
 
 export function runInScope<T>(scope: Scope, body: () => T): T {
@@ -107,12 +109,13 @@ export function keysHeldByCaller(service: object): string[] {
  */
 export function runAsSubscriber(source: Scope | undefined, notify: () => void): void {
   if (!source || !isInScopeOf(source.lease)) return notify();
-  const { lease, holds, service } = source;
+  const { lease, holds, service, request } = source;
   storage.run(
     {
       lease,
       holds,
       service,
+      request,
       outer: currentScope(),
       serial: true,
       get open() {

@@ -59,6 +59,18 @@ export class RequestScope {
     this.retained.push(lease.share());
   }
 
+  /** Calls the listener when the retained locks have been released, or immediately if there are none. */
+  onRelease(listener: () => void): void {
+    const last = this.retained.at(-1);
+    if (last) last.onEnd(listener);
+    else listener();
+  }
+
+  /** Whether this is the other scope or one around it. */
+  encloses(other: RequestScope | undefined): boolean {
+    return other !== undefined && (other === this || this.encloses(other.outer));
+  }
+
   holdsOf(service: object): ReadonlyMap<string, Hold> | undefined {
     return this.holds?.get(service);
   }
@@ -73,11 +85,17 @@ export class RequestScope {
   }
 }
 
-/** The innermost open request scope around the caller that satisfies the predicate. */
-export function findRequestScope(matches?: (scope: RequestScope) => boolean): RequestScope | undefined {
-  for (let scope = storage.getStore(); scope; scope = scope.outer)
-    if (scope.isOpen && (!matches || matches(scope))) return scope;
+/** The innermost open request scope around the caller. */
+export function findRequestScope(): RequestScope | undefined {
+  for (let scope = storage.getStore(); scope; scope = scope.outer) if (scope.isOpen) return scope;
   return undefined;
+}
+
+/** The open request scopes around the caller, innermost first. */
+export function openRequestScopes(): RequestScope[] {
+  const scopes: RequestScope[] = [];
+  for (let scope = storage.getStore(); scope; scope = scope.outer) if (scope.isOpen) scopes.push(scope);
+  return scopes;
 }
 
 /** The hold on that key that a request scope around the caller retains. */

@@ -74,7 +74,7 @@ describe("holdUntil: 'request' covers the commit", () => {
       @MessagePattern('message') @Locked('k', HOLD) async message(): Promise<number> {
         return 1;
       }
-      @EventPattern('event') @Locked('k', HOLD) async event(): Promise<void> {}
+      @EventPattern('event') @Locked('k', HOLD) async event(_data: unknown): Promise<void> {}
     }
     const transaction = new Transaction();
     const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
@@ -185,7 +185,7 @@ describe('LockModule leaves ordinary handlers unchanged', () => {
     const room = new Room();
     @Controller()
     class Api {
-      @EventPattern('event') event() {
+      @EventPattern('event') event(_data: unknown) {
         return room.visit(1);
       }
       @MessagePattern('count') count() {

@@ -1,16 +1,38 @@
 import type { Clock } from '../../seam/clock.js';
 import { LockConfigurationError, LockError, quote } from '../../seam/errors.js';
 import type { NamedKey } from '../../seam/key.js';
+import { forgetAbort, onceAborted } from '../abort.js';
 import { callSite, type UsageWarnings } from '../usage-warnings.js';
 import { keysHeldByCaller, scopesHolding } from '../context.js';
 import { HeldLease } from '../holding/lease.js';
 import type { Terms } from '../options.js';
 import { replyOf, type Refusal, type Reply } from '../refusal.js';
-import { findRequestScope, type RequestScope } from '../request-scope.js';
+import { findRequestScope, openRequestScopes, type RequestScope } from '../request-scope.js';
 import type { Acquirer } from './acquirer.js';
 import { EntryQueue } from './entry-queue.js';
 
 type Wanted = readonly [NamedKey, ...NamedKey[]];
+
+/** A queue that a call has to pass for one key. */
+interface Level {
+  readonly key: string;
+  readonly queue: EntryQueue;
+  readonly serial: boolean;
+  /** The request scopes between the call and the owner of the queue, innermost first. */
+  readonly inner: readonly RequestScope[];
+}
+
+/** An acquisition in flight inside a request scope. */
+interface Attempt {
+  /** The keys that no enclosing call of its scope holds. */
+  readonly wanted: readonly NamedKey[];
+  /** The queues that it has entered or is waiting for. */
+  readonly joined: EntryQueue[];
+  /** Aborts with RESTART, or with the reason of the caller's signal. */
+  readonly controller: AbortController;
+}
+
+const RESTART = Symbol('the request now holds the key');
 
 /**
  * Orders acquisitions made inside a lock or a request scope. Calls that share a lease are one owner to the server, so
@@ -19,6 +41,7 @@ type Wanted = readonly [NamedKey, ...NamedKey[]];
 export class NestedEntries {
   /** By nesting level (the enclosing lease or request scope), then by key. */
   private readonly queues = new WeakMap<object, Map<string, EntryQueue>>();
+  private readonly attempts = new WeakMap<RequestScope, Set<Attempt>>();
 
   constructor(
     private readonly service: object,
@@ -28,59 +51,115 @@ export class NestedEntries {
   ) {}
 
   async obtain(wanted: Wanted, terms: Terms): Promise<Reply> {
-    const { clock } = this;
     const request = terms.holdUntil === 'request' ? requireRequestScope(wanted[0].name) : undefined;
-    const entered: EntryQueue[] = [];
-    const leave = (): void => entered.splice(0).forEach((queue) => queue.leave());
+    const scopes = terms.lasting ? [] : openRequestScopes();
+    if (scopes.length === 0) return replyOf(await this.enter(wanted, terms, request, []));
+    const startMs = this.clock.now();
+    const { signal } = terms;
+    const controller = new AbortController();
+    const unheld = wanted.filter(({ key }) => !this.isLockedWithin(scopes[0], key));
+    const attempt: Attempt = { wanted: unheld, joined: [], controller };
+    const abort = (): void => controller.abort(signal?.reason);
+    if (signal?.aborted) abort();
+    else if (signal) onceAborted(signal, abort);
+    for (const scope of scopes)
+      this.attempts.set(scope, (this.attempts.get(scope) ?? new Set()).add(attempt));
+    let result: HeldLease | Refusal;
+    try {
+      result = await this.enter(wanted, { ...terms, signal: controller.signal }, request, attempt.joined);
+    } finally {
+      if (signal) forgetAbort(signal, abort);
+      for (const scope of scopes) this.attempts.get(scope)?.delete(attempt);
+    }
+    if (controller.signal.reason === RESTART) {
+      if (result instanceof HeldLease) await result[Symbol.asyncDispose]();
+      if (request && !request.isOpen) throw noRequestScope(wanted[0].name);
+      return this.obtain(wanted, { ...terms, waitMs: this.remainingMs(startMs, terms) });
+    }
+    if (request && result instanceof HeldLease) await this.retain(request, result);
+    return replyOf(result);
+  }
+
+  /** Passes the queues of all keys, then acquires the keys. */
+  private async enter(
+    wanted: Wanted,
+    terms: Terms,
+    request: RequestScope | undefined,
+    joined: EntryQueue[],
+  ): Promise<HeldLease | Refusal> {
+    const { clock } = this;
+    const entered: Level[] = [];
+    const leave = (): void => entered.splice(0).forEach((level) => this.leave(level));
     const startMs = clock.now();
     let { waitMs } = terms;
     try {
       for (const { key, name } of wanted) {
-        const level = this.levelOf(key, terms, request);
-        if (!level) continue;
-        const { queue, serial } = level;
-        if (queue.isBusy && serial) {
-          if (!(await queue.wait(clock, waitMs, terms.signal))) {
-            leave();
-            return replyOf(await this.refuse(name, clock.now() - startMs, terms));
+        for (const level of this.levelsOf(key, terms, request)) {
+          const { queue, serial } = level;
+          joined.push(queue);
+          if (queue.isBusy && serial) {
+            if (!(await queue.wait(clock, waitMs, terms.signal))) {
+              leave();
+              return await this.refuse(name, clock.now() - startMs, terms);
+            }
+            waitMs = this.remainingMs(startMs, terms);
+          } else {
+            if (queue.isBusy) this.warnOfOverlap(name, terms);
+            queue.enter();
           }
-          waitMs = Math.max(1, startMs + terms.waitMs - clock.now());
-        } else {
-          if (queue.isBusy) this.warnOfOverlap(name, terms);
-          queue.enter();
+          entered.push(level);
         }
-        entered.push(queue);
       }
       const result = (await this.acquirer.obtain(wanted, { ...terms, waitMs })).take();
       if (!(result instanceof HeldLease)) {
         leave();
-        return replyOf({ ...result, callerHolds: keysHeldByCaller(this.service) });
+        return { ...result, callerHolds: keysHeldByCaller(this.service) };
       }
       result.onEnd(leave);
-      if (request) await this.retain(request, result);
-      return replyOf(result);
+      return result;
     } catch (error) {
       leave();
       throw error;
     }
   }
 
-  private levelOf(
-    key: string,
-    terms: Terms,
-    request: RequestScope | undefined,
-  ): { readonly queue: EntryQueue; readonly serial: boolean } | undefined {
-    if (terms.lasting) return undefined;
-    const [scope] = scopesHolding(this.service, key);
-    if (scope) {
-      const isExclusive = scope.holds?.get(key)?.mode === 'exclusive';
-      const serial = terms.reentrant === 'serial';
-      if (!terms.reentrant || !isExclusive || (!serial && terms.mode !== 'exclusive')) return undefined;
-      return { queue: this.queueOf(scope.lease, key), serial: serial || scope.serial === true };
+  /** The queues from the caller outwards to the holder of the key. Lazy, because the holder can change during a wait. */
+  private *levelsOf(key: string, terms: Terms, request: RequestScope | undefined): Iterable<Level> {
+    if (terms.lasting) return;
+    const [lock] = scopesHolding(this.service, key);
+    if (lock && (!terms.reentrant || lock.holds?.get(key)?.mode !== 'exclusive')) return;
+    const inner: RequestScope[] = [];
+    for (const scope of openRequestScopes()) {
+      if (scope.encloses(lock?.request)) break;
+      // Queue before the key is granted: a sibling that waited at the server would wait for the end of its own request.
+      if (scope === request || this.queues.get(scope)?.has(key))
+        yield { key, queue: this.queueOf(scope, key), serial: true, inner: [...inner] };
+      if (this.retains(scope, key)) return;
+      inner.push(scope);
     }
-    // Queue before the key is granted: a sibling that waited at the server would wait for the end of its own request.
-    const owner = findRequestScope((candidate) => this.queues.get(candidate)?.has(key) === true) ?? request;
-    return owner && { queue: this.queueOf(owner, key), serial: true };
+    if (!lock) return;
+    const serial = terms.reentrant === 'serial' || (request !== undefined && inner.includes(request));
+    if (serial || terms.mode === 'exclusive')
+      yield { key, queue: this.queueOf(lock.lease, key), serial: serial || lock.serial === true, inner };
+  }
+
+  /** An inner scope that retains the key keeps the entry, so that its siblings wait for its commit. */
+  private leave(level: Level): void {
+    const keeper = level.inner.find((scope) => this.retains(scope, level.key));
+    if (keeper) keeper.onRelease(() => this.leave(level));
+    else level.queue.leave();
+  }
+
+  private isLockedWithin(scope: RequestScope | undefined, key: string): boolean {
+    return scopesHolding(this.service, key).some((lock) => scope?.encloses(lock.request));
+  }
+
+  private retains(scope: RequestScope, key: string): boolean {
+    return scope.holdsOf(this.service)?.has(key) === true;
+  }
+
+  private remainingMs(startMs: number, { waitMs }: Terms): number {
+    return waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - this.clock.now());
   }
 
   private async retain(request: RequestScope, lease: HeldLease): Promise<void> {
@@ -92,12 +171,16 @@ export class NestedEntries {
       await lease[Symbol.asyncDispose]();
       throw cancelledRequest(lease.key);
     }
+    const added = [...lease.holdsByKey.keys()].filter((key) => !this.retains(request, key));
     request.retain(this.service, lease);
-    for (const key of lease.holdsByKey.keys()) {
-      // The rest of the request can share the key from now on, but not while an enclosing call is still using it.
-      const enclosing = scopesHolding(this.service, key).at(-1);
-      if (!enclosing) continue;
+    for (const key of added) {
       const queue = this.queueOf(request, key);
+      // Calls that started earlier would wait for the end of their own request, or share the key out of turn.
+      for (const { wanted, joined, controller } of this.attempts.get(request) ?? [])
+        if (!joined.includes(queue) && wanted.some((one) => one.key === key)) controller.abort(RESTART);
+      // The rest of the request can share the key from now on, but not while an enclosing call is still using it.
+      const enclosing = scopesHolding(this.service, key).findLast((lock) => request.encloses(lock.request));
+      if (!enclosing) continue;
       queue.enter();
       enclosing.lease.onEnd(() => queue.leave());
     }
