@@ -7,7 +7,7 @@ const HOLD = { holdUntil: 'request' } as const;
 type Around = (locks: LockService, work: () => Promise<unknown>) => Promise<unknown>;
 
 describe('a call that is waiting when its own request retains the key', () => {
-  test('shares the lock after the current call', async () => {
+  test.each([{}, HOLD])('shares the lock after the current call (%j)', async (options) => {
     const { locks } = await guardedApp({});
     const room = new Room();
     await locks.scope(() =>
@@ -16,7 +16,7 @@ describe('a call that is waiting when its own request retains the key', () => {
           await locks.using('k', HOLD, () => 1);
           await room.visit(fence);
         }),
-        locks.using('k', ({ fence }) => room.visit(fence)),
+        locks.using('k', options, ({ fence }) => room.visit(fence)),
       ]),
     );
     expect([room.most, room.visits.length, new Set(room.visits).size]).toEqual([1, 2, 1]);

@@ -26,8 +26,7 @@ interface Level {
 interface Attempt {
   /** The keys that no enclosing call of its scope holds. */
   readonly wanted: readonly NamedKey[];
-  /** The queues that it has entered or is waiting for. */
-  readonly joined: EntryQueue[];
+  waitingIn?: EntryQueue | undefined;
   /** Aborts with RESTART, or with the reason of the caller's signal. */
   readonly controller: AbortController;
 }
@@ -53,12 +52,12 @@ export class NestedEntries {
   async obtain(wanted: Wanted, terms: Terms): Promise<Reply> {
     const request = terms.holdUntil === 'request' ? requireRequestScope(wanted[0].name) : undefined;
     const scopes = terms.lasting ? [] : openRequestScopes();
-    if (scopes.length === 0) return replyOf(await this.enter(wanted, terms, request, []));
+    if (scopes.length === 0) return replyOf(await this.enter(wanted, terms, request));
     const startMs = this.clock.now();
     const { signal } = terms;
     const controller = new AbortController();
     const unheld = wanted.filter(({ key }) => !this.isLockedWithin(scopes[0], key));
-    const attempt: Attempt = { wanted: unheld, joined: [], controller };
+    const attempt: Attempt = { wanted: unheld, controller };
     const abort = (): void => controller.abort(signal?.reason);
     if (signal?.aborted) abort();
     else if (signal) onceAborted(signal, abort);
@@ -66,7 +65,7 @@ export class NestedEntries {
       this.attempts.set(scope, (this.attempts.get(scope) ?? new Set()).add(attempt));
     let result: HeldLease | Refusal;
     try {
-      result = await this.enter(wanted, { ...terms, signal: controller.signal }, request, attempt.joined);
+      result = await this.enter(wanted, { ...terms, signal: controller.signal }, request, attempt);
     } finally {
       if (signal) forgetAbort(signal, abort);
       for (const scope of scopes) this.attempts.get(scope)?.delete(attempt);
@@ -85,7 +84,7 @@ export class NestedEntries {
     wanted: Wanted,
     terms: Terms,
     request: RequestScope | undefined,
-    joined: EntryQueue[],
+    attempt: Pick<Attempt, 'waitingIn'> = {},
   ): Promise<HeldLease | Refusal> {
     const { clock } = this;
     const entered: Level[] = [];
@@ -96,9 +95,11 @@ export class NestedEntries {
       for (const { key, name } of wanted) {
         for (const level of this.levelsOf(key, terms, request)) {
           const { queue, serial } = level;
-          joined.push(queue);
           if (queue.isBusy && serial) {
-            if (!(await queue.wait(clock, waitMs, terms.signal))) {
+            attempt.waitingIn = queue;
+            const isAdmitted = await queue.wait(clock, waitMs, terms.signal);
+            attempt.waitingIn = undefined;
+            if (!isAdmitted) {
               leave();
               return await this.refuse(name, clock.now() - startMs, terms);
             }
@@ -176,8 +177,8 @@ export class NestedEntries {
     for (const key of added) {
       const queue = this.queueOf(request, key);
       // Calls that started earlier would wait for the end of their own request, or share the key out of turn.
-      for (const { wanted, joined, controller } of this.attempts.get(request) ?? [])
-        if (!joined.includes(queue) && wanted.some((one) => one.key === key)) controller.abort(RESTART);
+      for (const { wanted, waitingIn, controller } of this.attempts.get(request) ?? [])
+        if (waitingIn !== queue && wanted.some((one) => one.key === key)) controller.abort(RESTART);
       // The rest of the request can share the key from now on, but not while an enclosing call is still using it.
       const enclosing = scopesHolding(this.service, key).findLast((lock) => request.encloses(lock.request));
       if (!enclosing) continue;
