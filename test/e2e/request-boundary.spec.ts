@@ -209,7 +209,7 @@ describe('LockModule leaves ordinary handlers unchanged', () => {
       intercept(context: ExecutionContext, next: CallHandler) {
         return next
           .handle()
-          .pipe(map((value) => [value, new Reflector().get('label', context.getHandler())]));
+          .pipe(map((value: unknown) => [value, new Reflector().get<string>('label', context.getHandler())]));
       }
     }
     class Base {
