@@ -14,9 +14,12 @@ const steps = [
   ['public types', 'node', 'scripts/public-types.mjs', ...(update ? ['--update'] : [])],
 ];
 
-await script(async () => {
-  const failed = [];
-  for (const [title, command, ...args] of steps) {
+/** @type {string[]} */
+const failed = [];
+const remaining = steps.values();
+
+async function runRemainingSteps() {
+  for (const [title, command, ...args] of remaining) {
     const startedAt = performance.now();
     const problem = await run(command, args).then(
       () => undefined,
@@ -27,5 +30,10 @@ await script(async () => {
     if (problem) console.log(`${problem}\n`);
     if (problem) failed.push(title);
   }
+}
+
+await script(async () => {
+  // with --update, a step may rewrite files that the next one reads
+  await Promise.all(Array.from({ length: update ? 1 : 2 }, runRemainingSteps));
   if (failed.length > 0) throw new Error(`failed: ${failed.join(', ')}`);
 });

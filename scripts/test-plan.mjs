@@ -31,9 +31,9 @@ const isExhaustive = matcher(
   'test/console/page/for-everybody',
   'test/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
-  'test/{leadership/processes,redlock/any-order,redlock/fences,sql/history}',
+  'test/{leadership/processes,redlock/any-order,redlock/fences}',
   // scale and duration
-  'test/{console/load,core/soak,redis/scale,redis/line-cost,sql/many-holders,postgres/open-snapshot}',
+  'test/{console/load,core/soak,redis/scale,redis/line-cost,sql/history,sql/many-holders,postgres/open-snapshot}',
   // tests of the test tools and benchmarks
   'test/{faults/matrix/mutants,faults/simulator/simulator,sql/mutants,redis/*-world}',
   'test/bench/{against,all-scenarios}',
