@@ -32,7 +32,7 @@ export interface LockModuleOptions extends LockSettings {
   readonly leadership?: LeadershipSettings;
   /** Whether to record the runs of guarded jobs, if the backend supports it. Default true. */
   readonly records?: boolean;
-  /** Whether a global interceptor makes each request a boundary for `holdUntil: 'request'`. Default true. */
+  /** Whether each request is a boundary for `holdUntil: 'request'`. Default true. */
   readonly requestScope?: boolean;
   /**
    * The application version shown for this replica, 1 to 50 characters. Default: the package.json version, if
