@@ -66,12 +66,13 @@ export function tierOf(project, file) {
 }
 
 /**
- * How many files may run concurrently with this one, itself included. Most tests mainly wait for servers and timers.
+ * How many files may run concurrently with this one, itself included. Those of the CI tier mostly wait for servers.
  * @param {string} file
  */
 export function workersFor(file) {
   if (needsBothCores(file)) return 1;
-  return needsTwoWorkers(file) ? 2 : 3;
+  if (needsTwoWorkers(file)) return 2;
+  return isQuick(file) || isExhaustive(file) ? 3 : 4;
 }
 
 /** @type {readonly [RegExp, ...Prerequisite[]][]} */

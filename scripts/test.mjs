@@ -51,7 +51,7 @@ function runFiles(tests) {
   const total = { passed: 0, failed: 0, skipped: 0, repeated: /** @type {string[]} */ ([]) };
   try {
     for (const project of PROJECTS)
-      for (const workers of [3, 2, 1]) {
+      for (const workers of [4, 3, 2, 1]) {
         const files = tests
           .filter((test) => test.project === project && workersFor(test.file) === workers)
           .map(({ file }) => file);

@@ -28,7 +28,7 @@ export async function unpackServers(groups, onFailure) {
   await unpack(join(FOLDER, 'root'), groups, onFailure);
   mkdirSync(LAUNCHERS, { recursive: true });
   const usr = join(FOLDER, 'root', 'usr');
-  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin']);
+  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'mariadb', 'spin']);
   launch(join(usr, 'lib', 'chromium'), ['chromium']);
   launch(join(usr, 'sbin'), ['pgbouncer']);
   // last, where it overrules its own defaults

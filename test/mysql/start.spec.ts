@@ -7,6 +7,7 @@ import type { LockBackend } from '../../lib/seam/lock-backend.js';
 import { migration, migrationStatements, mysql } from '../../lib/backends/mysql/index.js';
 import { LockConfigurationError } from '../../lib/seam/errors.js';
 import { freePort } from '../support/ports.js';
+import { findProgram } from '../../scripts/servers.mjs';
 import { MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { MysqlTrial } from '../support/mysql-trial.js';
 import { busy, failureOf, granted } from '../support/redis-trial.js';
@@ -123,7 +124,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     const given = ['-h', hostname, '-P', port || '3306', '-u', username, pathname.slice(1)];
     const env = { ...process.env, MYSQL_PWD: decodeURIComponent(password) };
     await new Promise<void>((resolve, reject) => {
-      const client = execFile('mariadb', given, { env }, (error) =>
+      const client = execFile(findProgram('mariadb') ?? 'mariadb', given, { env }, (error) =>
         error ? reject(new Error(error.message)) : resolve(),
       );
       client.stdin?.end(migration({ name: 'by_hand' }));
