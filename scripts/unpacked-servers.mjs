@@ -28,7 +28,12 @@ export async function unpackServers(groups, onFailure) {
   await unpack(join(FOLDER, 'root'), groups, onFailure);
   mkdirSync(LAUNCHERS, { recursive: true });
   const usr = join(FOLDER, 'root', 'usr');
-  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'mariadb', 'spin']);
+  launch(join(usr, 'bin'), ['redis-server', 'etcd', 'etcdctl', 'spin']);
+  // the client loads MySQL's default authentication plugin from this folder
+  const plugins = namesIn(join(usr, 'lib'))
+    .map((name) => join(usr, 'lib', name, 'libmariadb3', 'plugin'))
+    .find((path) => existsSync(path));
+  launch(join(usr, 'bin'), ['mariadb'], plugins && `--plugin-dir=${plugins}`);
   launch(join(usr, 'lib', 'chromium'), ['chromium']);
   launch(join(usr, 'sbin'), ['pgbouncer']);
   // last, where it overrules its own defaults
