@@ -13,6 +13,8 @@ export interface MemoryLink {
   readonly clock: Clock;
   /** Returns a feature's state, created on first use and shared by all users of the server. */
   part<T extends object>(name: string, make: () => T): T;
+  /** Wraps a feature's store so that its `async` methods fail during a simulated outage. Set by test drivers. */
+  readonly intercept?: <T extends object>(store: T) => T;
 }
 
 /** Listener for server notifications. */
