@@ -2,6 +2,7 @@ import { BackendError } from '../seam/backend-error.js';
 import type { BackendContext, LockBackend } from '../seam/lock-backend.js';
 import type { Clock } from '../seam/clock.js';
 import { LockError, LockUnavailableError } from '../seam/errors.js';
+import { HealthProblems } from './health-problems.js';
 import { outcomeOf } from './outcome.js';
 import type { ResolvedSettings } from './settings.js';
 
@@ -34,6 +35,8 @@ class Contact implements BackendContext {
 
 /** Starts a backend on first use and stops it once. A start that completes too late is stopped again. */
 export class BackendLife {
+  /** @internal Reported by the features that share this backend. */
+  readonly problems = new HealthProblems();
   private starting: Promise<void> | undefined;
   private stopping: Promise<void> | undefined;
   private running = false;

@@ -50,6 +50,8 @@ export interface HealthHost {
   readonly backend: LockBackend;
   /** Why there is nothing to be asked; undefined when it runs. */
   obstacle(): string | undefined;
+  /** The problems that features have reported. */
+  problems(): readonly string[];
   /** Takes a lock and gives it back; rejects when that is not possible. */
   tryLock(): Promise<void>;
   /** What was found out about the servers. */
@@ -82,7 +84,7 @@ export class Health {
     const { answer } = this.questionFor(terms, startMs);
     // whoever joins may have less time than whoever asked
     const outcome = await outcomeOf(clock, terms.timeoutMs, () => answer);
-    if (outcome.ok) return outcome.value;
+    if (outcome.ok) return withProblems(outcome.value, this.host.problems());
     return this.down(unanswered(terms.timeoutMs), clock.now() - startMs);
   }
 
@@ -115,6 +117,14 @@ export class Health {
   private down(error: string, latencyMs: number, nodes: readonly NodeHealth[] = []): LockHealth {
     return { status: 'down', backend: this.host.backend.traits.name, nodes, latencyMs, error };
   }
+}
+
+/** Adds the reasons and lowers `up` to `degraded`. */
+function withProblems(health: LockHealth, problems: readonly string[]): LockHealth {
+  if (problems.length === 0) return health;
+  const reasons = health.error === undefined ? problems : [health.error, ...problems];
+  const status = health.status === 'up' ? 'degraded' : health.status;
+  return { ...health, status, error: reasons.map(sentence).join(' ') };
 }
 
 function termsOf(options: HealthOptions): Terms {

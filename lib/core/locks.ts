@@ -82,6 +82,7 @@ export class Locks {
       clock: this.settings.clock,
       backend,
       obstacle: () => this.life.obstacle,
+      problems: () => this.life.problems.describe(),
       tryLock: () => this.tryLock(),
       seen: (found) => this.nodes.see(found),
     });

@@ -2,6 +2,7 @@ import type { LockBackend } from '../seam/lock-backend.js';
 import { LockConfigurationError } from '../seam/errors.js';
 import type { ServerLink } from '../seam/server-link.js';
 import type { BackendLife } from './backend-life.js';
+import type { HealthProblems } from './health-problems.js';
 import type { ResolvedSettings } from './settings.js';
 
 type Kind = ServerLink['kind'];
@@ -10,9 +11,14 @@ type Kind = ServerLink['kind'];
 export class ServerAccess {
   constructor(
     private readonly backend: Pick<LockBackend, 'traits' | 'link'>,
-    private readonly life: Pick<BackendLife, 'start' | 'ask'>,
+    private readonly life: Pick<BackendLife, 'start' | 'ask' | 'problems'>,
     readonly settings: ResolvedSettings,
   ) {}
+
+  /** Problems reported here make the service's health `degraded` until they are cleared. */
+  get problems(): HealthProblems {
+    return this.life.problems;
+  }
 
   /** The kind of that server, once the locks have started; undefined where nothing more can be kept. */
   get kind(): Kind | undefined {
