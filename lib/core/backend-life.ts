@@ -31,6 +31,7 @@ class Contact implements BackendContext {
 
   readonly doubt = (owner?: string): void => this.host?.doubt(owner);
   readonly report = (error: Error): void => this.host?.report(error);
+  readonly warn = this.report;
 }
 
 /** Starts a backend on first use and stops it once. A start that completes too late is stopped again. */

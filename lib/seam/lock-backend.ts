@@ -222,6 +222,8 @@ export interface BackendContext {
   doubt(owner?: string): void;
   /** Reports a background error that reaches no caller. Never throws. */
   report(error: Error): void;
+  /** Logs a risk in the server's version or setup that does not stop locks from working. Never throws. */
+  warn?(warning: Error): void;
 }
 
 /**
