@@ -62,6 +62,8 @@ export class GuardRunner {
   readonly work: BackgroundWork;
   readonly clock: Clock;
   readonly identity: string;
+  /** Replaces the service's clock for queues, signals and latches; pass-through locks freeze only their own time. */
+  featureClock: Clock | undefined;
 
   constructor(private readonly host: GuardHost) {
     const { clock, identity, shutdownTimeoutMs } = host.settings;
@@ -77,7 +79,11 @@ export class GuardRunner {
   /** The server that the locks are on, for features that keep more than locks there. */
   get server(): ServerAccess {
     const { backend, life, settings } = this.host;
-    return new ServerAccess(backend, life, settings);
+    return new ServerAccess(
+      backend,
+      life,
+      this.featureClock ? { ...settings, clock: this.featureClock } : settings,
+    );
   }
 
   /** A pause of that length at most and half of it at least, another one each time. */

@@ -49,7 +49,8 @@ export class Consumers {
 
   /** One message after another, until the application closes. */
   private async consume(method: MarkedMethod<Consumer>): Promise<void> {
-    const { clock, work } = this.runner;
+    const { work } = this.runner;
+    const { clock } = this.runner.server.settings;
     const { queue, visibility } = method.note;
     const { closing } = work;
     const options = { wait: Infinity, signal: closing, ...(visibility !== undefined && { visibility }) };
@@ -92,7 +93,7 @@ export class Consumers {
     });
     await worked;
     // lets an instance that can run the handler receive the message
-    if (isSkipped) await pause(this.runner.clock, this.runner.spread(PAUSE_MS), work.closing);
+    if (isSkipped) await pause(this.runner.server.settings.clock, this.runner.spread(PAUSE_MS), work.closing);
   }
 
   /** Twice as long each time, and another one for each message. */

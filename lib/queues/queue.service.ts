@@ -298,7 +298,8 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
       const some = await step(Math.min(SLICE, count - done));
       done += some;
       if (some === 0 || done >= count) break;
-      await pause(this.office.clock, REST_MS, this.closing.signal);
+      // the memory store has no other clients, and a test's clock may be stopped
+      if (this.runner.server.kind !== 'memory') await pause(this.office.clock, REST_MS, this.closing.signal);
     }
     return done;
   }

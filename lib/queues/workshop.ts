@@ -27,7 +27,10 @@ export function storeOn(
   prefix: string,
   ear: QueueEar,
 ): QueueStore {
-  if (link.kind === 'memory') return new MemoryQueues(link, prefix, ear);
+  if (link.kind === 'memory') {
+    const store = new MemoryQueues(link, prefix, ear);
+    return link.intercept?.(store) ?? store;
+  }
   if (link.kind === 'redis') return new RedisQueues(link, prefix, ear);
   return new SqlQueues(link, prefix, ear);
 }
