@@ -1,6 +1,7 @@
 import { LockConfigurationError, show } from '../seam/errors.js';
 
-const NAME = /^[A-Za-z0-9_./@:-]{1,100}$/;
+/** The suffix does not count towards the limit, so that every queue has an addressable dead-letter queue. */
+const NAME = /^[A-Za-z0-9_./@:-]{1,100}(?::dead)?$/;
 const DEAD = ':dead';
 
 /** @throws LockConfigurationError when it cannot name a queue */

@@ -22,7 +22,10 @@ export interface QueueRules {
   readonly maxDeliveries: number;
   /** How many dead letters there may be. `Infinity`: no limit. */
   readonly maxDead: number;
-  /** How long a dead letter is kept, from its death. */
+  /**
+   * How long a dead letter is kept, from its death. Only `serve` on the source queue reads this value, and records it on the
+   * server for all other operations. A tool that runs with default settings therefore cannot shorten the retention.
+   */
   readonly keepDeadMs: number;
 }
 
@@ -32,9 +35,11 @@ export interface Arrival {
   readonly id: string;
   /** JSON. */
   readonly data: string;
-  /** Messages of one key are delivered in order and one at a time; '' for none. No `|` in it, at most 768 characters. */
+  /** Opaque text that accompanies the payload, such as trace context. Each UTF-8 byte takes four bytes of storage. */
+  readonly metadata?: string;
+  /** Messages of one key are delivered in order and one at a time; '' for none. No `|` in it, at most 1,800 characters. */
   readonly key: string;
-  /** -1 is taken before 0, and that before 1. */
+  /** -1 is taken before 0, and that before 1. Never reorders the messages of one key. */
   readonly priority: -1 | 0 | 1;
   /** It counts as pushed when so much time has passed; until then it is in nobody's way. */
   readonly delayMs: number;
@@ -59,6 +64,9 @@ export interface Delivery {
   readonly fence: string;
   /** This one included. */
   readonly deliveries: number;
+  readonly metadata?: string;
+  /** Set if the previous attempt ended by visibility timeout, as after a crash. A `return` keeps it; a `nack` clears it. */
+  readonly afterTimeout?: true;
   /** Of a dead letter. */
   readonly death?: Death;
 }
@@ -69,6 +77,50 @@ export interface Death {
   readonly deliveries: number;
   /** Milliseconds between dead-lettering and this delivery. */
   readonly agoMs: number;
+  /** The error of the last attempt, if the consumer reported one. Long text is truncated. */
+  readonly error?: string;
+}
+
+/** A message that an operation moved to the dead-letter queue. */
+export interface DeadLettered extends Omit<Death, 'agoMs'> {
+  readonly id: string;
+}
+
+/** A dead letter, read without receiving it. */
+export interface StoredDeadLetter extends Pick<Delivery, 'id' | 'data' | 'key' | 'metadata'> {
+  readonly death: Death;
+}
+
+/** Selects a page of dead letters. */
+export interface DeadLetterQuery {
+  /** `next` of the previous page; matches {@link DEAD_LETTER_CURSOR}. */
+  readonly after?: string;
+  /** From 1 to 100. */
+  readonly limit: number;
+  /** As {@link Service.maxBytes}. */
+  readonly maxBytes: number;
+}
+
+/** The position and the id of the last dead letter of a page. */
+export const DEAD_LETTER_CURSOR = /^(-?\d{1,18}):([\w-]{1,64})$/;
+
+/** Dead letters, oldest first. */
+export interface StoredDeadLetterPage {
+  readonly letters: readonly StoredDeadLetter[];
+  /** Absent on the last page. */
+  readonly next?: string;
+}
+
+/** `full`: the source queue has reached its `maxLength`, so the dead letter stays. */
+export type RetryOutcome = 'retried' | 'missing' | 'full';
+
+/**
+ * A connection with an open transaction on the database of the queues: a `pg` client, a `mysql2` connection, a TypeORM
+ * `EntityManager` or `QueryRunner`, or an adapter whose `query` returns a promise.
+ */
+export interface QueueTransaction {
+  /** Runs one statement with the driver's placeholders (`$1` or `?`). The result is awaited and ignored. */
+  query(sql: string, values: string[]): unknown;
 }
 
 /**
@@ -86,6 +138,8 @@ export interface Ending {
   readonly fence: string;
   readonly delayMs: number;
   readonly reason: string;
+  /** Stored as {@link Death.error} if this `nack` or `bury` dead-letters the message. The store truncates it. */
+  readonly error?: string;
 }
 
 /** What a process wants of a queue at one moment. */
@@ -94,6 +148,8 @@ export interface Service {
   readonly endings: readonly Ending[];
   /** How many messages to take at most; 0 for none. */
   readonly take: number;
+  /** Limits the total stored size of the payloads taken. The first message is taken whatever its size. Default: no limit. */
+  readonly maxBytes?: number;
   /** How long each of them is kept from others, from now on by the server's clock. */
   readonly visibilityMs: number;
   /**
@@ -124,6 +180,12 @@ export interface Served {
   readonly nextMs: number;
   /** How many messages would be dead letters, had there been room for them: nobody gets them. */
   readonly stuck: number;
+  /**
+   * Fewer than `take` were taken because of `maxBytes` or the work limit of one operation. The queue may not be empty, so
+   * request again at once.
+   */
+  readonly more: boolean;
+  readonly deadLettered: readonly DeadLettered[];
   /** Where messages are handed over: all that were before this answer have no higher fence. */
   readonly last?: string;
 }
@@ -174,10 +236,11 @@ export interface QueueEar {
  * 5. Whoever takes sees to what is due: deliveries whose time is over take their old place, or are dead letters after the last
  *    one, and delayed messages come in. Nobody else has to live for that.
  * 6. Those without a key are taken in the order in which they were pushed, and so are those of one key, the next of which is
- *    out of reach until the one before it has gone or is dead.
+ *    out of reach until the one before it has gone or is dead. A delayed message counts as pushed when it is due.
  * 7. A message is in exactly one queue. One that would be a dead letter when there is no room for more stays where it is, and
  *    no consumer sees it.
  * 8. What is pushed, comes back or comes due wakes one process that waits; whoever takes and leaves some wakes the next.
+ * 9. Receiving, counting and every operation on dead letters first delete a batch of those whose retention has ended.
  */
 export interface QueueStore {
   /**
@@ -186,6 +249,22 @@ export interface QueueStore {
    * @throws BackendError: `unknown` when it may succeed in a moment, else it says what to do
    */
   open?(): Promise<void>;
+
+  /** Set by `open` if the store works with reduced functionality; the caller logs it. */
+  readonly warning?: string | undefined;
+
+  /**
+   * SQL stores only: adds messages if and only if the caller's transaction commits. Uses no other connection and locks nothing
+   * that others need, so `maxLength` does not apply and duplicates are dropped after the commit. Must not be retried.
+   *
+   * @throws LockConfigurationError if `transaction` is unusable or the schema is outdated
+   * @throws the driver's error, unchanged
+   */
+  pushInTransaction?(
+    transaction: QueueTransaction,
+    rules: QueueRules,
+    arrivals: readonly Arrival[],
+  ): Promise<void>;
 
   /** Each batch is added as a whole, or refused as a whole (`full`) when the queue has no room for it. */
   push(
@@ -219,6 +298,18 @@ export interface QueueStore {
    * for. Says how many.
    */
   redrive(rules: QueueRules, most: number): Promise<number>;
+
+  /**
+   * Lists the dead letters of the source queue `queue`. Like `redrive`, `retryDead` and `deleteDead`, it ignores those that a
+   * consumer of the dead-letter queue holds or has delayed.
+   */
+  listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage>;
+
+  /** Redrives one dead letter. `id` may be any string. */
+  retryDead(rules: QueueRules, id: string): Promise<RetryOutcome>;
+
+  /** Deletes one dead letter of the source queue `queue`; false if it is missing. `id` may be any string. */
+  deleteDead(queue: string, id: string): Promise<boolean>;
 
   /** Removes messages that are not in flight, at most `most` of them. Says how many. */
   purge(queue: string, most: number): Promise<number>;
