@@ -1,10 +1,12 @@
 import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findEtcd } from '../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
 import { freePort } from './ports.js';
 import { PeerRoad } from './peer-road.js';
+import { until } from './until.js';
 
 /** It does not mind. */
 const USER = 'root';
@@ -25,6 +27,7 @@ interface Member {
 export class EtcdServer extends DatabaseServer {
   /** What `etcdctl` needs to be let in. */
   private access: readonly string[] = [];
+  private login: readonly string[] = [];
 
   private constructor(
     private readonly member: Member,
@@ -96,7 +99,11 @@ export class EtcdServer extends DatabaseServer {
     const found = programs();
     const env = { ...process.env, ETCDCTL_API: '3' };
     const options = { env, maxBuffer: MOST_OUTPUT_BYTES };
-    const told = run(found.etcdctl, ['--endpoints', this.url, ...this.access, ...args], options);
+    const told = run(
+      found.etcdctl,
+      ['--endpoints', this.url, ...this.access, ...this.login, ...args],
+      options,
+    );
     // it may have ended without reading; how it did is told by its exit
     told.child.stdin?.on('error', () => undefined).end(input);
     return (await told).stdout;
@@ -112,6 +119,61 @@ export class EtcdServer extends DatabaseServer {
     // a deletion passes where there is no space left
     const text = await this.ctl('del', 'nothing', '-w', 'json');
     await this.ctl('compact', /"revision":(\d+)/.exec(text)?.[1] ?? '');
+  }
+
+  /** Enables authentication, and returns a user with only the documented privileges. */
+  async enableAuth(): Promise<{ username: string; password: string }> {
+    await this.ctl('user', 'add', 'root:root');
+    await this.ctl('user', 'add', 'locks:secret');
+    await this.ctl('role', 'add', 'locks');
+    await this.ctl('role', 'grant-permission', 'locks', 'readwrite', '--prefix=true', 'interlock/');
+    await this.ctl('user', 'grant-role', 'locks', 'locks');
+    await this.ctl('auth', 'enable');
+    this.login = ['--user', 'root:root'];
+    return { username: 'locks', password: 'secret' };
+  }
+
+  /** Saves a snapshot for `restoreSnapshot`. */
+  async saveSnapshot(): Promise<void> {
+    await this.ctl('snapshot', 'save', join(this.folder, 'snapshot'));
+  }
+
+  /** Restarts a single member from its saved snapshot. */
+  async restoreSnapshot(): Promise<void> {
+    await this.removeData();
+    const identity = this.command().filter((flag) => /^--(name|data-dir|initial-)/.test(flag));
+    const { etcdctl } = programs();
+    // etcd 3.6 restores only with etcdutl, which 3.4 lacks.
+    const etcdutl = etcdctl.replace(/ctl$/, 'utl');
+    const args = ['snapshot', 'restore', join(this.folder, 'snapshot'), ...identity];
+    await run(existsSync(etcdutl) ? etcdutl : etcdctl, args);
+    await this.boot();
+  }
+
+  /** Restarts a single member without its data. */
+  async restartEmpty(): Promise<void> {
+    await this.removeData();
+    this.login = [];
+    await this.boot();
+  }
+
+  private async removeData(): Promise<void> {
+    await this.kill();
+    await rm(join(this.folder, 'data'), { recursive: true });
+  }
+
+  /** Starts a non-voting member of the same cluster. The caller stops it. */
+  async addLearner(): Promise<EtcdServer> {
+    const member = await newMember('learner');
+    await this.ctl('member', 'add', member.name, '--learner', `--peer-urls=${peerUrlOf(member)}`);
+    const learner = await EtcdServer.make(
+      member,
+      [...this.cluster, member],
+      ['--initial-cluster-state=existing'],
+    );
+    await learner.begin();
+    await until(async () => (await learner.isLeader()) === false, 'the learner serves');
+    return learner;
   }
 
   /** Undefined while it does not answer. */
