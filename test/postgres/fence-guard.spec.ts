@@ -153,7 +153,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
       { prefix: 'shop', schema: 'locks', name: 'seats' },
     );
     expect(guard).toContain(
-      `"locks"."seats_lock" WHERE key = ('shop' || chr(58) || 'order' || chr(58) || 'id')`,
+      `"locks"."seats_lock" AS "held" WHERE "held"."key" = ('shop' || chr(58) || 'order' || chr(58) || 'id')`,
     );
     expect(guard).not.toMatch(/[:?$@]/);
   });

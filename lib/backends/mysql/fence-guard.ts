@@ -1,6 +1,8 @@
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../sql/guarded-lease.js';
 import { mysqlNames } from './mysql-names.js';
 
+const ALIAS = '`held`';
+
 /** Location of the lease's lock. */
 export interface MysqlGuardSettings extends GuardSettings {
   /** As given to `mysql()`. Default: the database of the connection. */
@@ -27,13 +29,18 @@ export interface MysqlGuardSettings extends GuardSettings {
 export function fenceGuard(lease: GuardedLease, settings: MysqlGuardSettings = {}): string {
   const { lock, holder } = mysqlNames(settings.schema, settings.name);
   const key = serverKeyOf(lease, settings);
-  const literal = `CONVERT(x'${Buffer.from(key, 'ascii').toString('hex')}' USING ascii) COLLATE ascii_bin`;
+  const literal = `CONVERT(x'${Buffer.from(key, 'ascii').toString('hex')}' USING 'ascii') COLLATE 'ascii_bin'`;
   const now = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
   // A row that is read by its whole key stays locked, also where the rest does not hold, as for readers and permits.
-  const inRange = `\`key\` >= ${literal} AND \`key\` <= ${literal}`;
-  const mine = `fence = ${BigInt(lease.fence)} AND lingers = 0 AND lease_until > ${now}`;
+  const inRange = `${column('key')} >= ${literal} AND ${column('key')} <= ${literal}`;
+  const mine = `${column('fence')} = ${BigInt(lease.fence)} AND ${column('lingers')} = 0 AND ${column('lease_until')} > ${now}`;
   return (
-    `(EXISTS (SELECT 1 FROM ${lock} FORCE INDEX (PRIMARY) WHERE ${inRange} AND ${mine} AND owner IS NOT NULL LOCK IN SHARE MODE)` +
-    ` OR EXISTS (SELECT 1 FROM ${holder} WHERE \`key\` = ${literal} AND ${mine} LOCK IN SHARE MODE))`
+    `(EXISTS (SELECT 1 FROM ${lock} AS ${ALIAS} FORCE INDEX (PRIMARY) WHERE ${inRange} AND ${mine} AND ${column('owner')} IS NOT NULL LOCK IN SHARE MODE)` +
+    ` OR EXISTS (SELECT 1 FROM ${holder} AS ${ALIAS} WHERE ${column('key')} = ${literal} AND ${mine} LOCK IN SHARE MODE))`
   );
+}
+
+/** Quoted and qualified: TypeORM rewrites any bare word that matches an entity property. */
+function column(name: string): string {
+  return `${ALIAS}.\`${name}\``;
 }

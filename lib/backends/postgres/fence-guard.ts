@@ -27,10 +27,11 @@ export interface PostgresGuardSettings extends GuardSettings {
 export function fenceGuard(lease: GuardedLease, settings: PostgresGuardSettings = {}): string {
   const { lock, holder } = postgresNames(settings.schema, settings.name);
   const key = serverKeyOf(lease, settings);
-  const mine = `key = (${literal(key)}) COLLATE "C" AND fence = ${BigInt(lease.fence)} AND NOT lingers AND lease_until > clock_timestamp()`;
+  // Columns are quoted and qualified: TypeORM rewrites any bare word that matches an entity property.
+  const mine = `"held"."key" = (${literal(key)}) COLLATE "C" AND "held"."fence" = ${BigInt(lease.fence)} AND NOT "held"."lingers" AND "held"."lease_until" > clock_timestamp()`;
   return (
-    `(EXISTS (SELECT 1 FROM ${lock} WHERE ${mine} AND owner IS NOT NULL FOR SHARE)` +
-    ` OR EXISTS (SELECT 1 FROM ${holder} WHERE ${mine} FOR SHARE))`
+    `(EXISTS (SELECT 1 FROM ${lock} AS "held" WHERE ${mine} AND "held"."owner" IS NOT NULL FOR SHARE)` +
+    ` OR EXISTS (SELECT 1 FROM ${holder} AS "held" WHERE ${mine} FOR SHARE))`
   );
 }
 
