@@ -13,8 +13,10 @@ export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
 export async function openSteps(server: ServerAccess, bells: Bells): Promise<Steps> {
   const link = await server.link('Latches, barriers and counters', KINDS);
   switch (link.kind) {
-    case 'memory':
-      return new CellSteps(new MemoryCells(link, bells));
+    case 'memory': {
+      const cells = new MemoryCells(link, bells);
+      return new CellSteps(link.intercept?.(cells) ?? cells);
+    }
     case 'redis':
       return new RedisSteps(link, bells);
     case 'postgres':

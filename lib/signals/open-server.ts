@@ -22,8 +22,10 @@ export async function openServer(
   mail: Mail,
 ): Promise<SignalServer> {
   switch (link.kind) {
-    case 'memory':
-      return new MemorySignals(link, prefix, mail);
+    case 'memory': {
+      const store = new MemorySignals(link, prefix, mail);
+      return link.intercept?.(store) ?? store;
+    }
     case 'redis':
       return new RedisSignals(link, prefix, clock, mail);
     case 'postgres':

@@ -1,4 +1,7 @@
-import type { LockBackend, NodeHealth } from '../seam/lock-backend.js';
+import { isAsyncFunction, isGeneratorFunction } from 'node:util/types';
+import { BackendError } from '../seam/backend-error.js';
+import type { MemoryLink } from '../seam/server-link.js';
+import type { NodeHealth } from '../seam/lock-backend.js';
 import { memory, MemoryServer } from '../backends/memory/index.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { LockError } from '../seam/errors.js';
@@ -53,7 +56,7 @@ export class LockDriver {
   /** @throws LockConfigurationError if a setting is invalid */
   constructor(settings: LockDriverSettings = {}, name?: string) {
     const server = new MemoryServer({ clock: this.clock });
-    this.backend = this.server = new DrivenBackend(memory({ server }), this.clock);
+    this.backend = this.server = new DrivenBackend(server, this.clock);
     this.locks = new DrivenLockService(this, settings, name);
     this.others = new Locks(memory({ server }), {
       ...settings,
@@ -103,7 +106,7 @@ export class LockDriver {
   }
 
   /**
-   * Starts an outage in which every call to the lock server fails: immediately with `refusing` (default), or
+   * Starts an outage in which every call to the server fails, for all features: immediately with `refusing` (default), or
    * without a response with `silent`. Health checks report `down` once their cached result is older than
    * `maxAge`.
    */
@@ -145,10 +148,26 @@ class DrivenBackend extends FaultyBackend {
   outage: Outage | undefined;
 
   constructor(
-    server: LockBackend,
+    private readonly server: MemoryServer,
     private readonly clock: ManualClock,
   ) {
-    super(server, []);
+    super(memory({ server }), []);
+  }
+
+  override readonly link = (): MemoryLink => ({
+    ...this.server.link(),
+    intercept: (store) => this.withOutages(store),
+  });
+
+  private withOutages<T extends object>(store: T): T {
+    return new Proxy(store, {
+      get: (target, name) => {
+        const member: unknown = Reflect.get(target, name);
+        if (!this.outage || !isAsyncFunction(member) || isGeneratorFunction(member)) return member;
+        if (this.outage === 'silent') return () => new Promise(() => {});
+        return () => Promise.reject(new BackendError('Planned: the connection is refused.', 'denied'));
+      },
+    });
   }
 
   override async nodes(limitMs = NODES_LIMIT_MS): Promise<readonly NodeHealth[]> {

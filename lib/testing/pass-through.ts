@@ -1,9 +1,11 @@
-import { memory } from '../backends/memory/index.js';
+import { memory, MemoryServer } from '../backends/memory/index.js';
 import type { GuardOptions, Terms } from '../core/options.js';
 import { RUNNER } from '../locks/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
+import type { LockBackend } from '../seam/lock-backend.js';
 import { ClosingTime } from './closing-time.js';
 import { ManualClock } from './manual-clock.js';
+import { realTimeClock } from './real-time-clock.js';
 
 /**
  * Creates a replacement for the application's lock service that grants every lock immediately, without a
@@ -19,12 +21,19 @@ export function passThroughLocks(): LockService {
   return new PassThroughService();
 }
 
-/** Everybody shares every key, and no time passes: nobody waits, and nothing has to be renewed. */
+/** Queues, signals and latches get a server of their own, on which delays and timeouts elapse. */
+function memoryWithRealTimeFeatures(): LockBackend {
+  const features = new MemoryServer({ clock: realTimeClock });
+  return Object.assign(memory(), { link: () => features.link() });
+}
+
+/** Acquires every key in shared mode on a stopped clock, so no caller waits and no lease needs renewal. */
 class PassThroughService extends LockService {
   constructor(clock = new ManualClock()) {
-    super(memory(), { clock });
+    super(memoryWithRealTimeFeatures(), { clock });
     const runner = this[RUNNER];
     runner.grantsAll = true;
+    runner.featureClock = realTimeClock;
     // jobs that never end are not waited for without end
     runner.windDown = (work) => new ClosingTime(clock).during(work);
   }
