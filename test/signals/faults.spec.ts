@@ -49,6 +49,39 @@ async function several(count: number): Promise<[Party, Party, ...Party[]]> {
 
 const isScript = (words: readonly string[]): boolean => /^eval/i.test(words[0] ?? '');
 
+describe('signals on Redis with different TTLs', () => {
+  async function subscriber(prefix: string, ttl: '1s' | '1h'): Promise<SignalService> {
+    const locks = new LockService(redis(server.url), { prefix, ttl });
+    const signals = new SignalService(locks);
+    closers.push(
+      () => locks.stop(),
+      () => signals.stop(),
+    );
+    return signals;
+  }
+
+  it('keep the subscriber index for as long as the longest subscription', async () => {
+    const [long, short] = [await subscriber('mixed', '1h'), await subscriber('mixed', '1s')];
+    const received = long.wait('flush', { timeout: '1m' });
+    await long.tryWait('other', { timeout: 0 });
+    await short.tryWait('other', { timeout: 0 });
+    const remainingMs = await server.call('PTTL', '{mixed}:signals:1:who');
+    await short.broadcast('flush');
+    await received;
+    expect(remainingMs).toBeGreaterThan(60_000);
+  });
+
+  it('report a possible loss when an older release lets the index expire', async () => {
+    const signals = await subscriber('expired', '1h');
+    const rejected = expect(signals.wait('flush', { timeout: '10s' })).rejects.toThrow(
+      'may have been missed',
+    );
+    await signals.tryWait('other', { timeout: 0 });
+    await server.call('DEL', '{expired}:signals:1:who');
+    await rejected;
+  });
+});
+
 describe('signals on a Redis server in trouble', () => {
   it('[22] a signal that is sent while a waiter is cut off is heard when it is back', async () => {
     const [one, two] = await several(2);

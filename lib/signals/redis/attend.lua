@@ -71,8 +71,14 @@ call('HSET', at, '#channel', ARGV[2], '#mark', ARGV[3])
 call('HDEL', at, '#since')
 call('PEXPIRE', at, lease)
 call('PEXPIRE', post, lease)
-call('ZADD', who, now + lease, listener)
-call('PEXPIRE', who, lease)
+-- A subscriber that is missing from the index was sent nothing. Older releases can make the index expire early.
+if call('ZADD', who, now + lease, listener) == 1 then
+  reply[1] = 0
+end
+-- the index is shared by subscribers with different TTLs
+if call('PTTL', who) < lease then
+  call('PEXPIRE', who, lease)
+end
 if ARGV[5] == '1' then
   reply[3] = call('HVALS', post)
 end

@@ -50,8 +50,12 @@ call('HSET', at, '#channel', ARGV[2], '#mark', ARGV[3])
 call('HDEL', at, '#since')
 call('PEXPIRE', at, lease)
 call('PEXPIRE', post, lease)
-call('ZADD', who, now + lease, listener)
+if call('ZADD', who, now + lease, listener) == 1 then
+reply[1] = 0
+end
+if call('PTTL', who) < lease then
 call('PEXPIRE', who, lease)
+end
 if ARGV[5] == '1' then
 reply[3] = call('HVALS', post)
 end
