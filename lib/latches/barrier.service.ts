@@ -1,4 +1,9 @@
-import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import {
+  Injectable,
+  type BeforeApplicationShutdown,
+  type OnApplicationShutdown,
+  type OnModuleInit,
+} from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -42,7 +47,7 @@ const TTL = { minMs: 1_000, maxMs: 86_400_000 };
  */
 @StandsFor(barrierServiceToken())
 @Injectable()
-export class BarrierService implements OnModuleInit, OnApplicationShutdown {
+export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
   private readonly desk: Desk;
   /**
    * The latest rounds known to have ended, kept while a server that lost that fact could still count a party as
@@ -58,6 +63,10 @@ export class BarrierService implements OnModuleInit, OnApplicationShutdown {
   /** @throws LockConfigurationError if the lock backend does not support barriers */
   async onModuleInit(): Promise<void> {
     await this.desk.start();
+  }
+
+  beforeApplicationShutdown(): void {
+    this.desk.cancelWaits();
   }
 
   onApplicationShutdown(): void {

@@ -35,7 +35,8 @@ export function deskOf(locks: LockService): Desk {
 export class Desk {
   readonly bells = new Bells();
   private readonly ids: OwnerIds;
-  private readonly end = new AbortController();
+  private end = new AbortController();
+  private maxWaitMs = Infinity;
   private opening: Promise<Steps> | undefined;
 
   constructor(private readonly server: ServerAccess) {
@@ -64,11 +65,21 @@ export class Desk {
     return this.opening;
   }
 
+  /**
+   * Cancels current waits, which would keep the HTTP server from closing. Later shutdown hooks may still wait, for at
+   * most `shutdownTimeout`.
+   */
+  cancelWaits(): void {
+    const { end } = this;
+    if (end.signal.aborted || this.maxWaitMs < Infinity) return;
+    this.maxWaitMs = this.server.settings.shutdownTimeoutMs;
+    this.end = new AbortController();
+    end.abort(shutdownError());
+  }
+
   close(): void {
     if (this.end.signal.aborted) return;
-    this.end.abort(
-      new LockUnavailableError('The wait was cancelled because the application is shutting down.'),
-    );
+    this.end.abort(shutdownError());
     this.opening?.then(
       (steps) => steps.close(),
       () => undefined,
@@ -93,7 +104,10 @@ export class Desk {
     const given = checkSignal(signal);
     const timeoutMs =
       timeout === undefined ? this.server.settings.waitMs : durationMs('timeout', timeout, TIMEOUT);
-    return { timeoutMs, signals: given ? [given, this.closing] : [this.closing] };
+    return {
+      timeoutMs: Math.min(timeoutMs, this.maxWaitMs),
+      signals: given ? [given, this.closing] : [this.closing],
+    };
   }
 
   /**
@@ -122,4 +136,8 @@ export class Desk {
       await pause(clock, pauseMs);
     }
   }
+}
+
+function shutdownError(): LockUnavailableError {
+  return new LockUnavailableError('The wait was cancelled because the application is shutting down.');
 }

@@ -1,4 +1,9 @@
-import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import {
+  Injectable,
+  type BeforeApplicationShutdown,
+  type OnApplicationShutdown,
+  type OnModuleInit,
+} from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -45,7 +50,7 @@ const DEFAULT_TTL_MS = 12 * 3_600_000;
  */
 @StandsFor(latchServiceToken())
 @Injectable()
-export class LatchService implements OnModuleInit, OnApplicationShutdown {
+export class LatchService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
   private readonly desk: Desk;
   private readonly watches = new Map<string, Watch<LatchState | undefined>>();
 
@@ -57,6 +62,10 @@ export class LatchService implements OnModuleInit, OnApplicationShutdown {
   /** @throws LockConfigurationError if the lock backend does not support latches */
   async onModuleInit(): Promise<void> {
     await this.desk.start();
+  }
+
+  beforeApplicationShutdown(): void {
+    this.desk.cancelWaits();
   }
 
   onApplicationShutdown(): void {

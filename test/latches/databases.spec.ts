@@ -5,6 +5,7 @@ import { CounterService, LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { ManualClock } from 'nestjs-interlock/testing';
+import type { SqlLink, SqlStep } from '../../lib/seam/server-link.js';
 import { failure } from '../support/failure.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { AS_MYSQL } from '../support/mysql-by-url.js';
@@ -83,6 +84,57 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
       expect(await latches.countDown('lost')).toBe(left);
       await arrived;
     }
+  });
+
+  it.each(['named', 'anonymous'])(
+    'transfer the same amount for each %s count, however many came before',
+    async (kind) => {
+      const measured = backend(server.url);
+      const link = measured.link?.bind(measured) as () => SqlLink;
+      let transferred = 0;
+      const ask = async (step: SqlStep) => {
+        const rows = await link().ask(step);
+        transferred += JSON.stringify([step.values, rows]).length;
+        return rows;
+      };
+      const { latches } = await replica(Object.assign(measured, { link: () => ({ ...link(), ask }) }));
+      await latches.open(kind, { count: 1_000 });
+      const sizes = [];
+      for (let round = 0; round < 10; round++) {
+        transferred = 0;
+        const options = Array.from({ length: 100 }, (_, n) =>
+          kind === 'named' ? { id: `file-${round}-${n}` } : {},
+        );
+        await Promise.all(options.map((part) => latches.countDown(kind, part)));
+        expect(await latches.inspect(kind)).toEqual({ count: 1_000, left: 900 - 100 * round });
+        sizes.push(transferred);
+      }
+      expect(Math.max(...sizes) / Math.min(...sizes)).toBeLessThan(1.2);
+    },
+  );
+
+  it('count IDs once each that resemble one another or the stored JSON', async () => {
+    const ids = [
+      '1',
+      '11',
+      'a',
+      'A',
+      'a:a',
+      'calls',
+      'ears',
+      '"ears":{',
+      '},"calls":{',
+      '%',
+      '\\',
+      'ü',
+      '__proto__',
+    ];
+    const { latches } = await replica(backend(server.url));
+    // with a short TTL, request IDs are stored as well
+    await latches.open('similar', { count: 100, ttl: '50s' });
+    for (const id of [...ids, ...ids]) await latches.countDown('similar', { id });
+    expect(await latches.open('similar', { count: 100 })).toBe(false);
+    expect(await latches.inspect('similar')).toEqual({ count: 100, left: 100 - ids.length });
   });
 
   it('tell those who add that it is unknown when the answer was lost, and add once', async () => {

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import type { Arrival, LatchState, Reserved, Standing, Steps, Sum } from '../steps.js';
 import { arrive, leave, reset } from './barrier-rules.js';
 import type { Cells } from './cells.js';
@@ -19,12 +20,19 @@ export class CellSteps implements Steps {
   }
 
   countDown(key: string, id: string, part: string): Promise<number | undefined> {
-    const known = this.cells.losesAnswers ? id : '';
-    return this.cells.change('count down the latch', `latch:${key}`, countDown(known, part));
+    // 96 bits of a hash, because the document may store one per count
+    const call = this.cells.losesAnswers
+      ? createHash('sha256').update(id).digest('base64url').slice(0, 16)
+      : '';
+    const members = { parts: part === '' ? [] : [part], calls: [call] };
+    return this.cells.change('count down the latch', `latch:${key}`, countDown(call, part), members);
   }
 
   lookAtLatch(key: string, topic: string): Promise<LatchState | undefined> {
-    return this.cells.change('read the latch', `latch:${key}`, lookAtLatch(this.cells.earOf(topic)));
+    return this.cells.change('read the latch', `latch:${key}`, lookAtLatch(this.cells.earOf(topic)), {
+      parts: [],
+      calls: [],
+    });
   }
 
   arrive(key: string, arrival: Arrival, topic: string): Promise<Standing> {

@@ -15,6 +15,12 @@ export interface Change<T> {
  */
 export type Rule<S, T> = (state: S | undefined, nowMs: number) => Change<T>;
 
+/** The only members of a latch's two sets that a rule tests or adds. A store may omit the others from the state. */
+export interface LatchMembers {
+  readonly parts: readonly string[];
+  readonly calls: readonly string[];
+}
+
 /** Small documents on a server, by name. What is in one can be written as JSON. */
 export interface Cells {
   /** How often those ask who wait. */
@@ -24,7 +30,12 @@ export interface Cells {
   /** Whether an answer can be lost, so that a step may come twice. */
   readonly losesAnswers: boolean;
   /** One atomic step. */
-  change<S extends object, T>(what: string, name: string, rule: Rule<S, T>): Promise<T>;
+  change<S extends object, T>(
+    what: string,
+    name: string,
+    rule: Rule<S, T>,
+    members?: LatchMembers,
+  ): Promise<T>;
   /** A block of ids; see `redis/reserve.lua`. */
   reserve(what: string, name: string, count: number): Promise<Reserved>;
   /** By which others reach those in this process who wait for that. */

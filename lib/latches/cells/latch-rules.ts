@@ -12,7 +12,7 @@ interface Latch {
   /** Behind that it is not open any more. */
   untilMs: number;
   parts: Record<string, 1>;
-  /** Steps that were carried out lately → when, the oldest first. */
+  /** Request ID → time of the count. Outlives the latch, so that a retry cannot count down its successor. */
   calls: Record<string, number>;
   ears: Ears;
 }
@@ -26,7 +26,16 @@ export function openLatch(
     const { calls = {}, ears = {}, ...rest }: Partial<Latch> = latch ?? {};
     if (isOpen(latch, nowMs))
       return { answer: { count: latch.count, left: latch.left, isNew: latch.opener === id } };
-    const opened = { count, left: count, opener: id, untilMs: nowMs + ttlMs, parts: {}, calls, ears };
+    const recent = Object.entries(calls).filter(([, atMs]) => atMs > nowMs - REMEMBERED_MS);
+    const opened = {
+      count,
+      left: count,
+      opener: id,
+      untilMs: nowMs + ttlMs,
+      parts: {},
+      calls: Object.fromEntries(recent),
+      ears,
+    };
     return kept({ ...rest, ...opened }, { count, left: count, isNew: true });
   };
 }
@@ -38,7 +47,9 @@ export function countDown(id: string, part: string): Rule<Latch, number | undefi
     if (!isOpen(latch, nowMs)) return { answer: undefined };
     if (latch.left === 0 || latch.parts[part]) return { answer: latch.left };
     if (part !== '') latch.parts[part] = 1;
-    if (id !== '') remember(latch, id, nowMs);
+    // a retry of a named count is recognized by its name, unless the latch expires first
+    const needsId = part === '' || latch.untilMs < nowMs + REMEMBERED_MS;
+    if (id !== '' && needsId) latch.calls[id] = Math.ceil(nowMs);
     latch.left--;
     const tells = latch.left === 0 ? hearing(latch.ears, nowMs) : [];
     return { ...kept(latch, latch.left), tells };
@@ -55,14 +66,6 @@ export function lookAtLatch(ear: string): Rule<Latch, LatchState | undefined> {
 
 function isOpen(latch: Latch | undefined, nowMs: number): latch is Latch {
   return latch !== undefined && latch.untilMs > nowMs;
-}
-
-function remember({ calls }: Latch, id: string, nowMs: number): void {
-  for (const [old, atMs] of Object.entries(calls)) {
-    if (atMs > nowMs - REMEMBERED_MS) break;
-    delete calls[old];
-  }
-  calls[id] = nowMs;
 }
 
 function kept<T>(latch: Latch, answer: T): Change<T> {

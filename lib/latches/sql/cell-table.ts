@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { provideTable, type FeatureTable } from '../../backends/sql/feature-table.js';
 import type { SqlLink } from '../../seam/server-link.js';
+import type { Bind, LatchProjection } from './latch-projection.js';
 
 /** What is in a cell, by the server's time in ms. */
 export interface Found {
@@ -37,6 +38,8 @@ export const CELLS: FeatureTable = {
 
 /** So long as nobody needs a row any more, it does no harm; and an index would cost each write. */
 const SWEPT_EVERY = 1_000;
+/** The text of a read depends on the batch size; only those of the smallest batches are prepared. */
+const MAX_PREPARED_VALUES = 8;
 
 /** The statements on the table, each a transaction of its own. */
 export class CellTable {
@@ -54,42 +57,57 @@ export class CellTable {
     return table;
   }
 
-  async read(what: string, name: string): Promise<Found> {
-    const found = `SELECT CONCAT(' ', version, ' ', state) FROM ${this.table} WHERE name = ${this.at(1)}`;
-    const text = `SELECT CONCAT(${this.now}, COALESCE((${found}), ''))`;
-    const [answer = ''] = await this.link.ask({ what, text, values: [name], name: this.nameOf(text) });
-    const [nowMs, version, ...state] = answer.split(' ');
-    return {
-      nowMs: Number(nowMs),
-      version,
-      state: version === undefined ? undefined : (JSON.parse(state.join(' ')) as object),
-    };
+  async read(what: string, name: string, projection?: LatchProjection): Promise<Found> {
+    const { table, isPostgres } = this;
+    const { values, bind, bindJson } = this.parameters();
+    const document = projection?.select(bindJson) ?? 'state';
+    let row = `${table} WHERE name = ${bind(name)}`;
+    // decompresses the document once instead of once per search
+    if (projection && isPostgres) row = `(SELECT version, state || '' AS state FROM ${row} OFFSET 0) AS cell`;
+    const text = `SELECT CONCAT(${this.now}, COALESCE((SELECT CONCAT(' ', version, ' ', ${document}) FROM ${row}), ''))`;
+    const prepared = values.length <= MAX_PREPARED_VALUES && { name: this.nameOf(text) };
+    const [answer = ''] = await this.link.ask({ what, text, values, ...prepared });
+    const [nowMs, version, ...rest] = answer.split(' ');
+    if (version === undefined) return { nowMs: Number(nowMs), version, state: undefined };
+    const json = rest.join(' ');
+    return { nowMs: Number(nowMs), version, state: projection?.parse(json) ?? (JSON.parse(json) as object) };
   }
 
-  /** @returns false when somebody else was faster */
-  async write(what: string, draft: Draft): Promise<boolean> {
+  /**
+   * @param projection the one that the state was read with
+   * @returns false if the row has changed since it was read
+   */
+  async write(what: string, draft: Draft, projection?: LatchProjection): Promise<boolean> {
     const { name, found, version, state, untilMs } = draft;
     if (++this.writes % SWEPT_EVERY === 0) void this.sweep();
     const { table, isPostgres } = this;
-    const [one, two, three, four, five] = [1, 2, 3, 4, 5].map((nth) => this.at(nth));
-    // without quotes and backslashes, which not every session of MySQL reads alike
-    const document = isPostgres ? two : `CONVERT(FROM_BASE64(${two}) USING ascii)`;
-    const json = isPostgres ? ascii(state) : Buffer.from(ascii(state)).toString('base64');
-    const values = [version, json, String(untilMs), name];
+    const { values, bind, bindJson } = this.parameters();
     if (found === undefined) {
       if (!state) return true;
       const [into, unless] = isPostgres ? ['INTO', ' ON CONFLICT DO NOTHING'] : ['IGNORE INTO', ''];
-      const text = `INSERT ${into} ${table} (version, state, expires, name) VALUES (${one}, ${document}, ${three}, ${four})${unless}`;
-      return this.change(what, text, values);
+      const row = [bind(version), bindJson(ascii(state)), bind(String(untilMs)), bind(name)].join(', ');
+      return this.change(
+        what,
+        `INSERT ${into} ${table} (version, state, expires, name) VALUES (${row})${unless}`,
+        values,
+      );
     }
-    if (!state)
-      return this.change(what, `DELETE FROM ${table} WHERE name = ${one} AND version = ${two}`, [
-        name,
-        found,
-      ]);
-    const set = `version = ${one}, state = ${document}, expires = ${three}`;
-    const text = `UPDATE ${table} SET ${set} WHERE name = ${four} AND version = ${five}`;
-    return this.change(what, text, [...values, found]);
+    const isUnchanged = (): string => `name = ${bind(name)} AND version = ${bind(found)}`;
+    if (!state) return this.change(what, `DELETE FROM ${table} WHERE ${isUnchanged()}`, values);
+    const document = projection?.merge(ascii(state), bindJson) ?? bindJson(ascii(state));
+    const set = `state = ${document}, version = ${bind(version)}, expires = ${bind(String(untilMs))}`;
+    return this.change(what, `UPDATE ${table} SET ${set} WHERE ${isUnchanged()}`, values);
+  }
+
+  private parameters(): { values: string[]; bind: Bind; bindJson: Bind } {
+    const values: string[] = [];
+    const bind: Bind = (value) => this.at(values.push(value));
+    // Base64 on MySQL, where the meaning of quotes and backslashes depends on the session
+    const bindJson: Bind = (json) =>
+      this.isPostgres
+        ? `${bind(json)}::text`
+        : `CONVERT(FROM_BASE64(${bind(Buffer.from(json).toString('base64'))}) USING ascii) COLLATE ascii_bin`;
+    return { values, bind, bindJson };
   }
 
   private async change(what: string, statement: string, values: readonly string[]): Promise<boolean> {

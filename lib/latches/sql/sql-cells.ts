@@ -4,10 +4,11 @@ import { BackendError } from '../../seam/backend-error.js';
 import type { Clock } from '../../seam/clock.js';
 import type { Letterbox, SqlLink } from '../../seam/server-link.js';
 import type { Bells } from '../bells.js';
-import type { Cells, Rule } from '../cells/cells.js';
+import type { Cells, LatchMembers, Rule } from '../cells/cells.js';
 import { reserve } from '../cells/counter-rules.js';
 import type { Reserved } from '../steps.js';
 import { CellTable } from './cell-table.js';
+import { LatchProjection } from './latch-projection.js';
 
 /** With messages it is for those that are lost. */
 const POLL_MS = 1_000;
@@ -15,9 +16,12 @@ const POLL_WITHOUT_MESSAGES_MS = 250;
 /** Each time somebody else was faster; so with many processes it may take some. */
 const TRIES = 100;
 const LONGEST_PAUSE_MS = 10;
+/** For a larger batch, reading the whole latch once is cheaper than a search per member. */
+const MAX_PROJECTED_BATCH = 200;
 
 interface Pending {
   readonly rule: Rule<object, unknown>;
+  readonly members: LatchMembers | undefined;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -49,9 +53,14 @@ export class SqlCells implements Cells {
     return new SqlCells(link, await CellTable.open(link), clock, bells);
   }
 
-  change<S extends object, T>(what: string, name: string, rule: Rule<S, T>): Promise<T> {
+  change<S extends object, T>(
+    what: string,
+    name: string,
+    rule: Rule<S, T>,
+    members?: LatchMembers,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
-      const pending = { rule, resolve, reject } as Pending;
+      const pending = { rule, members, resolve, reject } as Pending;
       const line = this.lines.get(name);
       if (line) {
         line.push(pending);
@@ -80,8 +89,7 @@ export class SqlCells implements Cells {
   private async serve(what: string, name: string, line: Pending[]): Promise<void> {
     while (line.length > 0) {
       const batch = line.splice(0);
-      const rules = batch.map(({ rule }) => rule);
-      await this.carryOut(`${what} ${name}`, name, rules).then(
+      await this.carryOut(`${what} ${name}`, name, batch).then(
         (answers) => batch.forEach(({ resolve }, nth) => resolve(answers[nth])),
         (error: unknown) => batch.forEach(({ reject }) => reject(error)),
       );
@@ -89,12 +97,13 @@ export class SqlCells implements Cells {
     this.lines.delete(name);
   }
 
-  private async carryOut(what: string, name: string, rules: readonly Pending['rule'][]): Promise<unknown[]> {
+  private async carryOut(what: string, name: string, batch: readonly Pending[]): Promise<unknown[]> {
     for (let attempt = 0; attempt < TRIES; attempt++) {
-      const { nowMs, version: found, state: before } = await this.table.read(what, name);
+      const projection = this.projectionFor(batch);
+      const { nowMs, version: found, state: before } = await this.table.read(what, name, projection);
       let cell: { state: object | undefined; untilMs: number } | undefined;
       const ears = new Set<string>();
-      const answers = rules.map((rule) => {
+      const answers = batch.map(({ rule }) => {
         const change = rule(cell ? cell.state : before, nowMs);
         if (change.cell !== undefined) cell = change.cell ?? { state: undefined, untilMs: 0 };
         for (const ear of change.tells ?? []) ears.add(ear);
@@ -104,7 +113,7 @@ export class SqlCells implements Cells {
       const version = `${this.nonce}${(++this.writes).toString(36)}`;
       // a BIGINT has no end
       const untilMs = Math.ceil(Math.min(cell.untilMs, Number.MAX_SAFE_INTEGER));
-      if (await this.table.write(what, { name, found, version, state: cell.state, untilMs })) {
+      if (await this.table.write(what, { name, found, version, state: cell.state, untilMs }, projection)) {
         if (ears.size > 0) void this.tell([...ears], version);
         return answers;
       }
@@ -114,6 +123,13 @@ export class SqlCells implements Cells {
       `could not ${what}: ${TRIES} attempts conflicted with concurrent updates; nothing was changed`,
       'denied',
     );
+  }
+
+  private projectionFor(batch: readonly Pending[]): LatchProjection | undefined {
+    const all = batch.map(({ members }) => members);
+    if (all.length > MAX_PROJECTED_BATCH || !all.every((members) => members !== undefined)) return undefined;
+    const members = { parts: all.flatMap(({ parts }) => parts), calls: all.flatMap(({ calls }) => calls) };
+    return new LatchProjection(members, this.link.kind === 'postgres');
   }
 
   /** Never rejects: who hears nothing asks. */
