@@ -34,10 +34,17 @@ export type { Leader } from './leadership/leader-watch.js';
 export type { Leadership } from './leadership/term.js';
 export { JobService } from './jobs/job.service.js';
 export { jobServiceToken } from './jobs/job.tokens.js';
-export type { JobActor, JobInfo, JobRecord, JobRunsOptions } from './jobs/records/job-records.js';
+export type {
+  JobActor,
+  JobInfo,
+  JobRecord,
+  JobRunDetails,
+  JobRunsOptions,
+  PendingJobRun,
+} from './jobs/records/job-records.js';
 export type { JobCause, JobOutcome } from './jobs/records/job-entry.js';
 export type { JobPlace } from './jobs/known-job.js';
-export type { JobRun } from './jobs/run-scope.js';
+export type { CurrentJobRun, JobRun } from './jobs/run-scope.js';
 export { ShardService } from './jobs/shard.service.js';
 export { shardServiceToken } from './jobs/shard.tokens.js';
 export type { ShardOptions } from './jobs/shard-settings.js';

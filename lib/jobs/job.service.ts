@@ -10,11 +10,18 @@ import { jobDeskOf } from './job-desk.js';
 import { jobServiceToken } from './job.tokens.js';
 import { JOB_FAILED, type JobListenerNote } from './on-job-failed.decorator.js';
 import { JOURNAL_KINDS } from './journal-kinds.js';
-import type { JobActor, JobInfo, JobRecord, JobRecords, JobRunsOptions } from './records/job-records.js';
+import type {
+  JobActor,
+  JobInfo,
+  JobRecord,
+  JobRecords,
+  JobRunDetails,
+  JobRunsOptions,
+} from './records/job-records.js';
 import type { RunNote } from './records/job-state.js';
 import type { KnownJob } from './known-job.js';
 import type { Recorder } from './records/recorder.js';
-import { runScopes, type JobRun } from './run-scope.js';
+import { runScopes, type CurrentJobRun } from './run-scope.js';
 
 /** Where records can be kept. */
 const KINDS: ReadonlySet<string> = new Set(JOURNAL_KINDS);
@@ -44,7 +51,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /** The run that the caller is part of; undefined outside of recorded runs. */
-  get current(): JobRun | undefined {
+  get current(): CurrentJobRun | undefined {
     return runScopes.getStore()?.run;
   }
 
@@ -58,6 +65,23 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     return (await this.read()).runs(job, options);
   }
 
+  /** Returns a run with its stack trace and log; undefined if it has not started or is no longer kept. */
+  async run(id: string): Promise<JobRunDetails | undefined> {
+    return (await this.read()).run(id);
+  }
+
+  /**
+   * Runs the tick of an unsuccessful or missed run again, even while paused. Success sets `resolvedBy` on that run.
+   *
+   * @returns the ID of the new attempt
+   * @throws LockError if the tick has succeeded, or a retry is pending or running
+   */
+  async rerun(id: string, actor?: JobActor): Promise<string> {
+    const attempt = await (await this.read()).rerun(id, actor);
+    void jobDeskOf(this.runner).book.look();
+    return attempt;
+  }
+
   /**
    * Runs a job once, now, on a replica that provides it, even while paused. Does not affect its schedule.
    *
@@ -66,7 +90,13 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   async trigger(job: string, actor?: JobActor): Promise<string> {
     const refusal = jobDeskOf(this.runner).book.known.find(({ name }) => name === job)?.refusal;
     if (refusal !== undefined) throw new LockError(`${job} cannot be triggered manually: ${refusal}.`);
-    const id = await (await this.read()).trigger(job, actor);
+    const id = await (
+      await this.read()
+    ).trigger(job, actor, () => {
+      this.logger.warn(
+        `No live replica has the job ${job}, so the triggered run is pending until one starts. Cancel it if the job was removed.`,
+      );
+    });
     void jobDeskOf(this.runner).book.look();
     return id;
   }
@@ -106,8 +136,11 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     const { JobRecords, Recorder, recordOf, Watch } = await import('./records/index.js');
     const recorder = new Recorder(runner, this.version);
     const { ledger } = recorder;
-    const tell = (job: KnownJob, run: RunNote): void =>
-      this.tell(recordOf(job.name, run, ledger.replicas, ledger.nowMs));
+    const tell = (job: KnownJob, run: RunNote, stack?: string): void =>
+      this.tell({
+        ...recordOf(job.name, run, ledger.replicas, ledger.nowMs),
+        ...(stack !== undefined && { stack }),
+      });
     const inspect = (key: string): ReturnType<LockService['inspect']> => this.locks.inspect(key);
     const watch = new Watch({ runner, inspect, tell }, recorder, book.known);
     recorder.listener = { failed: tell, changed: (job) => watch.notice(job) };

@@ -1,5 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { show } from '../seam/errors.js';
+import { truncate } from './job-error.js';
 import type { JobCause, Order } from './records/job-entry.js';
+import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
+import { wallNowMs } from './wall-clock.js';
 
 /** The current run of a job. */
 export interface JobRun {
@@ -15,20 +19,37 @@ export interface JobRun {
   readonly signal: AbortSignal;
 }
 
+/** The value of `JobService.current`. */
+export interface CurrentJobRun extends JobRun {
+  /** Appends a line to the run's log, which keeps the last 100 lines or 8,000 characters. */
+  readonly log: (message: string) => void;
+}
+
 /** A run around its caller, from before its guards to the end of its body. */
 export class RunScope {
   readonly cancelling = new AbortController();
   /** Why a guard inside left it out. */
   leftOut: string | undefined;
+  /** False after the run has ended: a timer that inherited its context is not part of it. */
+  isOpen = true;
+  /** Log lines that are not stored yet. */
+  lines: readonly LogLine[] = [];
+  private lineCount = 0;
 
   constructor(
     readonly job: string,
     readonly order: Order,
   ) {}
 
-  get run(): JobRun {
+  get run(): CurrentJobRun {
     const { id, tickMs, cause, attempt } = this.order;
-    return { id, job: this.job, tick: new Date(tickMs), cause, attempt, signal: this.cancelling.signal };
+    const log = (message: string): void => this.log(message);
+    return { id, job: this.job, tick: new Date(tickMs), cause, attempt, signal: this.cancelling.signal, log };
+  }
+
+  private log(message: unknown): void {
+    const text = truncate(typeof message === 'string' ? message : show(message), MAX_LINE_LENGTH);
+    this.lines = latestLines([...this.lines, [this.lineCount++, wallNowMs(), text]]);
   }
 }
 

@@ -15,6 +15,8 @@ export interface JobPlan {
   readonly timeZone?: string;
   /** Whether each tick has one run, so that one without is missing. */
   readonly isOncePerTick?: true;
+  /** Whether it was added with `register`. */
+  readonly isRegistered?: true;
 }
 
 /** A run that is to begin, or has begun. All times are in ms since 1970. */
@@ -26,6 +28,8 @@ export interface Order {
   readonly attempt: number;
   /** Who asked for it. */
   readonly by?: string;
+  /** The tick of a requested rerun. Its `tickMs` may be shifted, so that it is not merged with an earlier manual run. */
+  readonly rerunMs?: number;
 }
 
 /**

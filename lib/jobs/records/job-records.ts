@@ -2,13 +2,20 @@ import { refuseUnknown } from '../../core/options.js';
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../seam/errors.js';
 import type { JobCause, JobOutcome } from './job-entry.js';
-import { runId, type JobState, type RunNote } from './job-state.js';
+import {
+  DOUBLE_CLICK_MS,
+  firstAttemptId,
+  nextAttempt,
+  runId,
+  type JobState,
+  type RunNote,
+} from './job-state.js';
 import { Ledger } from './ledger.js';
 import type { ReplicaState } from './replica-state.js';
 
 /** One run of a job, or a tick that was not run. */
 export interface JobRecord {
-  /** The run id, as accepted by `cancel`. */
+  /** The run id, as accepted by `run`, `rerun` and `cancel`. */
   readonly id: string;
   readonly job: string;
   /** The scheduled time, regardless of when the run started. */
@@ -28,6 +35,24 @@ export interface JobRecord {
   readonly by: string | undefined;
   /** The user who cancelled the run. It may continue until it checks its abort signal. */
   readonly cancelledBy: string | undefined;
+  /** The id of the successful retry, rerun or triggered run that made up for this one. */
+  readonly resolvedBy?: string;
+  /** The stack traces of the error and its causes. Set only by `JobService.run` and for `@OnJobFailed`. */
+  readonly stack?: string;
+}
+
+/** A run with its stack trace and log. */
+export interface JobRunDetails extends JobRecord {
+  /** The latest lines written with `JobService.current.log`, oldest first. */
+  readonly log: readonly { readonly at: Date; readonly message: string }[];
+  /** The number of earlier lines that were discarded. */
+  readonly droppedLines: number;
+}
+
+/** A run that has not started: a retry, a catch-up, a manual request, or a tick that waits for its dependency. */
+export interface PendingJobRun extends Pick<JobRecord, 'id' | 'tick' | 'cause' | 'attempt' | 'by'> {
+  /** The earliest start. */
+  readonly dueAt: Date;
 }
 
 /** A job as registered by its replicas. */
@@ -44,6 +69,8 @@ export interface JobInfo {
   /** The live replicas that have the job. */
   readonly replicas: readonly string[];
   readonly last: JobRecord | undefined;
+  /** Runs that have not started, earliest first; absent if there are none. */
+  readonly pending?: readonly PendingJobRun[];
 }
 
 /** Identifies the user behind an admin action in the job records. */
@@ -92,10 +119,74 @@ export class JobRecords {
     return records.reverse().slice(0, limit);
   }
 
-  /** @returns the id of the run, or of the one that somebody asked for a moment ago */
-  async trigger(job: string, actor: JobActor = {}): Promise<string> {
+  /** @returns undefined if the run has not started or is no longer kept */
+  async run(id: string): Promise<JobRunDetails | undefined> {
+    const job = jobOfRun(id);
+    const run = (await this.known(job)).run(id);
+    if (!run) return undefined;
+    const { lines = [], stack } = (await this.ledger.readOutput(job)).of(id) ?? {};
+    return {
+      ...recordOf(job, run, this.ledger.replicas, this.ledger.nowMs),
+      ...(stack !== undefined && { stack }),
+      log: lines.map(([, atMs, message]) => ({ at: new Date(atMs), message })),
+      droppedLines: (lines.at(-1)?.[0] ?? -1) + 1 - lines.length,
+    };
+  }
+
+  /** Requests the next attempt of a run's tick. Concurrent requests compute the same id, so they are merged. */
+  async rerun(id: string, actor: JobActor = {}): Promise<string> {
+    const by = this.actorOf(actor);
+    const job = jobOfRun(id);
+    const { runs, orders } = (await this.known(job)).seen;
+    const isAttempt = (other = ''): boolean => firstAttemptId(other) === firstAttemptId(id);
+    const refusal = (why: string, code = 'JOB_RERUN_REFUSED'): LockError =>
+      new LockError(`${quote(id)} cannot be rerun: ${why}.`, { code });
+    const attempts = runs.filter((run) => isAttempt(run.id)).sort((a, b) => a.attempt - b.attempt);
+    const last = attempts.at(-1);
+    if (!last) throw refusal('it is not recorded; use an id from JobService.runs', 'JOB_RUN_NOT_FOUND');
+    if (last.shards) throw refusal('its shards are spread over replicas; wait for the next tick');
+    const open = orders.find((order) => isAttempt(order.id)) ?? attempts.find((run) => !run.outcome);
+    if (open?.rerunMs !== undefined) return open.id;
+    if (open) throw refusal(`attempt ${open.attempt} is pending or running; wait for it, or cancel it`);
+    if (attempts.some(({ outcome, resolvedBy }) => outcome === 'done' || isAttempt(resolvedBy)))
+      throw refusal('its tick has already succeeded; trigger the job for an extra run');
+    if (!this.hasReplica(job)) refuseOrphan(job);
+    const rerunMs = last.rerunMs ?? last.tickMs;
+    const isMerged = (ms: number): boolean =>
+      runs.some((run) => run.cause === 'manual' && Math.abs(run.tickMs - ms) < DOUBLE_CLICK_MS);
+    let tickMs = rerunMs;
+    while (isMerged(tickMs)) tickMs += DOUBLE_CLICK_MS;
+    const order = { ...nextAttempt(last), cause: 'manual', tickMs, rerunMs, by } as const;
+    const state = await this.ledger.add(job, { type: 'order', order });
+    if (state.order(order.id) ?? state.run(order.id)) return order.id;
+    throw refusal('another manual run of the job is about to start; try again when it has');
+  }
+
+  /** Deletes a job with its history. A job that a live replica declares with decorators is refused. */
+  async remove(job: string, actor: JobActor = {}): Promise<void> {
+    const by = this.actorOf(actor);
+    const { plan } = (await this.known(job)).seen;
+    if (!plan?.isRegistered && this.hasReplica(job))
+      throw new LockError(
+        `The job ${quote(job)} cannot be removed, because a live replica declares it; pause it, or remove it from the code first.`,
+        { code: 'JOB_IN_USE' },
+      );
+    await this.ledger.addControl(job, { type: 'remove', by });
+    await this.ledger.clear(job);
+  }
+
+  /**
+   * @param onOrphan called if no live replica has the job; the run is queued unless it throws
+   * @returns the id of the run, or of one that was requested a moment ago
+   */
+  async trigger(
+    job: string,
+    actor: JobActor = {},
+    onOrphan: (job: string) => void = refuseOrphan,
+  ): Promise<string> {
     const by = this.actorOf(actor);
     await this.known(job);
+    if (!this.hasReplica(job)) onOrphan(job);
     const tickMs = Math.round(this.ledger.nowMs);
     const id = runId(job, tickMs, 1, 'manual');
     const state = await this.ledger.add(job, {
@@ -121,11 +212,7 @@ export class JobRecords {
   /** @returns false when it has ended */
   async cancel(id: string, actor: JobActor = {}): Promise<boolean> {
     const by = this.actorOf(actor);
-    const job = typeof id === 'string' ? /^(.+)@\d{4,6}-\d\d-\d\dT/s.exec(id)?.[1] : undefined;
-    if (job === undefined)
-      throw new LockConfigurationError(
-        `${show(id)} is not a run id; use an id from JobService.runs, such as 'Reports.nightly@2026-12-20T03:00:00Z'.`,
-      );
+    const job = jobOfRun(id);
     const state = await this.known(job);
     const isOpen = state.order(id) !== undefined || state.run(id)?.outcome === undefined;
     if (!isOpen || (!state.run(id) && !state.order(id))) return false;
@@ -146,6 +233,10 @@ export class JobRecords {
     });
   }
 
+  private hasReplica(job: string): boolean {
+    return this.ledger.replicas.with(job, this.ledger.nowMs).length > 0;
+  }
+
   private actorOf(actor: JobActor): string {
     refuseUnknown('option', actor, ACTOR);
     const { by = this.access.settings.identity } = actor;
@@ -154,6 +245,34 @@ export class JobRecords {
       `by is ${show(by)}; expected a name of 1 to ${LONGEST_ACTOR} characters.`,
     );
   }
+}
+
+function jobOfRun(id: string): string {
+  const job = typeof id === 'string' ? /^(.+)@\d{4,6}-\d\d-\d\dT/s.exec(id)?.[1] : undefined;
+  if (job !== undefined) return job;
+  throw new LockConfigurationError(
+    `${show(id)} is not a run id; use an id from JobService.runs, such as 'Reports.nightly@2026-12-20T03:00:00Z'.`,
+  );
+}
+
+function refuseOrphan(job: string): never {
+  throw new LockError(
+    `No live replica has the job ${quote(job)}, so no run was requested; start a replica that has it.`,
+    { code: 'JOB_NO_REPLICA' },
+  );
+}
+
+export function pendingOf({ seen }: JobState): PendingJobRun[] {
+  return [...seen.orders]
+    .sort((a, b) => a.dueMs - b.dueMs)
+    .map(({ id, tickMs, rerunMs = tickMs, cause, attempt, by, dueMs }) => ({
+      id,
+      tick: new Date(rerunMs),
+      cause,
+      attempt,
+      by,
+      dueAt: new Date(dueMs),
+    }));
 }
 
 function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): JobInfo[] {
@@ -171,6 +290,7 @@ function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): JobInfo
       pausedBy: paused?.by,
       replicas: replicas.with(job, nowMs),
       last: last && recordOf(job, last, replicas, nowMs),
+      ...(state.seen.orders.length > 0 && { pending: pendingOf(state) }),
     },
   ];
 }
@@ -181,7 +301,7 @@ export function recordOf(job: string, run: RunNote, replicas: ReplicaState, nowM
   return {
     id,
     job,
-    tick: new Date(tickMs),
+    tick: new Date(run.rerunMs ?? tickMs),
     cause,
     attempt,
     replica,
@@ -191,5 +311,6 @@ export function recordOf(job: string, run: RunNote, replicas: ReplicaState, nowM
     error,
     by,
     cancelledBy,
+    ...(run.resolvedBy !== undefined && { resolvedBy: run.resolvedBy }),
   };
 }

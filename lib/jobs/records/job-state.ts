@@ -9,7 +9,11 @@ const LAST_PARTS = 3;
 /** Locks of ticks are kept for as long as this at least. */
 const SHORTEST_MEMORY_MS = 60_000;
 /** Two requests that are closer than that are one: somebody clicked twice. */
-const DOUBLE_CLICK_MS = 1_000;
+export const DOUBLE_CLICK_MS = 1_000;
+
+/** Stored reasons for a skipped run. */
+export const NOT_DUE = 'the tick is not part of the schedule in force';
+export const SUPERSEDED = 'Superseded by the next tick.';
 
 /** What is kept of a run. */
 export interface RunNote extends Order {
@@ -22,6 +26,8 @@ export interface RunNote extends Order {
   readonly cancelledBy?: string;
   /** Who found that it had not ended well, if not its own replica. */
   readonly foundBy?: string;
+  /** The successful run that made up for this one. */
+  readonly resolvedBy?: string;
   readonly shards?: readonly [of: number, mask: string];
 }
 
@@ -56,6 +62,10 @@ type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
  * What the log of a job comes to. All replicas read the same entries in the same order, so what one of them finds here the
  * others find as well: who was first, what is due, and what did not happen. An entry that comes twice, or too late, changes
  * nothing.
+ *
+ * Older releases apply and compact the same log. The rules that decide which runs and orders exist, and `accountedMs`,
+ * must therefore never change. They preserve unknown fields of a plan, an order and the base. Any other addition can
+ * be lost in a compaction, so it must not start a run.
  */
 export class JobState {
   private readonly facts: Facts;
@@ -168,7 +178,20 @@ export class JobState {
     const { error: _, ...rest } = run;
     this.replace(run, { ...rest, endedMs: atMs, outcome, ...(error !== undefined && { error }) });
     this.noteParts(run, outcome, retryInMs !== undefined);
+    if (outcome === 'done') this.resolve(run);
     if (retryInMs !== undefined) this.facts.orders.push({ ...next, dueMs: atMs + retryInMs });
+  }
+
+  /** A success resolves the earlier attempts of its tick. A triggered one also resolves the latest tick before it. */
+  private resolve(success: RunNote): void {
+    const { facts } = this;
+    if (success.attempt === 1 && !isTriggered(success)) return;
+    const latestMs = isTriggered(success) ? latestTickOf(facts.runs, success.tickMs) : undefined;
+    facts.runs = facts.runs.map((run) => {
+      const isOpen = run.outcome !== undefined && run.outcome !== 'done' && run.resolvedBy === undefined;
+      const isCovered = run.tickMs === latestMs || firstAttemptId(run.id) === firstAttemptId(success.id);
+      return isOpen && isCovered ? { ...run, resolvedBy: success.id } : run;
+    });
   }
 
   private addLate(entry: Entry<'late'>): void {
@@ -235,7 +258,7 @@ export class JobState {
       if (facts.paused) return;
       this.account(order.tickMs, nextMs);
       for (const older of facts.orders)
-        if (older.cause === order.cause) this.leaveOut(atMs, older, 'Superseded by the next tick.');
+        if (older.cause === order.cause) this.leaveOut(atMs, older, SUPERSEDED);
     }
     facts.orders.push({ ...order, dueMs: atMs });
   }
@@ -334,10 +357,25 @@ export function runId(job: string, tickMs: number, attempt = 1, part = ''): stri
   return `${job}@${dateOf(tickMs)}${attempt > 1 ? `#${attempt}` : ''}${part && `~${part}`}`;
 }
 
+export function firstAttemptId(id: string): string {
+  return id.replace(/#\d+$/, '');
+}
+
+/** Whether it is an attempt of a run started with `trigger`, which belongs to no scheduled tick. */
+export function isTriggered({ id }: Order): boolean {
+  return firstAttemptId(id).endsWith('~manual');
+}
+
+/** The latest scheduled tick with a record, up to a time; -Infinity if there is none. */
+export function latestTickOf(runs: readonly RunNote[], untilMs: number): number {
+  const scheduled = runs.filter((run) => !isTriggered(run) && run.error !== NOT_DUE && run.tickMs <= untilMs);
+  return Math.max(...scheduled.map(({ tickMs }) => tickMs));
+}
+
 export function nextAttempt({ id, tickMs, attempt }: Order): Order {
   const next = attempt + 1;
   return {
-    id: `${id.replace(/#\d+$/, '')}#${next}`,
+    id: `${firstAttemptId(id)}#${next}`,
     tickMs,
     cause: 'retry' satisfies JobCause,
     attempt: next,

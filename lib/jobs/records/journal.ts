@@ -47,6 +47,9 @@ export interface Answer {
   readonly pages: readonly Page[];
 }
 
+/** Logs whose names start with this are not part of `all`. No job's log does. */
+export const UNLISTED = '~~';
+
 /** Logs that nobody has added anything to for so long may be forgotten. */
 export const KEPT_MS = 90 * 86_400_000;
 

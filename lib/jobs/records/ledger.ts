@@ -1,22 +1,34 @@
 import type { ServerAccess } from '../../core/server-access.js';
+import { LockError, quote } from '../../seam/errors.js';
 import { canonicalKey } from '../../seam/key.js';
 import { ascii } from './ascii.js';
+import { ControlState, type ControlEntry } from './control-state.js';
 import type { JobEntry } from './job-entry.js';
 import { JobState } from './job-state.js';
 import { JOURNAL_KINDS } from '../journal-kinds.js';
 import { journalAt } from './journal-at.js';
-import type { Answer, Journal, Mark, Page, Post } from './journal.js';
+import { UNLISTED, type Answer, type Journal, type Mark, type Page, type Post } from './journal.js';
+import { OutputState, type OutputEntry } from './output-state.js';
 import { ReplicaState, type ReplicaEntry } from './replica-state.js';
 
 /** No job is called so: names of logs have no space, and what they stand for is told apart by this. */
 const REPLICAS = '~replicas';
 /** Entries behind a base that are longer than this together are made a part of it. */
 const LONG_TAIL = 4_000;
+/** The base of an output log is large, so it is rewritten less often. */
+const LONG_OUTPUT_TAIL = 24_000;
+const OUTPUT = `${UNLISTED}output:`;
+const CONTROL = `${UNLISTED}control:`;
+const MAX_CLEAR_ATTEMPTS = 5;
+
+type Entry = JobEntry | ReplicaEntry | OutputEntry | ControlEntry;
 
 interface State {
-  apply(atMs: number, entry: JobEntry | ReplicaEntry): void;
+  apply(atMs: number, entry: Entry): void;
   readonly base: string;
 }
+
+type StateClass<S> = new (base: string | undefined) => S;
 
 /** One log as far as this process knows it. */
 interface Known<S> {
@@ -34,6 +46,8 @@ const HEAD_LENGTH = 40;
 /** What this process knows of the records, and how it adds to them. */
 export class Ledger {
   private readonly jobs = new Map<string, Known<JobState>>();
+  private readonly outputs = new Map<string, Known<OutputState>>();
+  private readonly controls = new Map<string, Known<ControlState>>();
   private readonly fleet = unheard(REPLICAS, new ReplicaState(undefined));
   private sent = 0;
   private opening: Promise<Journal> | undefined;
@@ -80,13 +94,65 @@ export class Ledger {
   /** @throws LockUnavailableError; the entry may have been added all the same, and may be added again */
   async add(job: string, entry: JobEntry): Promise<JobState> {
     const known = this.knownOf(job);
-    await this.exchange(`record ${entry.type} of the job ${job}`, postOf(known, entry), []);
+    await this.exchange(`record ${entry.type} of the job ${job}`, postOf(known, entry), [
+      this.controlOf(job).mark,
+    ]);
     return known.state;
+  }
+
+  control(job: string): ControlState['seen'] {
+    return this.controlOf(job).state.seen;
+  }
+
+  async addControl(job: string, entry: ControlEntry): Promise<void> {
+    await this.exchange(`${entry.type} the job ${job}`, postOf(this.controlOf(job), entry), [
+      this.knownOf(job).mark,
+    ]);
+  }
+
+  async addOutput(job: string, entry: OutputEntry): Promise<void> {
+    await this.exchange(
+      `record the output of the job ${job}`,
+      postOf(this.outputOf(job), entry, LONG_OUTPUT_TAIL),
+      [],
+    );
+  }
+
+  async readOutput(job: string): Promise<OutputState> {
+    const known = this.outputOf(job);
+    await this.exchange('read the job records', undefined, [known.mark]);
+    return known.state;
+  }
+
+  /** Deletes a job's history by compacting its logs to an empty base, which every release follows. */
+  async clear(job: string): Promise<void> {
+    await this.readOutput(job);
+    for (const known of [this.outputOf(job), this.knownOf(job)]) {
+      for (let attempt = 1; known.mark.no !== 0 || known.mark.length > 0; attempt++) {
+        const { mark } = known;
+        const post = { log: mark.log, entry: ascii({ type: 'cleared' }), known: mark, base: '{}' };
+        const { pages } = await this.exchange(`delete the records of the job ${job}`, post, []);
+        if (pages[0]?.base === post.base) break;
+        if (attempt === MAX_CLEAR_ATTEMPTS)
+          throw new LockError(
+            `The records of ${quote(job)} were not deleted, because replicas keep writing them; try again.`,
+            { code: 'JOB_IN_USE' },
+          );
+      }
+    }
+  }
+
+  /** Frees the cached state of a job. */
+  forget(job: string): void {
+    const log = logName(job);
+    this.jobs.delete(log);
+    this.outputs.delete(OUTPUT + log);
+    this.controls.delete(CONTROL + log);
   }
 
   /** Tells that a replica lives, or is gone, and hears what is new about some jobs. */
   async tell(entry: ReplicaEntry, jobs: readonly string[]): Promise<void> {
-    const marks = jobs.map((job) => this.knownOf(job).mark);
+    const marks = jobs.flatMap((job) => [this.knownOf(job).mark, this.controlOf(job).mark]);
     await this.exchange('exchange replica heartbeats', postOf(this.fleet, entry), marks);
   }
 
@@ -103,7 +169,11 @@ export class Ledger {
 
   async read(job: string): Promise<JobState> {
     const known = this.knownOf(job);
-    await this.exchange('read the job records', undefined, [known.mark, this.fleet.mark]);
+    await this.exchange('read the job records', undefined, [
+      known.mark,
+      this.controlOf(job).mark,
+      this.fleet.mark,
+    ]);
     return known.state;
   }
 
@@ -111,17 +181,24 @@ export class Ledger {
     what: string,
     post: Post | undefined,
     wanted: readonly Mark[] | 'all',
-  ): Promise<void> {
+  ): Promise<Answer> {
     const journal = await this.open();
     const nth = ++this.sent;
-    this.learn(nth, await this.access.ask(what, () => journal.exchange(post, wanted)));
+    const answer = await this.access.ask(what, () => journal.exchange(post, wanted));
+    this.learn(nth, answer);
+    return answer;
   }
 
   private learn(nth: number, { nowMs, pages }: Answer): void {
     this.heard = { serverMs: nowMs, clockMs: this.access.settings.clock.now() };
     for (const page of pages) {
-      if (page.log === REPLICAS) this.follow(nth, this.fleet, page, (base) => new ReplicaState(base));
-      else this.follow(nth, this.logOf(page.log), page, (base) => new JobState(base));
+      const { log } = page;
+      if (log === REPLICAS) this.follow(nth, this.fleet, page, ReplicaState);
+      else if (log.startsWith(OUTPUT))
+        this.follow(nth, logIn(this.outputs, log, OutputState), page, OutputState);
+      else if (log.startsWith(CONTROL))
+        this.follow(nth, logIn(this.controls, log, ControlState), page, ControlState);
+      else this.follow(nth, logIn(this.jobs, log, JobState), page, JobState);
     }
   }
 
@@ -130,7 +207,7 @@ export class Ledger {
     nth: number,
     known: Known<S>,
     { log, no, base, tail }: Page,
-    make: (base: string | undefined) => S,
+    type: StateClass<S>,
   ): void {
     const { mark, head } = known;
     const isOld = no < mark.no || (no === mark.no && tail.length <= mark.length);
@@ -144,7 +221,7 @@ export class Ledger {
         Object.assign(known, unheard(log, known.state), { mark: { log, no: -1, length: 0 } });
         return;
       }
-      known.state = make(base);
+      known.state = new type(base);
     }
     for (const line of (isNext ? tail.slice(mark.length) : tail).split('\n')) {
       const at = line.indexOf(' ');
@@ -155,19 +232,31 @@ export class Ledger {
   }
 
   private knownOf(job: string): Known<JobState> {
-    return this.logOf(canonicalKey('', job).slice(1));
+    return logIn(this.jobs, logName(job), JobState);
   }
 
-  private logOf(log: string): Known<JobState> {
-    const known = this.jobs.get(log) ?? unheard(log, new JobState(undefined));
-    this.jobs.set(log, known);
-    return known;
+  private outputOf(job: string): Known<OutputState> {
+    return logIn(this.outputs, OUTPUT + logName(job), OutputState);
+  }
+
+  private controlOf(job: string): Known<ControlState> {
+    return logIn(this.controls, CONTROL + logName(job), ControlState);
   }
 }
 
-function postOf({ mark, state }: Known<State>, entry: JobEntry | ReplicaEntry): Post {
+function logName(job: string): string {
+  return canonicalKey('', job).slice(1);
+}
+
+function logIn<S>(logs: Map<string, Known<S>>, log: string, type: StateClass<S>): Known<S> {
+  const known = logs.get(log) ?? unheard(log, new type(undefined));
+  logs.set(log, known);
+  return known;
+}
+
+function postOf({ mark, state }: Known<State>, entry: Entry, maxTail = LONG_TAIL): Post {
   const post = { log: mark.log, entry: ascii(entry), known: mark };
-  return mark.length > LONG_TAIL ? { ...post, base: state.base } : post;
+  return mark.length > maxTail ? { ...post, base: state.base } : post;
 }
 
 function unheard<S>(log: string, state: S): Known<S> {

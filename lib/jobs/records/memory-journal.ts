@@ -1,6 +1,6 @@
 import type { MemoryLink } from '../../seam/server-link.js';
 import { wallNowMs } from '../wall-clock.js';
-import { isNews, type Answer, type Journal, type Mark, type Post } from './journal.js';
+import { isNews, UNLISTED, type Answer, type Journal, type Mark, type Post } from './journal.js';
 
 interface Log {
   no: number;
@@ -34,7 +34,8 @@ export class MemoryJournal implements Journal {
       log.tail += `${nowMs} ${entry}\n`;
       marks.set(name, known);
     }
-    const names = wanted === 'all' ? this.logs.keys() : marks.keys();
+    const names =
+      wanted === 'all' ? [...this.logs.keys()].filter((name) => !name.startsWith(UNLISTED)) : marks.keys();
     const pages = [...names].flatMap((name) => {
       const log = this.logs.get(name);
       const mark = marks.get(name);

@@ -1,15 +1,16 @@
 import { randomBytes } from 'node:crypto';
+import { Logger } from '@nestjs/common';
 import { settledWithin } from '../../core/bounded.js';
 import type { GuardRunner } from '../../locks/guard-runner.js';
 import { errorMessage } from '../../seam/errors.js';
 import type { JobEntry, JobOutcome, Order } from './job-entry.js';
 import { nameOf, runId, type JobState, type RunNote } from './job-state.js';
 import type { KnownJob } from '../known-job.js';
+import { describeError, truncate, type JobError } from '../job-error.js';
 import { Ledger } from './ledger.js';
+import type { OutputEntry } from './output-state.js';
 import { RunScope, runScopes } from '../run-scope.js';
 
-/** Texts of errors are cut there, and say so. */
-const LONGEST_ERROR = 500;
 /** Reports that could not be sent are kept for later, so many of them. */
 const MOST_UNSENT = 200;
 
@@ -47,7 +48,7 @@ export interface RunCall {
 
 /** Who is told what became of a job for good. */
 export interface RunListener {
-  failed(job: KnownJob, run: RunNote): void;
+  failed(job: KnownJob, run: RunNote, stack?: string): void;
   /** A run has ended, or waits for another one: something may be due by that. */
   changed(job: KnownJob): void;
 }
@@ -66,7 +67,8 @@ export class Recorder {
   isAway = false;
   /** What was asked for, and is begun here. */
   private readonly taken = new Set<string>();
-  private readonly unsent: { readonly job: string; readonly entry: JobEntry }[] = [];
+  private readonly unsent: { readonly job: string; readonly entry: JobEntry | OutputEntry }[] = [];
+  private readonly logger = new Logger('JobService');
   private readonly reports = new Set<Promise<void>>();
 
   /** @param version that of the application, where it is known */
@@ -112,10 +114,12 @@ export class Recorder {
     if (this.taken.has(order.id)) return;
     this.taken.add(order.id);
     try {
-      const begun = await this.begin(job, order);
+      const begun = await this.begin(job, { ...order, tickMs: order.rerunMs ?? order.tickMs });
       if ('order' in begun) await this.carryOut(job, begun, () => job.call());
-    } catch {
-      // told by its end
+    } catch (thrown) {
+      // no scheduler is around this call to log it
+      const { error, stack } = describeError(thrown);
+      this.logger.error(`The run ${order.id} failed: ${error}`, stack);
     } finally {
       this.taken.delete(order.id);
     }
@@ -132,9 +136,17 @@ export class Recorder {
     while (this.unsent.length > 0) {
       const [first] = this.unsent;
       if (!first) return;
-      await this.ledger.add(first.job, first.entry);
-      this.unsent.shift();
+      await this.send(first.job, first.entry);
+      if (this.unsent[0] === first) this.unsent.shift();
     }
+  }
+
+  /** Stores the new log lines of a run in progress. */
+  async flushLog(scope: RunScope): Promise<void> {
+    const { job, order, lines } = scope;
+    if (lines.length === 0) return;
+    await this.send(job, { type: 'output', id: order.id, lines });
+    scope.lines = scope.lines.filter((line) => !lines.includes(line));
   }
 
   /** Resolves when all reports are written, or have had their time. */
@@ -175,20 +187,28 @@ export class Recorder {
   private async carryOut<T>(job: KnownJob, { order, isNoted }: Begun, work: () => Promise<T>): Promise<T> {
     const scope = new RunScope(job.name, order);
     const beganMs = this.ledger.nowMs;
-    const end = (came: JobOutcome, why?: string): void => {
+    const end = (came: JobOutcome, { error, stack }: Partial<JobError> = {}): void => {
+      scope.isOpen = false;
       this.running.delete(order.id);
-      const note = this.noteOf({ job, scope }, beganMs, came, why);
-      const sending = this.report(job, note, isNoted).finally(() => this.reports.delete(sending));
+      const note = this.noteOf({ job, scope }, beganMs, came, error);
+      const output: OutputEntry = {
+        type: 'output',
+        id: order.id,
+        lines: scope.lines,
+        ...(stack !== undefined && { stack }),
+      };
+      const sending = this.report(job, note, isNoted, output).finally(() => this.reports.delete(sending));
       // nobody waits for it but the end of the application
       this.reports.add(sending);
     };
     this.running.set(order.id, { job, scope });
     try {
       const result = await runScopes.run(scope, work);
-      end(scope.leftOut === undefined ? 'done' : 'skipped', scope.leftOut);
+      if (scope.leftOut === undefined) end('done');
+      else end('skipped', { error: truncate(scope.leftOut) });
       return result;
     } catch (error) {
-      end('failed', errorMessage(error));
+      end('failed', describeError(error));
       throw error;
     }
   }
@@ -207,14 +227,19 @@ export class Recorder {
         beganMs,
         endedMs,
         outcome: outcome as Exclude<JobOutcome, 'running'>,
-        ...(why !== undefined && { error: cut(why) }),
+        ...(why !== undefined && { error: why }),
       },
       isFinal: isFailure && retryInMs === undefined,
       ...(retryInMs !== undefined && { retryInMs }),
     };
   }
 
-  private async report(job: KnownJob, { run, isFinal, retryInMs }: Ended, isNoted: boolean): Promise<void> {
+  private async report(
+    job: KnownJob,
+    { run, isFinal, retryInMs }: Ended,
+    isNoted: boolean,
+    output: OutputEntry,
+  ): Promise<void> {
     const { replica, outcome = 'done', error, beganMs, endedMs = beganMs, ...order } = run;
     const came = {
       replica,
@@ -225,21 +250,33 @@ export class Recorder {
     const entry: JobEntry = isNoted
       ? { type: 'end', id: order.id, ...came }
       : { type: 'late', order, beganMs, endedMs, ...came };
-    if (!(await this.write(job, entry))) this.keep(job, entry);
-    if (isFinal) this.listener?.failed(job, run);
+    const hasOutput = output.lines.length > 0 || output.stack !== undefined;
+    await Promise.all([hasOutput && this.writeOrKeep(job, output), this.writeOrKeep(job, entry)]);
+    if (isFinal) this.listener?.failed(job, run, output.stack);
     this.listener?.changed(job);
   }
 
-  private keep(job: KnownJob, entry: JobEntry): void {
-    if (this.unsent.length >= MOST_UNSENT) this.unsent.shift();
-    this.unsent.push({ job: job.name, entry });
+  /** A full buffer discards output before outcomes. */
+  private async writeOrKeep(job: KnownJob, entry: JobEntry | OutputEntry): Promise<void> {
+    if (await this.write(job, entry)) return;
+    const { unsent } = this;
+    unsent.push({ job: job.name, entry });
+    if (unsent.length <= MOST_UNSENT) return;
+    const index = unsent.findIndex((one) => one.entry.type === 'output');
+    unsent.splice(Math.max(0, index), 1);
+  }
+
+  private async send(job: string, entry: JobEntry | OutputEntry): Promise<JobState> {
+    if (entry.type !== 'output') return this.ledger.add(job, entry);
+    await this.ledger.addOutput(job, entry);
+    return this.ledger.job(job);
   }
 
   /** What the log comes to by that; undefined when the server does not say. */
-  private async write(job: KnownJob, entry: JobEntry): Promise<JobState | undefined> {
+  private async write(job: KnownJob, entry: JobEntry | OutputEntry): Promise<JobState | undefined> {
     if (this.isAway) return undefined;
     try {
-      return await this.ledger.add(job.name, entry);
+      return await this.send(job.name, entry);
     } catch (error) {
       this.isAway = true;
       this.runner.warn(
@@ -254,10 +291,6 @@ export class Recorder {
 /** How long after its end the next attempt begins; undefined when there is none. */
 export function retryAfter({ policy: { retry } }: KnownJob, { attempt }: Order): number | undefined {
   return retry && attempt <= retry.times ? retry.backoffMs : undefined;
-}
-
-function cut(text: string): string {
-  return text.length > LONGEST_ERROR ? `${text.slice(0, LONGEST_ERROR)}… (${text.length} characters)` : text;
 }
 
 function orderOf({ id, tickMs, cause, attempt, by }: Order): Order {

@@ -141,7 +141,7 @@ export class SqlJournal implements Journal {
 }
 
 /** What is known is told as `|name nth length|` for each log. */
-const IS_NEWS = `(:known = '*' OR POSITION(CONCAT('|', name, ' ') IN :known) > 0
+const IS_NEWS = `(:known = '*' AND LEFT(name, 2) <> '~~' OR POSITION(CONCAT('|', name, ' ') IN :known) > 0
   AND POSITION(CONCAT('|', name, ' ', nth, ' ', CHAR_LENGTH(tail), '|') IN :known) = 0)`;
 const PAGE = `CONCAT(name, ${END}, nth, ${END},
   CASE WHEN POSITION(CONCAT('|', name, ' ', nth, ' ') IN :known) > 0 THEN '' ELSE base END, ${END}, tail)`;

@@ -169,7 +169,7 @@ export class Watch {
         own.scope.cancelling.abort(
           new LockError(`${run.cancelledBy} cancelled this run of ${job.name}.`, { code: 'JOB_CANCELLED' }),
         );
-      if (!own) await this.bury(job, run);
+      await (own ? this.recorder.flushLog(own.scope) : this.bury(job, run));
     }
     await this.account(job);
     const { ledger } = this.recorder;

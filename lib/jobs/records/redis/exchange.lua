@@ -7,6 +7,7 @@
 -- ARGV[2]  the log to add to, or ''; then ARGV[3] is the entry, and ARGV[4] the new base, or '': it takes the place of what
 --          its author knows, which the first mark says
 -- ARGV[5…] marks, three for each log: its name, the number of the base and the length of the entries that are known; or '*'
+--          for all logs whose names do not start with ~~
 --
 -- Answers the time in ms, and for each log its name, number, base ('' when it is known) and entries.
 local call, key = redis.call, KEYS[1]
@@ -39,7 +40,7 @@ end
 
 if ARGV[5] == '*' then
   for _, field in ipairs(call('HKEYS', key)) do
-    if string.sub(field, 1, 2) == 't:' then
+    if string.sub(field, 1, 2) == 't:' and string.sub(field, 3, 4) ~= '~~' then
       tell(string.sub(field, 3), '', -1)
     end
   end

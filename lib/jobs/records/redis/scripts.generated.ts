@@ -27,7 +27,7 @@ end
 end
 if ARGV[5] == '*' then
 for _, field in ipairs(call('HKEYS', key)) do
-if string.sub(field, 1, 2) == 't:' then
+if string.sub(field, 1, 2) == 't:' and string.sub(field, 3, 4) ~= '~~' then
 tell(string.sub(field, 3), '', -1)
 end
 end
