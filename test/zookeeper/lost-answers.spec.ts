@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { isGrant, type Grant, type Place } from '../../lib/seam/lock-backend.js';
 import { failureOf } from '../support/guarded-app.js';
 import { until } from '../support/until.js';
@@ -103,13 +104,12 @@ describe('when the answer is lost', () => {
     expect(asked).toContain('container /interlock/trial:next');
   });
 
-  it('each time that a container is asked for, keys do without, and are removed by whoever leaves last', async () => {
+  it('each time that a container is asked for at startup, keys do without, and are removed by whoever leaves last', async () => {
     await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
-    for (const key of ['trial:a', 'trial:b']) {
-      wire.loseReply(([name]) => name === 'container');
-      await failureOf(backend.claim(trial.claim({ key })));
-    }
+    const wire = await trial.wire();
+    const loseContainer = (): Promise<void> => wire.loseReply(([name]) => name === 'container').arrived;
+    void loseContainer().then(loseContainer);
+    const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
     const [first, second] = [1, 2].map(() => trial.claim({ key: 'trial:plain', mode: 'shared' }));
     const grants = [granted(await backend.claim(first!)), granted(await backend.claim(second!))];
     const isThere = async (): Promise<boolean> =>

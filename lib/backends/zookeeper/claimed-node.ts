@@ -1,7 +1,7 @@
 import type { Claim } from '../../seam/lock-backend.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';
 import { fenceOf, JoinedUnseen, type LockTree } from './lock-tree.js';
-import { ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
+import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
 import { holdersOf } from '../standing.js';
 
 /** The node of one claim, found again when the answer to its making was lost. */
@@ -10,6 +10,8 @@ export class ClaimedNode {
   private node: { readonly name: string; readonly fence: bigint } | undefined;
   /** One may be there that was never heard of. */
   isUncertain = false;
+  /** The key's sequence counter is exhausted: the claim waits without a node until it can be reset. */
+  private awaitsReset = false;
 
   constructor(
     private readonly tree: LockTree,
@@ -38,6 +40,11 @@ export class ClaimedNode {
     if (this.isUncertain) await this.find();
     const { key, owner } = this.claim;
     const line = this.node ? await this.tree.line(key) : await this.join();
+    if (line.some((node) => node.name === this.name && isExhausted(node))) {
+      this.awaitsReset = true;
+      await this.remove();
+      return undefined;
+    }
     const isThere = !this.node || line.some(({ name }) => name === this.name);
     const older = line.find(
       (one) => one.timed === 'lasting' && one.name !== this.name && one.ownerId === ownerIdOf(owner),
@@ -53,6 +60,8 @@ export class ClaimedNode {
     const { tree, claim } = this;
     const names = this.isUncertain ? (await this.all()).map(({ name }) => name) : [this.name ?? []].flat();
     const removed = await Promise.all(names.map((name) => tree.remove(claim.key, name)));
+    // the server keeps a container whose first child never arrived
+    if (this.isUncertain && names.length === 0) await tree.removeKey(claim.key);
     this.node = undefined;
     this.isUncertain = false;
     return removed.includes(true);
@@ -70,7 +79,7 @@ export class ClaimedNode {
     const holders = holdersOf(await tree.line(claim.key));
     const own = holders.find((one) => one.ownerId === ownerId && one.timed !== 'lingering');
     const found = own?.timed && (await tree.read(claim.key, own.name));
-    const isOver = own?.timed !== undefined && (!found || tree.leftMs(found) <= 0);
+    const isOver = own?.timed !== undefined && (!found || tree.wasExpired(found));
     return this.follow(isOver ? undefined : own, timed, ttlMs, fence);
   }
 
@@ -91,6 +100,11 @@ export class ClaimedNode {
 
   private async join(): Promise<LockNode[]> {
     const { tree, claim } = this;
+    if (this.awaitsReset) {
+      const draining = await tree.resetCounter(claim.key);
+      if (draining.length > 0) return draining;
+      this.awaitsReset = false;
+    }
     const data = { owner: claim.owner, ttlMs: claim.ttlMs };
     try {
       const { created, line } = await tree.join(claim.key, stemOf(claim, tree.sessionId), data);

@@ -5,8 +5,9 @@ import { ownerIdOf, type LockNode } from './node-name.js';
 import type { Stake } from './stake.js';
 import type { Stakes } from './stakes.js';
 
-/** So many are renewed in one transaction, which may have a megabyte: the longest keys take almost two thousand bytes. */
-const BATCH = 500;
+/** Limits of one renewal transaction. With the data of the nodes, it stays below the server's 1 MB. */
+const MAX_BATCH_SIZE = 500;
+const MAX_BATCH_PATH_BYTES = 512 * 1024;
 const MOST_ROUNDS = 3;
 
 interface Held {
@@ -35,8 +36,10 @@ export class Holdings {
       else others.push(this.adopt(grant, isLasting(grant)).then((outcome) => void (outcomes[nth] = outcome)));
     }
     const batches: Promise<void>[] = [];
-    for (let at = 0; at < held.length; at += BATCH)
-      batches.push(this.confirm(held.slice(at, at + BATCH), outcomes));
+    const pathBytes = held.reduce((max, { grant }) => Math.max(max, this.tree.pathBytes(grant.claim.key)), 1);
+    const size = Math.min(MAX_BATCH_SIZE, Math.ceil(MAX_BATCH_PATH_BYTES / pathBytes));
+    for (let at = 0; at < held.length; at += size)
+      batches.push(this.confirm(held.slice(at, at + size), outcomes));
     await Promise.all([...batches, ...others]);
     return outcomes;
   }
@@ -46,7 +49,11 @@ export class Holdings {
     const { key, owner } = claim;
     const nodes = await this.nodesOf(claim);
     const own = nodes.find(({ timed }) => timed !== 'lingering');
-    if (!own) return nodes.length > 0;
+    if (!own) {
+      // the response to an earlier attempt was lost, so its node is not scheduled for removal yet
+      if (lingerMs > 0) for (const { name } of nodes) await this.scheduleRemoval(key, name);
+      return nodes.length > 0;
+    }
     if (lingerMs === 0) return this.tree.remove(key, own.name);
     const name = await this.tree.replace(key, own, 'lingering', { owner, ttlMs: lingerMs });
     if (name !== undefined) this.stakes.linger(key, name, lingerMs);
@@ -70,7 +77,8 @@ export class Holdings {
       if (!refused) {
         for (const { nth, stake, grant } of left) {
           stake.hold(grant.claim.ttlMs);
-          outcomes[nth] = 'renewed';
+          // it may have expired here while the renewal was in flight, and is then being deleted
+          outcomes[nth] = stake.isOver ? 'gone' : 'renewed';
         }
         return;
       }
@@ -94,7 +102,13 @@ export class Holdings {
       await ending.end();
       return 'gone';
     }
+    if (!this.stakes.accepts(grant.claim)) return 'unknown';
     return (await this.stakes.of(grant.claim).adopt(grant, isLasting)) ? 'renewed' : 'gone';
+  }
+
+  private async scheduleRemoval(key: string, name: string): Promise<void> {
+    const state = await this.tree.read(key, name);
+    if (state) this.stakes.linger(key, name, Math.max(0, this.tree.leftMs(state)));
   }
 
   private async nodesOf({ key, owner }: Claim): Promise<LockNode[]> {

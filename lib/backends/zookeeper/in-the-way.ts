@@ -26,10 +26,11 @@ export class InTheWay {
     let expiresInMs = first.timed ? Infinity : found.data.ttlMs;
     for (const { name } of timed) {
       const one = name === first.name ? found : await tree.read(key, name);
-      const leftMs = one ? tree.leftMs(one) : 0;
+      if (!one) return undefined;
+      const leftMs = tree.leftMs(one);
       if (leftMs <= 0) {
         // whoever left it there may be gone
-        await tree.remove(key, name);
+        await tree.removeIfExpired(key, name, one);
         return undefined;
       }
       expiresInMs = Math.min(expiresInMs, leftMs);

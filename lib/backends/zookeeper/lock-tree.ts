@@ -1,4 +1,5 @@
 import type { Clock } from '../../seam/clock.js';
+import { quote } from '../../seam/errors.js';
 import { Recent } from '../recent.js';
 import type { Session, WatchListener } from './client/session.js';
 import {
@@ -14,15 +15,18 @@ import {
   type Access,
   type Created,
   type Node,
+  type Request,
 } from './client/requests.js';
 import { Code, isRefusal, ZookeeperSilence } from './client/zookeeper-failure.js';
-import { lineOf, nameOfKey, sessionIdOf, successorOf, type LockNode, type Timed } from './node-name.js';
+import { GATE, lineOf, nameOfKey, sessionIdOf, successorOf, type LockNode, type Timed } from './node-name.js';
 
 /** An empty container is removed by the servers after a minute; until then the node of a key is taken to be there. */
 const KEY_LASTS_MS = 20_000;
 const MOST_KEYS = 10_000;
 /** One break may be anything; two in a row are the answer of a server that has no containers. */
 const MOST_HANG_UPS = 2;
+/** Upper bound for the name of a lock node, with the separator and the length prefix of its path. */
+const MAX_NAME_BYTES = 80;
 
 /** What is written into a node: for people, and for those who ask who is in the way. */
 export interface LockData {
@@ -38,8 +42,14 @@ export interface KnownServers {
   /** How far their clock is ahead of ours, by the one that told the time last. */
   aheadMs: number;
   hasContainers: boolean;
-  /** How often they hung up on whoever asked for a container, in a row. */
-  hangUps: number;
+}
+
+/** A lock node as it was read. */
+export interface NodeState {
+  readonly node: Node;
+  readonly data: LockData;
+  /** Local time before the request was sent. */
+  readonly sentAtMs: number;
 }
 
 export interface Joined {
@@ -74,6 +84,11 @@ export class LockTree {
     return name === undefined ? path : `${path}/${name}`;
   }
 
+  /** Upper bound for the size of one claim's paths in a transaction. */
+  pathBytes(key: string): number {
+    return Buffer.byteLength(this.pathOf(key)) + MAX_NAME_BYTES;
+  }
+
   /**
    * Tries what a lock needs.
    *
@@ -88,6 +103,24 @@ export class LockTree {
       this.session.call(create(`${this.folder}/.try-`, 'ephemeral-sequential', this.access)),
     );
     await this.session.call(remove(path));
+    this.servers.hasContainers = await this.supportsContainers();
+  }
+
+  /**
+   * Some servers close the connection when asked for a container. That is tested only at startup, so that a
+   * network failure later on is not mistaken for it. The folder exists, so nothing is created.
+   */
+  private async supportsContainers(): Promise<boolean> {
+    for (let hangUps = 0; hangUps < MOST_HANG_UPS; hangUps++) {
+      try {
+        await this.session.call(create(this.folder, 'container', this.access));
+        return true;
+      } catch (error) {
+        if (!(error instanceof ZookeeperSilence)) return !isUnknown(error);
+        if (!error.wasSent) throw error;
+      }
+    }
+    return false;
   }
 
   /**
@@ -143,16 +176,13 @@ export class LockTree {
   }
 
   /** Undefined when it has gone. */
-  async read(
-    key: string,
-    name: string,
-    watch?: WatchListener,
-  ): Promise<{ node: Node; data: LockData } | undefined> {
+  async read(key: string, name: string, watch?: WatchListener): Promise<NodeState | undefined> {
+    const sentAtMs = this.clock.now();
     const path = this.pathOf(key, name);
     if (watch) this.session.watch(path, watch);
     try {
       const node = await this.session.call(getData(path, watch !== undefined));
-      return { node, data: dataOf(node.data) };
+      return { node, data: dataOf(node.data), sentAtMs };
     } catch (error) {
       if (watch) this.session.unwatch(path, watch);
       if (isRefusal(error, Code.noNode)) return undefined;
@@ -172,18 +202,49 @@ export class LockTree {
     }
   }
 
-  /** True when it was there. */
-  async remove(key: string, name: string): Promise<boolean> {
-    const removed = this.session.call(remove(this.pathOf(key, name)));
+  /** Returns false if the node does not exist, or has another version than the given one. */
+  async remove(key: string, name: string, version?: number): Promise<boolean> {
+    const removed = this.session.call(remove(this.pathOf(key, name), version));
     // where nobody else cleans up; refused while there are others
-    if (!this.servers.hasContainers) this.session.call(remove(this.pathOf(key))).catch(() => undefined);
+    if (!this.servers.hasContainers) this.removeKey(key).catch(() => undefined);
     return removed.then(
       () => true,
       (error: unknown) => {
-        if (isRefusal(error, Code.noNode)) return false;
+        if (isRefusal(error, Code.noNode) || isRefusal(error, Code.badVersion)) return false;
         throw error;
       },
     );
+  }
+
+  /** Deletes a timed node that had expired when it was read, unless it has been renewed since. */
+  async removeIfExpired(key: string, name: string, state: NodeState): Promise<void> {
+    if (this.wasExpired(state)) await this.remove(key, name, state.node.stat.version);
+  }
+
+  /** Deletes the node of a key, unless it has children. */
+  async removeKey(key: string): Promise<void> {
+    await this.session.call(remove(this.pathOf(key))).catch((error: unknown) => {
+      if (!isRefusal(error, Code.notEmpty) && !isRefusal(error, Code.noNode)) throw error;
+    });
+  }
+
+  /**
+   * Resets an exhausted sequence counter by deleting the node of its key.
+   *
+   * @returns the queue that must drain first; empty once the counter is reset, by any process
+   */
+  async resetCounter(key: string): Promise<LockNode[]> {
+    await this.removeKey(key);
+    const path = this.pathOf(key);
+    const names = await this.session.call(getChildren(path)).catch(emptyWithout);
+    const line = lineOf(names);
+    const foreign = line.length === 0 ? names.find((name) => name !== GATE) : undefined;
+    if (foreign !== undefined)
+      throw new Error(
+        `the sequence counter of ${path} is exhausted, and its child ${quote(foreign)} prevents a reset; delete that node`,
+      );
+    // a new counter is far below half of its range
+    return line.some(({ sequence }) => sequence < 0 || sequence > 2 ** 30) ? line : [];
   }
 
   /** Changes what is written in a node, by which those who watch it are told. */
@@ -203,21 +264,25 @@ export class LockTree {
   ): Promise<string | undefined> {
     const name = successorOf(node, this.sessionId, timed);
     const kind = timed ? 'persistent' : 'ephemeral';
-    const refused = await this.session.call(
-      multi([
-        setData(this.pathOf(key, node.name), textOf(data)),
-        remove(this.pathOf(key, node.name)),
-        create(this.pathOf(key, name), kind, this.access, textOf(data)),
-      ]),
-    );
+    const oldPath = this.pathOf(key, node.name);
+    const parts: Request<unknown>[] = [setData(oldPath, textOf(data))];
+    // recreating a node under its own name would reset the version that conditional deletes rely on
+    if (name !== node.name)
+      parts.push(remove(oldPath), create(this.pathOf(key, name), kind, this.access, textOf(data)));
+    const refused = await this.session.call(multi(parts));
     if (!refused) return name;
     if (refused.refusal.code === Code.noNode) return undefined;
     throw refused.refusal;
   }
 
   /** How long a node that goes at its time has left, by the servers' clock. */
-  leftMs({ node, data }: { node: Node; data: LockData }): number {
-    return node.stat.writtenAtMs + data.ttlMs - (this.clock.now() + this.servers.aheadMs);
+  leftMs({ node, data }: NodeState, atMs = this.clock.now()): number {
+    return node.stat.writtenAtMs + data.ttlMs - (atMs + this.servers.aheadMs);
+  }
+
+  /** Judges by the time of the request, because a response may be arbitrarily old after a pause. */
+  wasExpired(state: NodeState): boolean {
+    return this.leftMs(state, state.sentAtMs) <= 0;
   }
 
   /** Each node that is made tells the time. */
@@ -233,18 +298,13 @@ export class LockTree {
     const kind = servers.hasContainers ? 'container' : 'persistent';
     try {
       await this.session.call(create(path, kind, this.access));
-      servers.hangUps = 0;
     } catch (error) {
-      if (isRefusal(error, Code.nodeExists)) return void (servers.hangUps = 0);
+      if (isRefusal(error, Code.nodeExists)) return;
       // somebody removed everything
       if (isRefusal(error, Code.noNode)) return this.makeFolder(this.folder);
-      // some servers hang up when they are asked for a container
-      if (error instanceof ZookeeperSilence && error.wasSent) servers.hangUps++;
-      const isRefused = isUnknown(error) || servers.hangUps >= MOST_HANG_UPS;
-      if (!servers.hasContainers || !isRefused) throw error;
+      if (kind !== 'container' || !isUnknown(error)) throw error;
       servers.hasContainers = false;
-      if (isUnknown(error)) await this.makeKey(key);
-      else throw error;
+      await this.makeKey(key);
     }
   }
 
@@ -275,7 +335,7 @@ export class JoinedUnseen extends Error {
 }
 
 /** Of the node that was granted, whichever has its place now. */
-export function fenceOf({ node, data }: { node: Node; data: LockData }): bigint {
+export function fenceOf({ node, data }: NodeState): bigint {
   return data.fence === undefined ? node.stat.czxid : BigInt(data.fence);
 }
 

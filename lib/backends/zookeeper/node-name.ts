@@ -18,7 +18,7 @@ export interface LockNode {
   readonly ownerId: string;
   /** By which it was made, and with which it ends. */
   readonly sessionId: string;
-  /** Of 32 bits: behind the highest comes the lowest. */
+  /** A signed 32-bit integer; see {@link isExhausted}. */
   readonly sequence: number;
 }
 
@@ -26,6 +26,9 @@ export type Timed = 'lasting' | 'lingering';
 
 /** Of any process; what does not look like that is somebody else's, and left alone. The server counts the sign as a digit. */
 const NAME = /^([tl]?)(?:([xs])|p(\d+)\.(\d+))-([\w-]{16})-([0-9a-f]{1,16})-(\d{10}|-\d{9,10})$/;
+
+/** The child of a key that the claims of the simple recipe compete for. */
+export const GATE = 'lock';
 
 const LETTERS = { exclusive: 'x', shared: 's' } as const;
 
@@ -50,6 +53,14 @@ export function lineOf(children: readonly string[]): LockNode[] {
   const nodes = children.flatMap((name) => parseNode(name) ?? []);
   // the difference of 32 bits keeps the order over the overflow
   return nodes.sort((a, b) => (a.sequence - b.sequence) | 0);
+}
+
+/**
+ * Whether a node was created after its key's counter ran out, so that its number says nothing about its order.
+ * The stored counter stays at its maximum, and concurrent creations get negative numbers, which repeat too.
+ */
+export function isExhausted({ sequence }: LockNode): boolean {
+  return sequence === 2 ** 31 - 1 || sequence < 0;
 }
 
 /** What a name begins with, up to the number that the server puts behind it. */

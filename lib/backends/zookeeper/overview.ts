@@ -43,10 +43,11 @@ export class Overview {
   async sweep(most: number): Promise<void> {
     const { session, folder } = this.tree;
     const names = await session.call(getChildren(folder));
-    const first = Math.floor(Math.random() * Math.max(1, names.length - most));
+    const first = Math.floor(Math.random() * Math.max(1, names.length - most + 1));
     for (const name of names.slice(first, first + most)) {
       const key = keyOfName(name);
-      if (key !== undefined) await this.inspect(key);
+      // the server keeps empty key nodes that are persistent or never had a child
+      if (key !== undefined && !(await this.inspect(key))) await this.tree.removeKey(key);
     }
   }
 
@@ -60,7 +61,7 @@ export class Overview {
     return (await Promise.all(owners)).filter((owner) => owner !== undefined);
   }
 
-  /** Undefined when it has gone; one whose time is over is removed. */
+  /** Returns undefined if the queue must be read again. Deletes an expired node. */
   private async holder(key: string, { name, take, timed }: LockNode): Promise<HolderSnapshot | undefined> {
     const found = await this.tree.read(key, name);
     if (!found) return undefined;
@@ -69,7 +70,7 @@ export class Overview {
     if (!timed) return { ...holder, expiresInMs: data.ttlMs };
     const leftMs = this.tree.leftMs(found);
     if (leftMs > 0) return { ...holder, expiresInMs: leftMs, ...(timed === 'lingering' && { state: timed }) };
-    await this.tree.remove(key, name);
+    await this.tree.removeIfExpired(key, name, found);
     return undefined;
   }
 }

@@ -5,6 +5,8 @@ import { dial, type Host, type Way } from './client/connection.js';
 import { nameOf } from './client/session.js';
 import { messageOf } from './client/zookeeper-failure.js';
 
+const MAX_RESPONSE_LENGTH = 65_536;
+
 /** What `srvr` tells, which servers answer unless they are told not to. */
 interface ServerWords {
   readonly mode: string;
@@ -57,7 +59,10 @@ async function ask(host: Host, way: Way, limitMs: number, clock: Clock): Promise
   try {
     const answer = new Promise<string>((resolve, reject) => {
       let text = '';
-      socket.on('data', (chunk: Buffer) => void (text += chunk.toString()));
+      socket.on('data', (chunk: Buffer) => {
+        text += chunk.toString();
+        if (text.length > MAX_RESPONSE_LENGTH) reject(new Error('it does not use the ZooKeeper protocol'));
+      });
       socket.on('error', reject).on('close', () => resolve(text));
       socket.once(way.tls ? 'secureConnect' : 'connect', () => socket.write('srvr'));
     });

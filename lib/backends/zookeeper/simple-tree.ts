@@ -1,10 +1,7 @@
 import { create, getChildren, getData, multi, remove, type Created } from './client/requests.js';
 import { Code, isRefusal, ZookeeperSilence } from './client/zookeeper-failure.js';
 import { LockTree, textOf, type Joined, type LockData } from './lock-tree.js';
-import { lineOf } from './node-name.js';
-
-/** There can be one of that name. */
-const GATE = 'lock';
+import { GATE, lineOf } from './node-name.js';
 
 /**
  * The simple recipe: whoever makes the node `lock` of a key has it, and the others try again when that one has gone, all at
@@ -24,9 +21,18 @@ export class SimpleTree extends LockTree {
     }
   }
 
-  override remove(key: string, name: string): Promise<boolean> {
-    this.openGate(key).catch(() => undefined);
-    return super.remove(key, name);
+  override pathBytes(key: string): number {
+    return 2 * super.pathBytes(key);
+  }
+
+  override async remove(key: string, name: string, version?: number): Promise<boolean> {
+    if (version === undefined) {
+      this.openGate(key).catch(() => undefined);
+      return super.remove(key, name);
+    }
+    const isRemoved = await super.remove(key, name, version);
+    if (isRemoved) await this.openGate(key);
+    return isRemoved;
   }
 
   protected override async enter(key: string, stem: string, data: LockData): Promise<Created> {

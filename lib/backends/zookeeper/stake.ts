@@ -26,6 +26,8 @@ export interface StakeHost {
   ask(claim: Claim): Promise<Grant | Place>;
   /** It has nothing on the servers any more. */
   forget(stake: Stake): void;
+  /** Its node may have changed between ephemeral and persistent. */
+  recount(stake: Stake): void;
   /** It is due earlier than before. */
   dueAt(atMs: number): void;
   report(error: Error): void;
@@ -77,6 +79,15 @@ export class Stake {
     return this.node.mayBeThere;
   }
 
+  get nodeName(): string | undefined {
+    return this.node.name;
+  }
+
+  /** Whether it may have a node whose creation was never confirmed. */
+  get isUncertain(): boolean {
+    return this.node.isUncertain;
+  }
+
   get isOver(): boolean {
     return this.state === 'over';
   }
@@ -97,6 +108,7 @@ export class Stake {
     this.state = 'holds';
     this.offered = undefined;
     this.ttlMs = ttlMs;
+    this.host.recount(this);
     this.last(ttlMs);
   }
 
@@ -248,7 +260,8 @@ export class Stake {
     if (!busy || !isWatched) return undefined;
     if (!claim.queue) {
       await this.node.remove();
-      this.host.forget(this);
+      // a resent claim may create another node, which must expire too
+      if (!this.turns.hasQueued) this.host.forget(this);
     }
     return this.place(busy);
   }

@@ -7,13 +7,21 @@ import { Stake, type StakeHost } from './stake.js';
 
 /** Whoever stops does not wait longer for a silent server, which ends the session sooner or later. */
 const FAREWELL_MS = 500;
+/**
+ * A session ends with one transaction that lists all its ephemeral paths. If that exceeds `jute.maxbuffer`
+ * (1 MB by default), the server writes a log that it cannot read again (ZOOKEEPER-4306).
+ */
+const MAX_PATH_BYTES = 768 * 1024;
+/** From this size on, new leases go to another session. The rest is room for those already assigned. */
+const FULL_PATH_BYTES = 512 * 1024;
 
 /** What this process has on the servers under one session, and who ends it when its time is over. */
 export class Stakes implements StakeHost {
   readonly clock: Clock;
   private readonly byClaim = new Map<string, Stake>();
-  /** With those that are being removed, until that has succeeded. */
-  private readonly all = new Set<Stake>();
+  /** With those that are being removed, until that has succeeded; each with its share of `pathBytes`. */
+  private readonly all = new Map<Stake, number>();
+  private pathBytes = 0;
   private readonly lingering = new Set<Due>();
   private readonly dueTimes: DueTimes;
 
@@ -28,6 +36,19 @@ export class Stakes implements StakeHost {
 
   get isEmpty(): boolean {
     return this.all.size === 0 && this.lingering.size === 0;
+  }
+
+  get isFull(): boolean {
+    return this.pathBytes >= FULL_PATH_BYTES;
+  }
+
+  /** Check in the same tick as {@link of}: concurrent claims may have filled the session since it was chosen. */
+  accepts(claim: Claim): boolean {
+    return this.pathBytes < MAX_PATH_BYTES || this.find(claim) !== undefined;
+  }
+
+  values(): Iterable<Stake> {
+    return this.all.keys();
   }
 
   find(claim: Claim): Stake | undefined {
@@ -50,13 +71,23 @@ export class Stakes implements StakeHost {
 
   private add(stake: Stake): Stake {
     this.byClaim.set(nameOf(stake.claim), stake);
-    this.all.add(stake);
+    this.all.set(stake, 0);
+    this.recount(stake);
     return stake;
+  }
+
+  recount(stake: Stake): void {
+    const before = this.all.get(stake);
+    if (before === undefined) return;
+    const bytes = stake.isLasting ? 0 : this.tree.pathBytes(stake.claim.key);
+    this.all.set(stake, bytes);
+    this.pathBytes += bytes - before;
   }
 
   forget(stake: Stake): void {
     const name = nameOf(stake.claim);
     if (this.byClaim.get(name) === stake) this.byClaim.delete(name);
+    this.pathBytes -= this.all.get(stake) ?? 0;
     this.all.delete(stake);
   }
 
@@ -86,7 +117,7 @@ export class Stakes implements StakeHost {
    * @returns whether anything stays
    */
   async leave(): Promise<boolean> {
-    const stakes = [...this.all];
+    const stakes = [...this.values()];
     this.dueTimes.close();
     const ends = stakes.filter(({ held }) => held === undefined).map((stake) => stake.end());
     await within(this.clock, FAREWELL_MS, Promise.allSettled(ends)).catch(() => undefined);
@@ -96,13 +127,13 @@ export class Stakes implements StakeHost {
   /** The session is over: nothing of it is left but what lingers. */
   lose(): void {
     this.dueTimes.close();
-    for (const stake of this.all) stake.lose();
+    for (const stake of this.values()) stake.lose();
     this.all.clear();
     this.byClaim.clear();
   }
 
   private *dues(): Iterable<Due> {
-    yield* this.all;
+    yield* this.values();
     yield* this.lingering;
   }
 }

@@ -5,6 +5,7 @@ import { ANYBODY, CREATOR } from './client/requests.js';
 import { Session } from './client/session.js';
 import { Holdings } from './holdings.js';
 import { LockTree, type KnownServers } from './lock-tree.js';
+import { OrphanCleaner } from './orphan-cleaner.js';
 import { Overview } from './overview.js';
 import { SimpleTree } from './simple-tree.js';
 import { Stakes } from './stakes.js';
@@ -20,6 +21,9 @@ const LONGEST_SESSION_MS = 60_000;
 const SHORTEST_PING_MS = 50;
 /** A session is good enough for a lease that needs one a little shorter. */
 const MOST_ROOM = 1.5;
+/** Beyond this many sessions, timeouts are rounded up, so that computed TTLs do not each open a connection. */
+const MAX_EXACT_SESSIONS = 8;
+const TIMEOUT_STEP = 1.25;
 /** A session that nobody needs any more is ended after that. */
 const IDLE_MS = 60_000;
 
@@ -27,12 +31,16 @@ const IDLE_MS = 60_000;
 const SWEEP_MINUTES = 10;
 const SWEPT_KEYS = 1_000;
 
+const ROLLBACK =
+  'ZooKeeper has lost transactions, so it was wiped or restored from a backup. Locks may be lost, and fencing tokens went backwards; reset the tokens that your resources have stored.';
+
 /** All that belongs to one session. */
 export interface Visit {
   readonly session: Session;
   readonly stakes: Stakes;
   readonly holdings: Holdings;
   readonly overview: Overview;
+  readonly orphans: OrphanCleaner;
   /** When it was needed last. */
   usedAtMs: number;
 }
@@ -43,11 +51,11 @@ export interface Visit {
  */
 export class Visits {
   private readonly open = new Set<Visit>();
-  private readonly opening = new Map<number, Promise<Visit>>();
+  private readonly opening = new Map<number, Promise<Visit | undefined>>();
   /** What the servers count silence in; known from the shortest session that they allow, which is two of them. */
   private tickMs = 0;
   private mostMs = Infinity;
-  private readonly servers: KnownServers = { aheadMs: 0, hasContainers: true, hangUps: 0 };
+  private readonly servers: KnownServers = { aheadMs: 0, hasContainers: true };
   private timer: Timer | undefined;
   private minutes = 0;
   private isClosed = false;
@@ -65,7 +73,7 @@ export class Visits {
 
   /** Begins the usual one. */
   async start(): Promise<void> {
-    const shortest = await this.begin(1, () => undefined);
+    const shortest = await this.begin(1);
     this.tickMs = shortest.timeoutMs / 2;
     await shortest.close();
     const usual = await this.some();
@@ -88,18 +96,19 @@ export class Visits {
   /** One that ends soon after such a lease, and not before, if the servers allow one of that length. */
   for(leaseMs: number): Promise<Visit> {
     const ttlMs = Math.min(leaseMs, this.isTooLong(leaseMs) ? USUAL_TTL_MS : Infinity, this.longestTtlMs);
-    const neededMs = Math.ceil(ttlMs + this.marginMs);
     for (const visit of this.open) {
-      if (!this.suits(visit, ttlMs)) continue;
+      if (visit.stakes.isFull || !this.suits(visit, ttlMs)) continue;
       visit.usedAtMs = this.context.clock.now();
       return Promise.resolve(visit);
     }
-    let visit = this.opening.get(neededMs);
-    if (!visit) {
-      visit = this.make(ttlMs, neededMs).finally(() => this.opening.delete(neededMs));
-      this.opening.set(neededMs, visit);
+    const timeoutMs = this.timeoutFor(ttlMs);
+    let opening = this.opening.get(timeoutMs);
+    if (!opening) {
+      opening = this.make(timeoutMs).finally(() => this.opening.delete(timeoutMs));
+      this.opening.set(timeoutMs, opening);
     }
-    return visit;
+    // opening a session can reveal other server limits than were assumed
+    return opening.then((visit) => (visit && this.allows(visit, ttlMs) ? visit : this.for(ttlMs)));
   }
 
   /** Whether a lease of that length is as well there as anywhere. */
@@ -117,7 +126,8 @@ export class Visits {
     this.timer?.clear();
     await Promise.allSettled(this.opening.values());
     await Promise.all(
-      [...this.open].map(async ({ stakes, session }) => {
+      [...this.open].map(async ({ stakes, session, orphans }) => {
+        orphans.stop();
         // a lease whose handle is under way lasts until the servers end the session
         if (await stakes.leave()) session.leave();
         else await session.close();
@@ -148,16 +158,34 @@ export class Visits {
     return this.allows(visit, ttlMs) && visit.session.timeoutMs <= mostMs;
   }
 
-  private async make(ttlMs: number, timeoutMs: number): Promise<Visit> {
+  private timeoutFor(ttlMs: number): number {
+    const exactMs = Math.ceil(Math.max(ttlMs + this.marginMs, 2 * this.tickMs));
+    if (
+      this.open.size + this.opening.size < MAX_EXACT_SESSIONS ||
+      this.opening.has(exactMs) ||
+      exactMs === 2 * this.tickMs
+    )
+      return exactMs;
+    const roundedMs = Math.ceil(TIMEOUT_STEP ** Math.ceil(Math.log(exactMs) / Math.log(TIMEOUT_STEP)));
+    return Math.min(roundedMs, this.mostMs);
+  }
+
+  /** Returns undefined if the servers allow no session of that length. */
+  private async make(timeoutMs: number): Promise<Visit | undefined> {
     const { clock } = this.context;
     const { folder, login, recipe } = this.settings;
-    const session: Session = await this.begin(timeoutMs, () => this.onExpired(session));
+    const session = await this.begin(timeoutMs);
     if (this.isClosed || session.timeoutMs < timeoutMs) {
       this.mostMs = Math.min(this.mostMs, session.timeoutMs);
+      this.tickMs = Math.min(this.tickMs, this.mostMs / 2);
       await session.close();
       if (this.isClosed) throw new Error('the backend was stopped');
-      // as long as they allow
-      return this.for(ttlMs);
+      return undefined;
+    }
+    if (session.timeoutMs > timeoutMs) {
+      // the servers were reconfigured or rebuilt with a longer tick
+      this.tickMs = session.timeoutMs / 2;
+      this.mostMs = Infinity;
     }
     const Tree = recipe === 'simple' ? SimpleTree : LockTree;
     const tree = new Tree(session, clock, folder, login ? CREATOR : ANYBODY, this.servers);
@@ -167,26 +195,37 @@ export class Visits {
       stakes,
       holdings: new Holdings(tree, stakes),
       overview: new Overview(tree),
+      orphans: new OrphanCleaner(stakes),
       usedAtMs: clock.now(),
     };
     this.open.add(visit);
     return visit;
   }
 
-  private begin(timeoutMs: number, onExpired: () => void): Promise<Session> {
+  private async begin(timeoutMs: number): Promise<Session> {
     const { hosts, tls, login } = this.settings;
     const { clock } = this.context;
-    const onReturn = (): void => this.context.doubt();
-    return Session.begin(
+    const session: Session = await Session.begin(
       { hosts, tls, login, clock, timeoutMs, pingMs: this.pingMs },
-      { onReturn, onExpired },
+      {
+        onReturn: () => this.onResumed(session),
+        onExpired: () => this.onExpired(session),
+        onRollback: () => this.context.report(new Error(ROLLBACK)),
+      },
     );
+    return session;
+  }
+
+  private onResumed(session: Session): void {
+    this.context.doubt();
+    for (const visit of this.open) if (visit.session === session) void visit.orphans.run();
   }
 
   private onExpired(session: Session): void {
     for (const visit of this.open) {
       if (visit.session !== session) continue;
       this.open.delete(visit);
+      visit.orphans.stop();
       visit.stakes.lose();
     }
     this.context.doubt();
@@ -200,6 +239,7 @@ export class Visits {
         for (const visit of others) {
           if (!visit.stakes.isEmpty || clock.now() - visit.usedAtMs < IDLE_MS) continue;
           this.open.delete(visit);
+          visit.orphans.stop();
           void visit.session.close();
         }
         if (++this.minutes % SWEEP_MINUTES === 1) first?.overview.sweep(SWEPT_KEYS).catch(() => undefined);

@@ -175,7 +175,8 @@ export class ZookeeperBackend implements LockBackend {
       const { modes, whyNoOthers = '' } = this.traits;
       if (!modes.includes(claim.mode))
         throw new BackendError(`This backend does not support ${claim.mode} locks. ${whyNoOthers}`, 'denied');
-      const { stakes } = visits.of(claim) ?? (await visits.for(claim.ttlMs));
+      let { stakes } = visits.of(claim) ?? (await visits.for(claim.ttlMs));
+      while (!stakes.accepts(claim)) ({ stakes } = await visits.for(claim.ttlMs));
       if (departed.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
       const stake = stakes.of(claim);
       try {

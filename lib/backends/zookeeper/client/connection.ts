@@ -56,7 +56,9 @@ const XID_AUTH = -4;
 const NODE_DELETED = 2;
 const OP_PING = 11;
 const OP_AUTH = 100;
-const LONGEST_MESSAGE = 2 ** 28;
+/** Enough for the largest response, a list of about a million keys. */
+const MAX_FRAME_BYTES = 2 ** 26;
+const PASSWORD_BYTES = 16;
 /** A timer that is later than that says that this process stood still; then the answers may be here already. */
 const LATE_MS = 50;
 
@@ -135,8 +137,9 @@ export class Connection {
       const xid = (this.xid = (this.xid + 1) % 2 ** 31);
       const sentAtMs = this.way.clock.now();
       const answer = (from: JuteReader): void => {
+        const result = request.read(from);
         if (needsMajority(request)) this.listener.onAgreed(sentAtMs);
-        resolve(request.read(from));
+        resolve(result);
       };
       this.pending.set(xid, { sentAtMs, answer, fail: reject });
       const message = new JuteWriter().int(xid).int(request.type);
@@ -151,6 +154,7 @@ export class Connection {
     this.end = reason;
     this.timer?.clear();
     this.socket.destroy();
+    this.pieces = [];
     const lost = [...this.pending.values()];
     this.pending.clear();
     for (const { fail } of lost) fail(new ZookeeperSilence(reason.message, true));
@@ -183,7 +187,7 @@ export class Connection {
     this.awaitedBytes = 4;
     while (rest.length >= 4 && !this.end) {
       const length = rest.readInt32BE(0);
-      if (length < 0 || length > LONGEST_MESSAGE)
+      if (length < 0 || length > MAX_FRAME_BYTES)
         return this.close(new Error('it does not use the ZooKeeper protocol'));
       this.awaitedBytes = 4 + length;
       if (rest.length < this.awaitedBytes) break;
@@ -303,8 +307,13 @@ function greet(
       const reply = new JuteReader(received.subarray(4));
       reply.int();
       const timeoutMs = reply.int();
+      const id = reply.long();
+      // only a session that is being resumed can have expired
+      const isValid = id === 0n ? session.id !== 0n : timeoutMs > 0;
+      if (!isValid || reply.int() !== PASSWORD_BYTES)
+        return fail(new Error('it does not use the ZooKeeper protocol'));
       settle();
-      resolve({ timeoutMs, id: reply.long(), password: Buffer.from(reply.bytes()) });
+      resolve({ timeoutMs, id, password: Buffer.from(received.subarray(24, 24 + PASSWORD_BYTES)) });
     };
     socket.on('data', onData).on('error', fail).on('close', onClose);
     socket.once(tls ? 'secureConnect' : 'connect', () => {

@@ -89,6 +89,9 @@ export class JuteReader {
   }
 
   list<T>(one: () => T): T[] {
-    return Array.from({ length: Math.max(0, this.int()) }, one);
+    const length = Math.max(0, this.int());
+    // checked before allocating: each item takes at least four bytes
+    if (this.at + 4 * length > this.buffer.length) throw new RangeError('the message is truncated');
+    return Array.from({ length }, one);
   }
 }

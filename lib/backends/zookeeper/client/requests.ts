@@ -67,6 +67,7 @@ const Op = {
   create2: 15,
   removeWatches: 18,
   createContainer: 19,
+  getEphemerals: 103,
   closeSession: -11,
 } as const;
 
@@ -116,8 +117,8 @@ export function create(path: string, kind: Kind, access: Access, data = ''): Req
   };
 }
 
-export function remove(path: string): Request<void> {
-  return { type: Op.delete, write: (to) => void to.text(path).int(ANY_VERSION), read: nothing };
+export function remove(path: string, version = ANY_VERSION): Request<void> {
+  return { type: Op.delete, write: (to) => void to.text(path).int(version), read: nothing };
 }
 
 export function getData(path: string, watch = false): Request<Node> {
@@ -137,6 +138,15 @@ export function getChildren(path: string, watch = false): Request<string[]> {
   return {
     type: Op.getChildren,
     write: (to) => void to.text(path).bool(watch),
+    read: (from) => from.list(() => from.text()),
+  };
+}
+
+/** Lists the paths of this session's ephemeral nodes. Requires ZooKeeper 3.6. */
+export function getEphemerals(prefix: string): Request<string[]> {
+  return {
+    type: Op.getEphemerals,
+    write: (to) => void to.text(prefix),
     read: (from) => from.list(() => from.text()),
   };
 }
@@ -178,6 +188,7 @@ export function multi(
       to.int(-1).bool(true).int(-1);
     },
     read: (from) => {
+      let hasFailed = false;
       for (let nth = 0; nth < parts.length; nth++) {
         const type = from.int();
         from.bool();
@@ -190,10 +201,12 @@ export function multi(
           if (type === Op.create2) readStat(from);
           continue;
         }
+        hasFailed = true;
         const code = from.int();
         // 0: it would have been carried out without a later one
         if (code !== 0) return { nth, refusal: new ZookeeperRefusal(code) };
       }
+      if (hasFailed) throw new RangeError('the transaction failed without an error code');
       return undefined;
     },
   };

@@ -1,7 +1,8 @@
 import type { Timer } from '../../../seam/clock.js';
 import { reconnectDelayMs } from '../../reconnect-delay.js';
 import { within } from '../../time-limit.js';
-import { Connection, type Host, type SessionTicket, type Way } from './connection.js';
+import { committedZxid } from './committed-zxid.js';
+import { Connection, TurnedAway, type Host, type SessionTicket, type Way } from './connection.js';
 import { closeSession, type Request } from './requests.js';
 import { Code, isRefusal, messageOf, ZookeeperRefusal, ZookeeperSilence } from './zookeeper-failure.js';
 
@@ -17,6 +18,8 @@ export interface SessionListener {
   onReturn(): void;
   /** The servers have ended it, or do not let us go on with it; then its nodes are gone at its time-out. */
   onExpired(): void;
+  /** The ensemble has lost transactions that this session had seen. */
+  onRollback?(): void;
 }
 
 /** @param isGone whether the node was removed; else anything may have happened */
@@ -220,12 +223,14 @@ export class Session {
       if (attempt > 0 && attempt % order.length === 0) await this.pause(round);
       if (this.end) return;
       const host = order[attempt % order.length] ?? last;
-      const connection = await this.connect(host, round).catch((error: unknown) => {
+      const connection = await this.connect(host, round).catch(async (error: unknown) => {
         this.trouble = new Error(`${nameOf(host)}: ${messageOf(error)}`);
+        // the first round is for a quick failover
+        if (error instanceof TurnedAway && round > 0 && !this.end) await this.detectRollback(host);
       });
       if (!connection) continue;
       if (this.end) return connection.close(this.end);
-      if (connection.ticket.id === 0n) {
+      if (connection.ticket.id !== this.id) {
         connection.close(new Error('the session has expired'));
         this.finish(new ZookeeperRefusal(Code.sessionExpired));
         return this.listener.onExpired();
@@ -234,6 +239,17 @@ export class Session {
       this.use(connection);
       return this.listener.onReturn();
     }
+  }
+
+  /**
+   * A server closes the connection of a client that has seen a later transaction than it has, without saying
+   * why. After a wipe or restore every server does, so the session could neither resume nor expire.
+   */
+  private async detectRollback(host: Host): Promise<void> {
+    const zxid = await committedZxid(host, this.plan, this.ending.signal).catch(() => undefined);
+    if (zxid === undefined || zxid >= this.lastZxid || this.end) return;
+    this.lastZxid = zxid;
+    this.listener.onRollback?.();
   }
 
   private pause(round: number): Promise<void> {

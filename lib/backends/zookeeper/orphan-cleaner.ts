@@ -1,0 +1,75 @@
+import type { Timer } from '../../seam/clock.js';
+import { getEphemerals, isUnknown } from './client/requests.js';
+import { ZookeeperSilence } from './client/zookeeper-failure.js';
+import { keyOfName, ownerIdOf, parseNode } from './node-name.js';
+import type { Stakes } from './stakes.js';
+
+const MIN_RETRY_MS = 250;
+const MAX_RETRY_MS = 600_000;
+
+/**
+ * Deletes the nodes of a session that belong to no claim. A restore from backup brings released nodes back,
+ * and they would block their keys for as long as this process keeps the session alive. A restore cannot
+ * always be detected, so this runs after every reconnection.
+ */
+export class OrphanCleaner {
+  private retry: Timer | undefined;
+  private failures = 0;
+  private isStopped = false;
+
+  constructor(private readonly stakes: Stakes) {}
+
+  /** Never rejects. Respects a pending backoff, because the request may be what closes the connection. */
+  async run(): Promise<void> {
+    if (this.isStopped || this.retry) return;
+    try {
+      if (await this.clean()) this.failures = 0;
+      else this.retryLater();
+    } catch (error) {
+      // ZooKeeper 3.5 cannot list the nodes of a session
+      if (isUnknown(error)) this.stop();
+      // without a connection, the next reconnection starts another run
+      else if (!(error instanceof ZookeeperSilence) || error.wasSent) this.retryLater();
+    }
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    this.retry?.clear();
+  }
+
+  /** Returns false if a request in flight leaves the ownership of a node undecided. */
+  private async clean(): Promise<boolean> {
+    const { tree } = this.stakes;
+    const paths = await tree.session.call(getEphemerals(tree.folder));
+    // no await between this lookup and the deletions: a later claim must reach the server after them
+    const owned = new Set<string>();
+    const undecided = new Set<string>();
+    for (const { claim, nodeName, isBusy, isUncertain } of this.stakes.values()) {
+      if (nodeName !== undefined) owned.add(tree.pathOf(claim.key, nodeName));
+      if (isBusy || isUncertain) undecided.add(`${claim.key} ${ownerIdOf(claim.owner)}`);
+    }
+    let isComplete = true;
+    const deletions: Promise<unknown>[] = [];
+    for (const path of paths) {
+      const [parent = '', name = ''] = path.split('/').slice(-2);
+      const key = keyOfName(parent);
+      const node = parseNode(name);
+      if (key === undefined || !node || owned.has(path)) continue;
+      if (undecided.has(`${key} ${node.ownerId}`)) isComplete = false;
+      else deletions.push(tree.remove(key, name));
+    }
+    await Promise.all(deletions);
+    return isComplete;
+  }
+
+  private retryLater(): void {
+    if (this.isStopped) return;
+    const delayMs = Math.min(MAX_RETRY_MS, MIN_RETRY_MS * 2 ** this.failures++);
+    const run = (): void => {
+      this.retry = undefined;
+      void this.run();
+    };
+    this.retry ??= this.stakes.clock.setTimer(run, delayMs, true);
+  }
+}
