@@ -1,6 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { HealthIndicatorService, type HealthIndicatorResult } from '@nestjs/terminus';
+import * as terminus from '@nestjs/terminus';
+import type { HealthIndicatorResult } from '@nestjs/terminus';
 import type { NodeHealth } from '../seam/lock-backend.js';
 import { errorMessage } from '../seam/errors.js';
 import type { HealthOptions, LockHealth } from '../core/health.js';
@@ -23,12 +24,19 @@ export interface LockHealthDetails {
   readonly message?: string;
   /** Health of each lock server. */
   readonly nodes?: readonly NodeHealth[];
-  /** True when the status is `up` because this Terminus (11) has no `degraded`. */
+  /** True when the status is `up` because this Terminus (10 or 11) has no `degraded`. */
   readonly degraded?: true;
 }
 
-/** Terminus 11 leaves out whatever is neither up nor down. */
-const KNOWS_DEGRADED = 'degraded' in new HealthIndicatorService().check('locks');
+/** The exports that differ between versions. Copied, because bundlers reject a reference to a missing export. */
+const { HealthIndicatorService, HealthCheckError } = { ...terminus } as {
+  readonly HealthIndicatorService?: typeof terminus.HealthIndicatorService;
+  readonly HealthCheckError?: new (message: string, causes: unknown) => Error;
+};
+
+/** Terminus 11 omits entries that are neither up nor down. */
+const KNOWS_DEGRADED =
+  HealthIndicatorService !== undefined && 'degraded' in new HealthIndicatorService().check('locks');
 
 /**
  * Reports the health of the lock servers to Terminus.
@@ -42,14 +50,24 @@ export class LockHealthIndicator {
 
   /**
    * Returns `up` if all servers are up. If locks work but a server is down, returns `degraded` with Terminus
-   * 12, or `up` with `degraded: true` with Terminus 11. Otherwise returns `down`. Never rejects or exceeds
-   * its timeout.
+   * 12, or `up` with `degraded: true` with older versions. Otherwise returns `down`. Never exceeds its
+   * timeout, and rejects only with Terminus 10, which requires a `HealthCheckError` for `down`.
    *
    * @param key the name of the entry in the health response
    */
   async isHealthy<const Key extends string>(
     key: Key,
     options: LockHealthOptions = {},
+  ): Promise<HealthIndicatorResult<Key>> {
+    const report = await this.report(key, options);
+    if (!HealthIndicatorService && HealthCheckError && report[key].status === 'down')
+      throw new HealthCheckError('The lock health check failed.', report);
+    return report;
+  }
+
+  private async report<Key extends string>(
+    key: Key,
+    options: LockHealthOptions,
   ): Promise<HealthIndicatorResult<Key>> {
     const { locks, ...rest } = options;
     try {
@@ -69,7 +87,6 @@ function entry<Key extends string>(key: Key, health: LockHealth): HealthIndicato
   return result(key, 'up', { degraded: true, ...details });
 }
 
-/** As both lines of Terminus read it. */
 function result<Key extends string>(
   key: Key,
   status: LockHealth['status'],

@@ -17,7 +17,7 @@ import { serve, type HttpApp } from './http-app.js';
 import { SECRET } from './troubled-servers.js';
 
 /** Set by the jest project. */
-declare const NEST_MAJOR: 11 | 12;
+declare const NEST_MAJOR: 10 | 11 | 12;
 
 /** Long enough for a busy machine: whoever is silent for longer is not there. */
 const TIMEOUT_MS = 1_500;
@@ -45,6 +45,10 @@ class Checks {
     try {
       const { locks } = await answer;
       return { locks: { ...locks, lateBeats } };
+    } catch (error) {
+      // Terminus 10 reports `down` by an error
+      Object.assign((error as { causes: { locks: object } }).causes.locks, { lateBeats });
+      throw error;
     } finally {
       clearTimeout(due);
       clearInterval(beat);
