@@ -87,5 +87,19 @@ export default {
         '<rootDir>/test/redis/cluster.spec.ts',
       ],
     },
+    {
+      ...common,
+      displayName: 'nest-10',
+      globals: { NEST_MAJOR: 10 },
+      moduleNameMapper: {
+        ...publicNames,
+        '^(@nestjs/.+)$': '<rootDir>/test/nest-10/node_modules/$1',
+        ...relative,
+      },
+      testMatch: [
+        '<rootDir>/test/e2e/{versions,module,module-twins,shutdown,health,interceptor-http,exception-filter,request-boundary,leader-only,once-per-tick,scheduled,signals,testing-module}.spec.ts',
+        '<rootDir>/test/latches/shutdown.spec.ts',
+      ],
+    },
   ],
 };

@@ -71,6 +71,7 @@ const PREREQUISITES = {
     advice: `The benchmark ${servers.CURATOR_ADVICE}.`,
   },
   bench: packagesOf('bench'),
+  'nest-10': packagesOf('test/nest-10'),
   companions: packagesOf('test/companions'),
 };
 

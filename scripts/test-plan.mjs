@@ -60,6 +60,7 @@ const needsBothCores = matcher(
  * @returns {Tier}
  */
 export function tierOf(project, file) {
+  if (project === 'nest-10') return 'ci';
   if (project === 'nest-11') return isInNest11Ci(file) ? 'ci' : 'exhaustive';
   if (isQuick(file)) return 'quick';
   return isExhaustive(file) ? 'exhaustive' : 'ci';
@@ -102,9 +103,10 @@ const PREREQUISITES = [
 /**
  * Derived from the support modules that a test file imports, directly or not.
  * @param {string} file relative to the repository root
+ * @param {string} [project]
  * @returns {Prerequisite[]}
  */
-export function prerequisitesOf(file) {
+export function prerequisitesOf(file, project) {
   const modules = new Set([file]);
   for (const module of modules) {
     const source = readFileSync(join(root, module), 'utf8');
@@ -113,7 +115,8 @@ export function prerequisitesOf(file) {
       if (!imported.startsWith('lib/') && existsSync(join(root, imported))) modules.add(imported);
     }
   }
-  return PREREQUISITES.flatMap(([pattern, ...names]) =>
+  const needs = PREREQUISITES.flatMap(([pattern, ...names]) =>
     [...modules].some((module) => pattern.test(module)) ? names : [],
   );
+  return project === 'nest-10' ? [...needs, 'nest-10'] : needs;
 }

@@ -16,7 +16,7 @@ import { prerequisitesOf, tierOf, workersFor } from './test-plan.mjs';
 
 const JEST = createRequire(import.meta.url).resolve('jest/bin/jest');
 const NODE_FLAGS = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning'];
-const PROJECTS = ['nest-12', 'nest-11'];
+const PROJECTS = ['nest-12', 'nest-11', 'nest-10'];
 const TIERS = ['quick', 'ci', 'all'];
 
 /** @typedef {{ project: string, file: string, needs: import('./prerequisites.mjs').Name[] }} TestFile */
@@ -96,7 +96,7 @@ async function runTier(tier) {
   const tests = PROJECTS.flatMap((project) =>
     listFiles(['--selectProjects', project])
       .filter((file) => tier === 'all' || tierOf(project, file) === tier)
-      .map((file) => ({ project, file, needs: prerequisitesOf(file) })),
+      .map((file) => ({ project, file, needs: prerequisitesOf(file, project) })),
   );
   if (tests.length === 0) throw new Error(`The tier "${tier}" has no tests.`);
   const needs = tests.flatMap((test) => test.needs);
@@ -110,6 +110,10 @@ async function runTier(tier) {
 await script(async () => {
   const args = process.argv.slice(2);
   if (args.length === 0 || args[0] === '--tier') return runTier(args[1] ?? 'quick');
-  await ensure(listFiles(args).flatMap(prerequisitesOf));
+  const project =
+    args.includes('--selectProjects') || args.includes('--config')
+      ? args.find((arg) => arg === 'nest-10')
+      : 'nest-10';
+  await ensure(listFiles(args).flatMap((file) => prerequisitesOf(file, project)));
   process.exitCode = jest(args, 'inherit').status ?? 1;
 });

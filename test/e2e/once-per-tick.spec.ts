@@ -21,6 +21,8 @@ import { failureOf, turns } from '../support/guarded-app.js';
 import { LeaderApps, type LeaderApp } from '../support/leader-app.js';
 import { WallClock } from '../support/wall-clock.js';
 
+declare const NEST_MAJOR: number;
+
 const EVERY_MINUTE = '0 * * * * *';
 const NOON_MS = Date.parse('2026-06-01T12:00:00Z');
 
@@ -173,29 +175,31 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['above', 'alone']);
   });
 
-  it('[54] has the run of a tick that comes while Nest registers it', async () => {
-    class First {
-      @Cron('* * * * * *', { threshold: 60_000 })
-      @OncePerTick()
-      async run(): Promise<void> {
-        runs.push('first');
+  // @nestjs/schedule 4 has no `threshold`, and never fires during registration
+  if (NEST_MAJOR > 10)
+    it('[54] has the run of a tick that comes while Nest registers it', async () => {
+      class First {
+        @Cron('* * * * * *', { threshold: 60_000 })
+        @OncePerTick()
+        async run(): Promise<void> {
+          runs.push('first');
+        }
       }
-    }
-    const clock = noon();
-    const failed = jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
-    const missed = jest.spyOn(console, 'warn').mockImplementation(() => undefined);
-    // so slow that the first tick is over before its timer is set, and `cron` fires at once
-    let nowMs = NOON_MS;
-    Object.defineProperty(clock, 'nowMs', { configurable: true, get: () => (nowMs += 1_001) });
-    await apps.start({ imports: [ScheduleModule.forRoot()], providers: [First] });
-    Object.defineProperty(clock, 'nowMs', { value: nowMs });
-    expect([missed.mock.calls[0]?.[0], failed.mock.calls, runs[0]]).toEqual([
-      expect.stringContaining('Executing immediately'),
-      [],
-      'first',
-    ]);
-    jest.restoreAllMocks();
-  });
+      const clock = noon();
+      const failed = jest.spyOn(Logger.prototype, 'error').mockImplementation(() => undefined);
+      const missed = jest.spyOn(console, 'warn').mockImplementation(() => undefined);
+      // so slow that the first tick is over before its timer is set, and `cron` fires at once
+      let nowMs = NOON_MS;
+      Object.defineProperty(clock, 'nowMs', { configurable: true, get: () => (nowMs += 1_001) });
+      await apps.start({ imports: [ScheduleModule.forRoot()], providers: [First] });
+      Object.defineProperty(clock, 'nowMs', { value: nowMs });
+      expect([missed.mock.calls[0]?.[0], failed.mock.calls, runs[0]]).toEqual([
+        expect.stringContaining('Executing immediately'),
+        [],
+        'first',
+      ]);
+      jest.restoreAllMocks();
+    });
 
   it('[54] is left out when its timer is later than half of what is remembered', async () => {
     const clock = noon();

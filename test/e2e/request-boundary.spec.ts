@@ -37,6 +37,8 @@ import { closeLater, serve } from '../support/http-app.js';
 import { freePort } from '../support/ports.js';
 import { until } from '../support/until.js';
 
+declare const NEST_MAJOR: number;
+
 const HOLD = { holdUntil: 'request' } as const;
 const released = (locks: LockService) => until(() => locks.gauges.held === 0, 'the lock is released');
 
@@ -69,14 +71,17 @@ class Transaction implements NestInterceptor {
 
 describe("holdUntil: 'request' covers the commit", () => {
   test.each(['standalone', 'hybrid', 'hybrid with inheritAppConfig'])('over RPC: %s', async (kind) => {
+    const transaction = new Transaction();
+    // a hybrid application of Nest 10 binds its handlers before a global interceptor can be added
+    const interceptors = NEST_MAJOR === 10 && kind !== 'standalone' ? [transaction] : [];
     @Controller()
+    @UseInterceptors(...interceptors)
     class Api {
       @MessagePattern('message') @Locked('k', HOLD) async message(): Promise<number> {
         return 1;
       }
       @EventPattern('event') @Locked('k', HOLD) async event(_data: unknown): Promise<void> {}
     }
-    const transaction = new Transaction();
     const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
     const module = await Test.createTestingModule({
       imports: [LockModule.forRoot()],

@@ -205,6 +205,31 @@ async function tryOut(
   tell(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
 }
 
+/** An existing Nest 10 application, whose other packages are too old for this one to use. */
+async function tryOutNest10(folder: string, tarball: string, prepared: Promise<Prepared>): Promise<void> {
+  await mkdir(folder);
+  await writeJson(join(folder, 'package.json'), { private: true });
+  const nest = ['common@10', 'core@10', 'platform-express@10', 'schedule@4'].map((name) => `@nestjs/${name}`);
+  await install(
+    folder,
+    ...nest,
+    'reflect-metadata@0.1',
+    'rxjs@7',
+    'redis@4',
+    'mysql2@2',
+    '@opentelemetry/api@1.8',
+  );
+  await install(folder, tarball, 'ioredis');
+  await writeFile(join(folder, 'example.cts'), (await prepared).example);
+  await writeJson(join(folder, 'tsconfig.json'), {
+    compilerOptions: { ...COMPILER_OPTIONS, module: 'node16' },
+    files: ['example.cts'],
+  });
+  await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
+  await sellOneSeat(folder, 'example.cjs');
+  tell('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a busy seat');
+}
+
 interface Prepared {
   readonly env: NodeJS.ProcessEnv;
   readonly example: string;
@@ -244,6 +269,7 @@ await script(async () => {
       fromTarball.then((tarball) =>
         tryOut(join(scratch, 'nest-11'), { nest: 11, redis: 5 }, tarball, prepared),
       ),
+      fromTarball.then((tarball) => tryOutNest10(join(scratch, 'nest-10'), tarball, prepared)),
       fromTarball.then(async (tarball) => {
         await checkStarter(tarball, starterFolder);
         tell('the starter passes its tests and answers its curl lines');

@@ -4,7 +4,7 @@
  * like.
  */
 import { rmSync } from 'node:fs';
-import { cp, mkdtemp, readdir, readFile, writeFile } from 'node:fs/promises';
+import { cp, mkdtemp, readdir, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
@@ -19,10 +19,22 @@ const NODES = [22, 24, 26];
 
 type Packages = Readonly<Record<string, string>>;
 
-/** The first release that a range like `^11.0.0 || ^12.0.0` allows. */
-function oldestOf(range: string): string {
-  return range.replace(/^\^/, '').split(' ', 1)[0] ?? range;
-}
+/** The oldest supported version of each peer. The optional ranges are wider, so that they never block an install. */
+const OLDEST: Packages = {
+  '@grpc/grpc-js': '1.9.0',
+  '@grpc/proto-loader': '0.7.0',
+  '@nestjs/common': '10.0.0',
+  '@nestjs/core': '10.0.0',
+  '@nestjs/schedule': '4.0.0',
+  '@nestjs/terminus': '10.0.0',
+  '@opentelemetry/api': '1.8.0',
+  ioredis: '5.0.0',
+  mysql2: '3.9.0',
+  pg: '8.11.0',
+  redis: '5.1.0',
+  'reflect-metadata': '0.1.12',
+  rxjs: '7.8.0',
+};
 
 async function install(folder: string, packages: Packages): Promise<void> {
   const named = Object.entries(packages).map(([name, version]) => `${name}@${version}`);
@@ -76,16 +88,11 @@ await script(async () => {
 
   await run('npm', ['pack', '--pack-destination', scratch]);
   const tarball = join(scratch, (await readdir(scratch)).find((name) => name.endsWith('.tgz')) ?? '');
-  const { peerDependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as {
-    readonly peerDependencies: Packages;
-  };
-  const peers = Object.entries(peerDependencies);
-  const oldest = Object.fromEntries(peers.map(([name, range]) => [name, oldestOf(range)]));
-  const newest = Object.fromEntries(peers.map(([name]) => [name, 'latest']));
+  const newest = Object.fromEntries(Object.keys(OLDEST).map((name) => [name, 'latest']));
   const folders = { oldest: join(scratch, 'oldest'), newest: join(scratch, 'newest') };
 
-  await attempt(`the oldest packages: ${Object.entries(oldest).join(' ').replaceAll(',', '@')}`, async () => {
-    await makeProject(folders.oldest, tarball, oldest);
+  await attempt(`the oldest packages: ${Object.entries(OLDEST).join(' ').replaceAll(',', '@')}`, async () => {
+    await makeProject(folders.oldest, tarball, OLDEST);
     await probe(folders.oldest, process.execPath);
   });
   await attempt('the newest packages', async () => {
