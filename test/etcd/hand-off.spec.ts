@@ -1,5 +1,7 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
+import { LineWatch } from '../../lib/backends/etcd/line-watch.js';
+import { Stake } from '../../lib/backends/etcd/stake.js';
 import { Locks } from '../../lib/core/locks.js';
 import {
   isGrant,
@@ -12,11 +14,14 @@ import { isChangeOfGate, isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';
 import { failureOf } from '../support/guarded-app.js';
+import { until } from '../support/until.js';
+import { stopClock } from './interception.js';
 
 let server: EtcdServer;
 beforeAll(async () => {
   server = await EtcdServer.start();
 });
+afterEach(() => void jest.restoreAllMocks());
 afterAll(() => server.stop());
 
 function granted(answer: Grant | Place | undefined): Grant {
@@ -124,9 +129,14 @@ describe('whoever waits behind few others', () => {
     const holder = await trial.client();
     const waiter = await trial.client();
     const first = granted(await holder.backend.claim(trial.claim()));
+    // A stopped clock keeps the waiter queued without heartbeats.
+    stopClock(trial.clock);
+    const begins = jest.spyOn(LineWatch.prototype, 'onBegin').mock.calls;
+    const reads = jest.spyOn(Stake.prototype, 'stir').mock.results;
     const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
-    // what the beginning of its watch may have missed is known then
-    await waiter.backend.stay!([trial.claim()]);
+    // Any write before the watch starts makes the waiter read the queue again.
+    await until(() => begins.length > 0, 'the watch starts');
+    await Promise.all(reads.map(({ value }) => value));
     const before = waiter.wire.commands;
     await holder.backend.release(first);
     await hint;
