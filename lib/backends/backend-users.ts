@@ -34,6 +34,9 @@ export class BackendUsers {
       ...(first.ttlMs !== undefined && { ttlMs: first.ttlMs }),
       doubt: (owner) => this.doubt(owner),
       report: (error) => this.report(error),
+      warn: (warning) => {
+        for (const context of this.contexts) context.warn?.(warning);
+      },
     };
   }
 

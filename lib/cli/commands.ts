@@ -1,4 +1,5 @@
 import { identityOf } from '../core/owner.js';
+import { BackendError } from '../seam/backend-error.js';
 import { quote } from '../seam/errors.js';
 import type { HolderSnapshot, LockSnapshot } from '../seam/lock-backend.js';
 import { Locks } from '../core/locks.js';
@@ -17,11 +18,12 @@ type Command = (call: CommandCall, console: Console) => Promise<number>;
 
 /** What each command does; resolves with the exit code. */
 export const COMMANDS: Readonly<Record<CommandName, Command>> = {
-  ls: (call, console) => withLocks(call, (locks) => ls(locks, call, console)),
-  inspect: (call, console) => withLocks(call, (locks) => inspect(locks, call.subject ?? '', console)),
+  ls: (call, console) => withFolderCheck(call, console, (locks) => ls(locks, call, console)),
+  inspect: (call, console) =>
+    withFolderCheck(call, console, (locks) => inspect(locks, call.subject ?? '', console)),
   release: (call, console) =>
-    withLocks(call, (locks) => release(locks, call.subject ?? '', call.yes, console)),
-  watch: (call, console) => withLocks(call, (locks) => watch(locks, call, console)),
+    withFolderCheck(call, console, (locks) => release(locks, call.subject ?? '', call.yes, console)),
+  watch: (call, console) => withFolderCheck(call, console, (locks) => watch(locks, call, console)),
   jobs: (call, console) => withJobs(call, (jobs) => listJobs(jobs, console)),
   runs: (call, console) => withJobs(call, (jobs) => listRuns(jobs, call.subject ?? '', console)),
   trigger: steer('trigger'),
@@ -46,6 +48,21 @@ async function withLocks(call: CommandCall, work: (locks: Locks) => Promise<numb
   } finally {
     await locks.stop();
   }
+}
+
+/** Like `withLocks`, but warns on stderr if the locks may be in an etcd folder that the command does not see. */
+function withFolderCheck(
+  call: CommandCall,
+  console: Console,
+  work: (locks: Locks) => Promise<number>,
+): Promise<number> {
+  return withLocks(call, (locks) => {
+    locks.events$.subscribe((event) => {
+      const error = event.type === 'backend-error' ? event.error : undefined;
+      if (error instanceof BackendError && error.code === 'ETCD_TWIN_FOLDER') console.note(error.message);
+    });
+    return work(locks);
+  });
 }
 
 function settingsOf({ prefix }: CommandCall): LockSettings {

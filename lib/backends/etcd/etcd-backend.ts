@@ -16,6 +16,7 @@ import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { Departed } from '../departed.js';
 import { PendingReleases } from '../pending-releases.js';
+import { isRefusal, Said } from './client/etcd-failure.js';
 import { isAboutSettings, stepFailed } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
 import { Parting } from './parting.js';
@@ -145,7 +146,14 @@ export class EtcdBackend implements LockBackend {
       try {
         return await stake.ask(parting);
       } catch (error) {
-        throw stepFailed(this.where, what, error, stake.foothold.mayBeThere);
+        const failure = stepFailed(this.where, what, error, stake.foothold.mayBeThere);
+        if (!isRefusal(error, Said.noSpace) || stake.foothold.entry) throw failure;
+        // etcd applies the write that exceeds its quota, so the claim is denied only once it is removed.
+        const isRemoved = await stake.end().then(
+          () => true,
+          () => false,
+        );
+        throw isRemoved ? new BackendError(failure.message, 'denied', { cause: error }) : failure;
       }
     });
     return parting ? answer.finally(() => parting.end()) : answer;

@@ -11,6 +11,9 @@ function remedyOf(failure: EtcdFailure, folder: string): string {
   if (failure.says(Said.wrongPassword)) return ': check the username and password passed to etcd()';
   if (failure.says(Said.noAuth)) return ': remove the username and password from etcd()';
   if (failure.says(Said.noLeader)) return ': the cluster has lost its quorum or is electing a leader';
+  if (failure.says(Said.learner)) return ': pass the address of a running voting member to etcd()';
+  if (failure.says(Said.tooManyOps)) return ': start etcd with a --max-txn-ops of at least 4';
+  if (failure.says(Said.corrupt)) return ': replace the member that `etcdctl alarm list` names';
   return '';
 }
 
@@ -40,4 +43,12 @@ export function stepFailed(
   const failure = EtcdFailure.of(cause);
   const message = `${servers} did not ${what}: ${failure.message}${remedyOf(failure, folder)}.`;
   return new BackendError(message, failure.isDenied && !mayBeDone ? 'denied' : 'unknown', { cause });
+}
+
+export function rollbackWarning(from: number, to: number): BackendError {
+  return new BackendError(
+    `The etcd revision fell from ${from} to ${to}: the cluster was wiped or restored from a backup, and fencing tokens went backwards. Resources that check tokens reject new holders until you reset their stored tokens.`,
+    'denied',
+    { code: 'ETCD_REVISION_ROLLBACK' },
+  );
 }

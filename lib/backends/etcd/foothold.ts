@@ -50,6 +50,11 @@ export class Foothold {
       // another try may know better than one in vain
       if (!look) return undefined;
       if (look.isNew) parting?.done();
+      if (look.line.some((entry) => entry.name === name && entry.owner !== claim.owner)) {
+        // A restore brought back an earlier entry of this name.
+        this.name = undefined;
+        return undefined;
+      }
       const [first, twin] = look.line.filter(({ owner }) => owner === claim.owner);
       this.entry = first;
       if (twin?.name !== name) return look;

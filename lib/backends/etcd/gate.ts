@@ -38,10 +38,17 @@ export class Gate {
     return { key: this.name, target: 'MOD', modRevision: this.revision };
   }
 
-  /** It is another one than a claim named; undefined: it is gone, with its lease. */
-  learn(found: Pick<KeyValue, 'modRevision'> | undefined): void {
-    if (!found) this.revision = CLOSED;
-    else if (BigInt(found.modRevision) > BigInt(this.revision)) this.revision = found.modRevision;
+  /**
+   * Adopts the server's state. A lower revision counts too, as after a restore, unless a newer response has
+   * arrived since the request was sent.
+   *
+   * @param found undefined if the key is gone
+   * @param revisionBefore the value of `revision` when the request was sent
+   */
+  learn(found: Pick<KeyValue, 'modRevision'> | undefined, revisionBefore: string): void {
+    const revision = found?.modRevision ?? CLOSED;
+    if (this.revision === revisionBefore || BigInt(revision) > BigInt(this.revision))
+      this.revision = revision;
   }
 
   open(): Promise<void> {
@@ -53,13 +60,17 @@ export class Gate {
 
   /** From now on nothing counts that was sent before. */
   async change(): Promise<void> {
-    const change = { requestPut: { key: this.name, ignoreLease: true, ignoreValue: true } };
+    const { name: key, revision } = this;
+    const change = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
     try {
       const { header } = await this.client.txn({ success: [change] });
-      this.learn({ modRevision: header.revision });
+      this.learn({ modRevision: header.revision }, revision);
     } catch (error) {
-      // without it nothing comes through, nor does anything that needs space where there is none
-      if (!isRefusal(error, Said.noKey) && !isRefusal(error, Said.noSpace)) throw error;
+      // A missing key blocks late claims as well, and a full server still accepts deletions.
+      if (isRefusal(error, Said.noSpace))
+        await this.client.txn({ success: [{ requestDeleteRange: { key } }] });
+      else if (!isRefusal(error, Said.noKey)) throw error;
+      this.learn(undefined, revision);
     }
   }
 

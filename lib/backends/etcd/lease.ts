@@ -9,6 +9,8 @@ export class Lease {
   private asking: Promise<void> | undefined;
   /** The servers say that there is no such lease. */
   isOver = false;
+  /** A lock was moved into it with an unknown outcome, so revoking it at shutdown could end a valid lock. */
+  mayHoldUntrackedLock = false;
   /** When it was needed last. */
   usedAtMs: number;
 

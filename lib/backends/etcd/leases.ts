@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../seam/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
+import { isRefusal, Said } from './client/etcd-failure.js';
 import { Lease } from './lease.js';
 
 /** A lock that is to last longer has a lease of its own: what a dead process claimed for hours is not to last for longer. */
@@ -9,6 +10,7 @@ const SPARE_MS = 300;
 /** A lease that nobody needs any more is ended after that. */
 const IDLE_MS = 60_000;
 const PULSE_MS = 250;
+const MAX_RETRIED_REVOCATIONS = 8;
 
 /**
  * The leases of one process. Locks of about the same ttl share one, and most applications have no other.
@@ -20,6 +22,9 @@ export class Leases {
   /** Each with the length that was asked for: the servers may have made it longer. */
   private readonly shared = new Map<Lease, number>();
   private readonly opening = new Map<number, Promise<Lease>>();
+  private readonly revocations = new Set<Promise<unknown>>();
+  /** IDs of leases whose revocation failed. */
+  private readonly unrevoked = new Set<string>();
   private marginMs = 0;
   private timer: Timer | undefined;
   private isClosed = false;
@@ -39,6 +44,11 @@ export class Leases {
     this.marginMs = Math.ceil((Number(TTL) * 2_000) / 3);
     this.revoke(ID);
     this.beat();
+  }
+
+  /** The leases that this process keeps alive. */
+  get keptAlive(): Lease[] {
+    return [...this.shared.keys()];
   }
 
   /** One in which a lock of that length is safe. */
@@ -73,9 +83,21 @@ export class Leases {
     return this.grant(Math.ceil(ms / 1_000) * 1_000);
   }
 
-  /** Ends one, with all that is in it; nobody waits for that. */
+  /** Revokes a lease and its keys in the background, with retries. */
   revoke(id: string): void {
-    this.client.call('Lease/LeaseRevoke', { ID: id }).catch(() => undefined);
+    this.unrevoked.delete(id);
+    const revocation = this.client
+      .call('Lease/LeaseRevoke', { ID: id })
+      .catch((error: unknown) => {
+        if (!isRefusal(error, Said.noLease) && !isRefusal(error, Said.noRight)) this.unrevoked.add(id);
+      })
+      .finally(() => this.revocations.delete(revocation));
+    this.revocations.add(revocation);
+  }
+
+  /** Revokes a lease that its claim no longer needs, unless it is shared. */
+  discard(lease: Lease | undefined): void {
+    if (lease && !lease.isShared) this.revoke(lease.id);
   }
 
   /**
@@ -83,8 +105,10 @@ export class Leases {
    */
   async stop(held: ReadonlySet<Lease>): Promise<void> {
     this.rest();
-    const idle = [...this.shared.keys()].filter((lease) => !held.has(lease));
-    await Promise.allSettled(idle.map(({ id }) => this.client.call('Lease/LeaseRevoke', { ID: id })));
+    for (const lease of this.shared.keys())
+      if (!held.has(lease) && !lease.mayHoldUntrackedLock) this.revoke(lease.id);
+    for (const id of this.unrevoked) this.revoke(id);
+    await Promise.all(this.revocations);
     this.shared.clear();
   }
 
@@ -111,6 +135,10 @@ export class Leases {
     this.timer = this.clock.setTimer(
       () => {
         for (const lease of this.shared.keys()) this.look(lease);
+        for (const id of this.unrevoked) {
+          if (this.revocations.size >= MAX_RETRIED_REVOCATIONS) break;
+          this.revoke(id);
+        }
         if (!this.isClosed) this.beat();
       },
       PULSE_MS,

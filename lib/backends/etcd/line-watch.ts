@@ -28,6 +28,7 @@ export class LineWatch implements WatchListener {
   private readonly departures: Departure[] = [];
   /** Nothing that came after this revision has been missed; undefined until it is known. */
   private since: bigint | undefined;
+  private wasBroken = false;
   private readonly unwatch: () => void;
   private timer: Timer | undefined;
 
@@ -53,7 +54,14 @@ export class LineWatch implements WatchListener {
   onBegin(revision: bigint): void {
     this.since = revision;
     this.departures.length = 0;
-    for (const follower of this.followers) if (follower.revision < revision) follower.onGap();
+    for (const follower of this.followers)
+      if (this.wasBroken || follower.revision < revision) follower.onGap();
+  }
+
+  onBreak(): void {
+    this.wasBroken = true;
+    this.since = undefined;
+    this.departures.length = 0;
   }
 
   onEvents(events: readonly Event[]): void {

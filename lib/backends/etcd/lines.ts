@@ -2,6 +2,7 @@ import type { Claim } from '../../seam/lock-backend.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Compare, KeyValue, Operation, Outcome, RangeRequest } from './client/messages.js';
+import { TxnBatcher } from './client/txn-batcher.js';
 import { EntryNames, lineOf, unchanged, valueOf, type Entry, type Timed } from './entry.js';
 import type { Gate } from './gate.js';
 import type { Lease } from './lease.js';
@@ -20,6 +21,7 @@ export interface Look {
 
 /** The lines of all keys, and single steps on them. */
 export class Lines {
+  readonly batcher = new TxnBatcher();
   /** How many claims in a row, of whichever keys, met nobody. */
   private foundEmpty = 0;
   /** Whether the latest line that was read was a short one. */
@@ -52,6 +54,7 @@ export class Lines {
     const asksWhyNot = !expectsEmpty && !leaving;
     const { key, rangeEnd } = this.names.lineOf(claim.key);
     const timed: Timed | undefined = lease.isShared ? undefined : 'lasting';
+    const gateRevision = this.gate.revision;
     const compare: Compare[] = [
       this.gate.condition,
       // of all in the line: there is none, or none but the one that leaves
@@ -85,7 +88,7 @@ export class Lines {
     if (!asksWhyNot) return undefined;
     const [gate, own] = responses.map((one) => one.responseRange?.kvs[0]);
     const isChanged = gate?.modRevision !== this.gate.revision;
-    this.gate.learn(gate);
+    this.gate.learn(gate, gateRevision);
     // one that is there already is of an answer that was lost on the way
     if (!own && (isChanged || !onlyIfEmpty)) return undefined;
     return this.lookOf(claim.key, revision, responses.slice(2), false);
@@ -121,11 +124,15 @@ export class Lines {
 
   /** The same for an entry in its lease. Mostly it is as it was, and each condition is one more read for the server. */
   async removeOwn(entry: Entry): Promise<boolean> {
+    return (await this.removeIfUnchanged(entry)) || this.remove(entry, entry.lease);
+  }
+
+  async removeIfUnchanged(entry: Entry): Promise<boolean> {
     const { succeeded } = await this.client.txn({
       compare: [unchanged(entry)],
       success: [{ requestDeleteRange: { key: entry.name } }],
     });
-    return succeeded || this.remove(entry, entry.lease);
+    return succeeded;
   }
 
   /** Changes nothing, and tells those who watch it; with the revision of that, unless it has gone. */

@@ -74,13 +74,18 @@ export class Lookout {
   private follow({ key }: Claim, { line, revision }: Look, at: number): void {
     const own = line[at]?.name ?? '';
     let ahead = line.slice(0, at);
+    // After a gap its own entry may be gone, so only a new read can grant the lock.
+    let hasGap = false;
     const onGone = (names: ReadonlySet<string>): void => {
-      if (names.has(own)) return this.waiting.onNews();
+      if (hasGap || names.has(own)) return this.waiting.onNews();
       ahead = ahead.filter(({ name }) => !names.has(name));
       this.obstacle = ahead.at(-1) ?? this.obstacle;
       if (ahead.length === 0) this.waiting.onClear();
     };
-    const onGap = (): void => this.waiting.onNews();
+    const onGap = (): void => {
+      hasGap = true;
+      this.waiting.onNews();
+    };
     this.unwatch = this.lookouts.line(key).follow({ revision, onGone, onGap });
   }
 
@@ -88,8 +93,10 @@ export class Lookout {
     const { names, watcher } = this.lookouts;
     const where = node ? { key: node.name } : names.lineOf(key);
     const what = mode === 'permits' && node ? where : { ...where, filters: ['NOPUT'] as const };
+    let wasBroken = false;
     this.unwatch = watcher.watch(what, {
-      onBegin: (revision) => revision > look.revision && this.waiting.onNews(),
+      onBreak: () => void (wasBroken = true),
+      onBegin: (revision) => (wasBroken || revision > look.revision) && this.waiting.onNews(),
       onEvents: () => this.waiting.onNews(),
     });
   }

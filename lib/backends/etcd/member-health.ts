@@ -2,7 +2,7 @@ import type { Clock } from '../../seam/clock.js';
 import type { NodeHealth } from '../../seam/lock-backend.js';
 import { within } from '../time-limit.js';
 import type { EtcdClient } from './client/etcd-client.js';
-import { EtcdFailure, Said } from './client/etcd-failure.js';
+import { EtcdFailure, isRefusal, Said } from './client/etcd-failure.js';
 import type { Member } from './client/member.js';
 
 const ALARMS: Readonly<Record<string, string>> = {
@@ -11,10 +11,21 @@ const ALARMS: Readonly<Record<string, string>> = {
   CORRUPT: 'its data differs from that of the other members (alarm CORRUPT)',
 };
 
-/** How a member is, by its own words. */
+interface MemberStatus {
+  readonly role: string;
+  readonly memberId?: string;
+  readonly version?: string;
+}
+
+/**
+ * Checks one member.
+ *
+ * @param readableKey any key that the user may read
+ */
 export async function healthOf(
   client: EtcdClient,
   member: Member,
+  readableKey: string,
   clock: Clock,
   limitMs: number,
 ): Promise<NodeHealth> {
@@ -22,22 +33,17 @@ export async function healthOf(
   const sentAtMs = clock.now();
   try {
     const answers = Promise.all([
-      client.callAt(member, 'Maintenance/Status', {}).then((status) => ({
+      statusOf(client, member, readableKey).then((status) => ({
         ...status,
         latencyMs: clock.now() - sentAtMs,
       })),
       // not everybody may know
       client.callAt(member, 'Maintenance/Alarm', { action: 'GET' }).catch(() => ({ alarms: [] })),
     ]);
-    const [{ header, leader, isLearner, version, latencyMs }, { alarms }] = await within(
-      clock,
-      limitMs,
-      answers,
-    );
-    const role = isLearner ? 'learner' : leader === header.memberId ? 'leader' : 'follower';
-    const told = { node, role, latencyMs, version, ...(isLearner && { spare: true }) };
+    const [{ memberId, ...status }, { alarms }] = await within(clock, limitMs, answers);
+    const told = { node, ...status, ...(status.role === 'learner' && { spare: true }) };
     // one that is full keeps all of them from writing
-    const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === header.memberId);
+    const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === memberId);
     const error = alarm && (ALARMS[alarm.alarm] ?? `it has raised the alarm ${alarm.alarm}`);
     return error === undefined ? { ...told, state: 'up' } : { ...told, state: 'down', error };
   } catch (error) {
@@ -46,5 +52,23 @@ export async function healthOf(
       ? 'it has no leader: too few members are up'
       : failure.message;
     return { node, role: 'unknown', state: 'down', error: message };
+  }
+}
+
+/** Falls back to a linearizable read on the releases that restrict `Maintenance.Status` to root. */
+async function statusOf(client: EtcdClient, member: Member, readableKey: string): Promise<MemberStatus> {
+  try {
+    const { header, leader, isLearner, version } = await client.callAt(member, 'Maintenance/Status', {});
+    const { memberId } = header;
+    return { role: isLearner ? 'learner' : leader === memberId ? 'leader' : 'follower', memberId, version };
+  } catch (error) {
+    if (!isRefusal(error, Said.noRight)) throw error;
+  }
+  try {
+    await client.callAt(member, 'KV/Range', { key: readableKey, countOnly: true });
+    return { role: 'unknown' };
+  } catch (error) {
+    if (isRefusal(error, Said.learner)) return { role: 'learner' };
+    throw error;
   }
 }

@@ -1,8 +1,8 @@
-import { BackendError } from '../../seam/backend-error.js';
 import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../seam/lock-backend.js';
 import { EtcdClient } from './client/etcd-client.js';
 import { Watcher } from './client/watcher.js';
 import { EntryNames } from './entry.js';
+import { rollbackWarning } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
 import { Gate } from './gate.js';
 import { Holdings } from './holdings.js';
@@ -11,17 +11,19 @@ import { Lines } from './lines.js';
 import { Lookouts } from './lookout.js';
 import { healthOf } from './member-health.js';
 import { Overview } from './overview.js';
+import { Reconciler } from './reconciler.js';
 import { Stakes } from './stakes.js';
+import { checkServer } from './startup-checks.js';
 
 /** Of a service that sets nothing. */
 const USUAL_TTL_MS = 30_000;
-const OLDEST = [3, 4] as const;
 
 /** All that a backend has while it runs. */
 export class Site {
   private constructor(
     private readonly client: EtcdClient,
     private readonly watcher: Watcher,
+    private readonly reconciler: Reconciler,
     private readonly context: BackendContext,
     readonly stakes: Stakes,
     readonly holdings: Holdings,
@@ -44,11 +46,15 @@ export class Site {
     const lines = new Lines(client, names, gate);
     const stakes = new Stakes(lines, leases, gate, new Lookouts(names, watcher, clock), context, ask);
     try {
-      await assertRecent(client);
+      const warnings = await checkServer(client, folder);
       await leases.start();
       await gate.open();
-      const holdings = new Holdings(lines, stakes);
-      return new Site(client, watcher, context, stakes, holdings, new Overview(lines, stakes));
+      for (const warning of warnings) context.warn?.(warning);
+      const reconciler = new Reconciler(stakes, context);
+      client.onInterruption = () => reconciler.recover();
+      client.onRollback = (from, to) => context.warn?.(rollbackWarning(from, to));
+      const holdings = new Holdings(lines, stakes, reconciler);
+      return new Site(client, watcher, reconciler, context, stakes, holdings, new Overview(lines, stakes));
     } catch (error) {
       leases.rest();
       client.close();
@@ -57,23 +63,16 @@ export class Site {
   }
 
   health(limitMs: number): Promise<NodeHealth[]> {
-    const { client, context } = this;
-    return Promise.all(client.members.map((member) => healthOf(client, member, context.clock, limitMs)));
+    const { client, context, stakes } = this;
+    return Promise.all(
+      client.members.map((member) => healthOf(client, member, stakes.gate.name, context.clock, limitMs)),
+    );
   }
 
   async stop(): Promise<void> {
+    this.reconciler.close();
     await this.stakes.leave();
     this.watcher.close();
     this.client.close();
   }
-}
-
-async function assertRecent(client: EtcdClient): Promise<void> {
-  const { version } = await client.call('Maintenance/Status', {});
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  if (major > OLDEST[0] || (major === OLDEST[0] && minor >= OLDEST[1])) return;
-  throw new BackendError(
-    `etcd ${OLDEST.join('.')} or newer is required, but the server runs ${version}.`,
-    'denied',
-  );
 }

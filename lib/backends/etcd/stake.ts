@@ -26,6 +26,12 @@ export class Stake {
   private readonly waker: Waker;
   readonly foothold: Foothold;
   lease: Lease | undefined;
+  /** ID of the dedicated lease that the lock had in the process it was adopted from; revoked at the end. */
+  inheritedLease: string | undefined;
+  /** Tracked only so that its entry expires. */
+  isOrphan = false;
+  /** Number of attempts so far. One that timed out for its caller may still be running. */
+  private attempts = 0;
   /** Whoever does not wait joins a line only if it is sure, or almost, to hold the key then. */
   private isAdmitted = false;
   /** The lock, when it came with an event. */
@@ -80,6 +86,14 @@ export class Stake {
     this.last(ttlMs);
   }
 
+  /** Takes charge of an untracked entry, and removes it after its TTL unless its owner returns. */
+  expireOrphan(entry: Entry, lease: Lease): void {
+    this.isOrphan = true;
+    this.foothold.entry = entry;
+    this.lease = lease;
+    this.last(entry.ttlMs);
+  }
+
   /** A sign of life. */
   stay(): void {
     if (this.state === 'waits') this.last(SILENCE_LIMIT_MS);
@@ -101,6 +115,9 @@ export class Stake {
    * @param parting to be done in the same step
    */
   async ask(parting?: Parting): Promise<Grant | Place> {
+    const attempt = ++this.attempts;
+    const { queue } = this.claim;
+    this.isOrphan = false;
     this.parting = parting;
     const offered = this.takeOver();
     if (offered) return offered;
@@ -108,6 +125,8 @@ export class Stake {
     if (this.state !== 'over') this.last(SILENCE_LIMIT_MS);
     const answer = await this.lookUntilClear();
     if (!answer) throw new EtcdFailure('the wait queue changes faster than it can be read', false, false);
+    // A busy attempt that does not wait leaves nothing behind: no entry, lease or delayed request.
+    if (!queue && 'busy' in answer && attempt === this.attempts) await this.end();
     return answer;
   }
 
@@ -120,11 +139,9 @@ export class Stake {
   }
 
   private async finish(): Promise<boolean> {
-    const { stakes, own, lease } = this;
     try {
       const wasThere = await this.foothold.remove();
-      stakes.forget(this);
-      if (own && lease && !lease.isShared) stakes.leases.revoke(lease.id);
+      this.dispose();
       return wasThere;
     } finally {
       this.ending = undefined;
@@ -136,7 +153,14 @@ export class Stake {
     this.state = 'over';
     this.waker.close();
     this.lookout.ignore();
-    this.stakes.forget(this);
+    this.dispose();
+  }
+
+  private dispose(): void {
+    const { stakes, lease, inheritedLease } = this;
+    stakes.forget(this);
+    stakes.leases.discard(lease);
+    if (inheritedLease !== undefined) stakes.leases.revoke(inheritedLease);
   }
 
   /** All who were before it have gone, by the word of the servers, and it is there: so it holds the key. */
@@ -214,7 +238,11 @@ export class Stake {
   /** Undefined when it has to be tried again. */
   private async look(): Promise<Look | undefined> {
     const { claim, stakes, own } = this;
-    this.lease ??= await stakes.leases.for(claim.ttlMs);
+    if (!this.lease) {
+      const granted = await stakes.leases.for(claim.ttlMs);
+      this.lease ??= granted;
+      if (this.isOver || this.lease !== granted) stakes.leases.discard(granted);
+    }
     if (this.state === 'over') throw abandoned(claim);
     const { lease } = this;
     const alive = lease.cover(claim.ttlMs);
@@ -250,7 +278,6 @@ export class Stake {
       if (claim.queue || this.isAdmitted) return undefined;
       this.foothold.vacate();
       const busy = await stakes.inTheWay(line, line.length);
-      stakes.forget(this);
       return busy && this.place(busy);
     }
     if (at < holdersOf(line).length) {
@@ -262,10 +289,6 @@ export class Stake {
     const busy = await stakes.inTheWay(line, at, look.count);
     if (!busy) return undefined;
     if (claim.queue) this.waitFor(look, at);
-    else {
-      await this.foothold.remove();
-      stakes.forget(this);
-    }
     return this.place(busy);
   }
 

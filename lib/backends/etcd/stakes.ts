@@ -15,8 +15,6 @@ import type { StakeHost } from './stake-host.js';
 
 /** Whoever stops does not wait longer for a silent server, which ends the leases sooner or later. */
 const FAREWELL_MS = 500;
-/** A transaction may have 128 operations, unless the server is told otherwise. */
-export const MOST_AT_ONCE = 120;
 
 /** What this process has on the servers, and who ends it when its time is over. */
 export class Stakes implements StakeHost {
@@ -120,18 +118,17 @@ export class Stakes implements StakeHost {
     const stakes = claims.map((claim) => this.find(claim));
     for (const stake of stakes) stake?.stay();
     const waiting = stakes.flatMap((stake) => (!stake || stake.shouldAsk ? [] : stake));
-    const batches: Promise<void>[] = [];
-    const most = MOST_AT_ONCE / 2;
-    for (let at = 0; at < waiting.length; at += most)
-      batches.push(this.recheck(waiting.slice(at, at + most)));
-    await Promise.all(batches);
+    await this.recheck(waiting);
     return stakes.map((stake) => stake?.shouldAsk ?? true);
   }
 
   /** One question for many of them; only those look by whom something changed. */
   private async recheck(stakes: readonly Stake[]): Promise<void> {
     const entries = stakes.flatMap(({ grounds }) => grounds ?? []);
-    const changed = entries.length > 0 ? await this.changesOf(entries) : new Set<Entry>();
+    const changed = new Set<Entry>();
+    await this.lines.batcher.run(entries, async (batch) => {
+      for (const entry of await this.changesOf(batch)) changed.add(entry);
+    });
     const stirred = stakes.filter(({ grounds }) => grounds?.some((entry) => changed.has(entry)) ?? true);
     await Promise.all(stirred.map((stake) => stake.stir()));
   }
@@ -152,7 +149,7 @@ export class Stakes implements StakeHost {
   async leave(): Promise<void> {
     this.dueTimes.close();
     const stakes = [...this.all];
-    const ends = stakes.filter(({ held }) => !held).map((stake) => stake.end());
+    const ends = stakes.filter(({ held, isOrphan }) => !held && !isOrphan).map((stake) => stake.end());
     await within(this.clock, FAREWELL_MS, Promise.allSettled(ends)).catch(() => undefined);
     const held = new Set(stakes.flatMap(({ held: own, lease }) => (own && lease ? [lease] : [])));
     await within(this.clock, FAREWELL_MS, this.leases.stop(held)).catch(() => undefined);

@@ -1,9 +1,9 @@
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock } from '../../../seam/clock.js';
-import { EtcdFailure } from './etcd-failure.js';
+import { EtcdFailure, isRefusal, Said } from './etcd-failure.js';
 import { loadSpeech, type Method, type Speech } from './grpc.js';
 import { Member } from './member.js';
-import type { Methods, TxnRequest, TxnResponse, WatchRequest, WatchResponse } from './messages.js';
+import type { Answer, Methods, TxnRequest, TxnResponse, WatchRequest, WatchResponse } from './messages.js';
 import { Terms } from './terms.js';
 
 export interface Login {
@@ -28,31 +28,41 @@ export interface Way {
 
 /** Calls to one of several members: the same one, while it does its part. */
 export class EtcdClient {
+  readonly members: readonly Member[];
+  /** Called when the cluster may have been wiped or restored, so that cached state needs revalidation. */
+  onInterruption: (() => void) | undefined;
+  /** Called when the revision has decreased, which proves a wipe or restore. */
+  onRollback: ((from: number, to: number) => void) | undefined;
+  private readonly login: Login | undefined;
+  private readonly terms = new Terms();
   private at: number;
   private metadata: Promise<Metadata> | undefined;
+  private hasAuthenticated = false;
+  /** The highest revision seen so far. */
+  private revision = 0;
 
   private constructor(
     private readonly speech: Speech,
-    readonly members: readonly Member[],
-    private readonly login: Login | undefined,
+    { addresses, tls, login, clock }: Way,
   ) {
-    // so replicas are spread over the members
-    this.at = Math.floor(Math.random() * members.length);
-  }
-
-  static async open({ addresses, tls, login, clock }: Way): Promise<EtcdClient> {
-    const speech = await loadSpeech();
     const { credentials } = speech.grpc;
     const pem = (text?: string | Buffer): Buffer | null => (text === undefined ? null : Buffer.from(text));
-    const way = tls
+    const security = tls
       ? credentials.createSsl(pem(tls.ca), pem(tls.key), pem(tls.cert))
       : credentials.createInsecure();
-    const terms = new Terms();
-    return new EtcdClient(
-      speech,
-      addresses.map((address) => new Member(address, speech, way, clock, addresses.length > 1, terms)),
-      login,
+    this.login = login;
+    this.members = addresses.map(
+      (address) =>
+        new Member(address, speech, security, clock, addresses.length > 1, this.terms, () =>
+          this.interrupt(),
+        ),
     );
+    // so replicas are spread over the members
+    this.at = Math.floor(Math.random() * addresses.length);
+  }
+
+  static async open(way: Way): Promise<EtcdClient> {
+    return new EtcdClient(await loadSpeech(), way);
   }
 
   /** The one that is asked now. */
@@ -70,33 +80,21 @@ export class EtcdClient {
    * @throws EtcdFailure
    */
   async call<M extends Method>(method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
-    let isLoggedInAnew = false;
-    for (let tries = 1; ; tries++) {
-      const { member } = this;
-      try {
-        return await member.ask(method, request, await this.introduction());
-      } catch (error) {
-        const failure = EtcdFailure.of(error);
-        if (failure.isOfMember) this.leave(member);
-        const isStale = failure.isStaleLogin && !isLoggedInAnew && this.login !== undefined;
-        if (isStale) {
-          this.forgetLogin();
-          isLoggedInAnew = true;
-        }
-        if (!isStale && !(failure.isDenied && failure.isOfMember && tries < this.members.length))
-          throw failure;
-      }
-    }
+    const [revision, term] = [this.revision, this.terms.current];
+    const response = await this.withLogin((metadata) => this.withFailover(method, request, metadata));
+    if (method.startsWith('KV/')) this.detectRollback(response as Answer, revision, term);
+    return response;
   }
 
   /** Of one member, whichever is asked otherwise. */
-  async callAt<M extends Method>(member: Member, method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
-    return member.ask(method, request, await this.introduction());
+  callAt<M extends Method>(member: Member, method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
+    return this.withLogin((metadata) => member.ask(method, request, metadata));
   }
 
   /** It ends when the member has lost its leader. */
   async watch(): Promise<ClientDuplexStream<WatchRequest, WatchResponse>> {
-    return this.member.stream('Watch/Watch', await this.introduction());
+    const metadata = await this.introduction();
+    return this.member.stream('Watch/Watch', metadata);
   }
 
   /** The next ones go to another member. */
@@ -110,6 +108,58 @@ export class EtcdClient {
 
   close(): void {
     for (const member of this.members) member.close();
+  }
+
+  /** Repeats the request once if its auth token is outdated. */
+  private async withLogin<T>(send: (metadata: Metadata) => Promise<T>): Promise<T> {
+    const used = this.introduction();
+    try {
+      return await send(await used);
+    } catch (error) {
+      if (!this.login || !EtcdFailure.of(error).isStaleLogin) throw error;
+      // Concurrent requests share one new login.
+      if (this.metadata === used) this.forgetLogin();
+      return send(await this.introduction());
+    }
+  }
+
+  private async withFailover<M extends Method>(
+    method: M,
+    request: Methods[M][0],
+    metadata: Metadata,
+  ): Promise<Methods[M][1]> {
+    for (let tries = 1; ; tries++) {
+      const { member } = this;
+      try {
+        return await member.ask(method, request, metadata);
+      } catch (error) {
+        const failure = EtcdFailure.of(error);
+        if (failure.isOfMember) this.leave(member);
+        if (!failure.isDenied || !failure.isOfMember || tries >= this.members.length) throw failure;
+      }
+    }
+  }
+
+  /**
+   * A linearizable response is never older than one that arrived before its request was sent, unless the
+   * data was replaced. Behind a proxy that keeps the connection open, this may be the only sign.
+   */
+  private detectRollback({ header }: Answer, revisionBefore: number, termBefore: number): void {
+    if (!header?.revision) return;
+    if (header.raftTerm && header.raftTerm < termBefore) this.terms.rewind(header.raftTerm);
+    const revision = Number(header.revision);
+    // Concurrent requests report one rollback once.
+    const isRollback = revision < revisionBefore && revisionBefore <= this.revision;
+    if (isRollback || revision > this.revision) this.revision = revision;
+    if (!isRollback) return;
+    this.interrupt();
+    this.onRollback?.(revisionBefore, revision);
+  }
+
+  private interrupt(): void {
+    // A simple token contains a Raft index. A restored server waits for that index instead of rejecting it.
+    this.forgetLogin();
+    this.onInterruption?.();
   }
 
   /** What goes with each call: that a member without a leader is to say so at once, and who we are. */
@@ -128,9 +178,14 @@ export class EtcdClient {
     const metadata = new this.speech.grpc.Metadata();
     metadata.set('hasleader', 'true');
     if (!this.login) return metadata;
-    const { token } = await this.member.ask('Auth/Authenticate', this.login, metadata);
-    const known = metadata.clone();
-    known.set('token', token);
-    return known;
+    try {
+      const { token } = await this.withFailover('Auth/Authenticate', this.login, metadata.clone());
+      metadata.set('token', token);
+      this.hasAuthenticated = true;
+    } catch (error) {
+      // At startup this is a configuration error. Later, the cluster was wiped or had authentication disabled.
+      if (!this.hasAuthenticated || !isRefusal(error, Said.noAuth)) throw error;
+    }
+    return metadata;
   }
 }

@@ -11,15 +11,54 @@ export const Said = {
   noLeader: 'no leader',
   newLeader: 'leader changed',
   noUser: 'user name is empty',
+  learner: 'rpc not supported for learner',
+  tooManyOps: 'too many operations in txn request',
+  corrupt: 'corrupt cluster',
 } as const;
 
-/** By these a login has ended, and another one helps. */
-const STALE_LOGIN = ['invalid auth token', 'revision of auth store is old'];
-/** What a server says when it does not know itself what became of a request. */
-const UNDECIDED = /timed out|leader changed|server stopped|unhealthy|too many requests/;
+// The lists follow etcd's api/v3rpc/rpctypes/error.go and server/auth/store.go. Any other error, such as a
+// timeout or a cancellation, has an unknown outcome, and the next request goes to another member.
+
+/** Rejections that a new auth token resolves. */
+const STALE_LOGIN = [
+  'invalid auth token',
+  'revision of auth store is old',
+  'revision in header is old',
+  Said.noUser,
+];
+/** Rejections that every member would repeat. */
+const REJECTED = [
+  ...STALE_LOGIN,
+  Said.noLease,
+  Said.noKey,
+  Said.noRight,
+  Said.wrongPassword,
+  Said.noAuth,
+  Said.tooManyOps,
+  Said.corrupt,
+  'user name not found',
+  'user not found',
+  'key is not provided',
+  'value is provided',
+  'lease is provided',
+  'duplicate key given',
+  'invalid sort option',
+  'required revision',
+  'lease already exists',
+  'too large lease TTL',
+  'request is too large',
+];
+/** Rejections by one member, before it proposes the request. */
+const REJECTED_BY_MEMBER = [Said.noLeader, Said.learner, 'not leader', 'not capable', 'too many requests'];
+/**
+ * Unknown outcomes that are no reason to change members. etcd applies the write that exceeds its quota and
+ * then reports the error. A member that knows of a new leader is healthy, and the next may be the old leader.
+ */
+const UNKNOWN_ON_HEALTHY_MEMBER = [Said.noSpace, Said.newLeader];
 /** What the client says of requests that never left. */
 const UNSENT = /^(\S+ )?(No connection established|Name resolution failed)/;
-const FROM_SERVER = 'etcdserver: ';
+/** Some releases pass errors of the auth store on untranslated. */
+const FROM_SERVER = /^(etcdserver|auth): /;
 
 /** A call that came to nothing, and what that means. */
 export class EtcdFailure extends Error {
@@ -47,15 +86,15 @@ export class EtcdFailure extends Error {
     if (error instanceof EtcdFailure) return error;
     const said = (error as { readonly details?: unknown }).details;
     const details = typeof said === 'string' && said !== '' ? said : errorMessage(error);
-    if (!details.startsWith(FROM_SERVER)) {
+    if (!FROM_SERVER.test(details)) {
       const isUnsent = UNSENT.test(details);
       return new EtcdFailure(plain(details), isUnsent, true, { cause: error });
     }
-    const words = details.slice(FROM_SERVER.length);
-    const isUndecided = UNDECIDED.test(words);
-    // one that knows of the new leader is well, and the next in the list may be the old one
-    const isOfMember = isUndecided ? !words.includes(Said.newLeader) : words.includes(Said.noLeader);
-    return new EtcdFailure(words, !isUndecided, isOfMember, { cause: error });
+    const message = details.replace(FROM_SERVER, '');
+    const isIn = (list: readonly string[]): boolean => list.some((words) => message.includes(words));
+    const isDenied = isIn(REJECTED) || isIn(REJECTED_BY_MEMBER);
+    const isOfMember = !isIn(REJECTED) && !isIn(UNKNOWN_ON_HEALTHY_MEMBER);
+    return new EtcdFailure(message, isDenied, isOfMember, { cause: error });
   }
 }
 

@@ -25,10 +25,13 @@ const CHANNEL = {
   'grpc.service_config_disable_resolution': 1,
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
+  // The keys of a lease come in one response, which can exceed the default of 4 MiB.
+  'grpc.max_receive_message_length': 128 * 2 ** 20,
 } as const;
 
 interface Pending {
   readonly sentAtMs: number;
+  readonly metadata: Metadata;
   fail(failure: EtcdFailure): void;
 }
 
@@ -43,7 +46,10 @@ export class Member {
   /** Over this connection. */
   private hasAnswered = false;
 
-  /** @param address `host:port` */
+  /**
+   * @param address `host:port`
+   * @param onInterruption called when an established connection ends or a request times out
+   */
   constructor(
     readonly address: string,
     private readonly speech: Speech,
@@ -51,6 +57,7 @@ export class Member {
     private readonly clock: Clock,
     private readonly hasOthers: boolean,
     private readonly terms: Terms,
+    private readonly onInterruption: () => void,
   ) {}
 
   /** One call; rejects with an EtcdFailure. */
@@ -59,6 +66,7 @@ export class Member {
       const { path, requestSerialize, responseDeserialize, requestStream } = this.speech.methodOf(method);
       const pending: Pending = {
         sentAtMs: this.clock.now(),
+        metadata,
         fail: (failure) => {
           if (!this.pending.delete(pending)) return;
           reject(failure);
@@ -119,8 +127,23 @@ export class Member {
   }
 
   private open(): Client {
-    this.client ??= new this.speech.grpc.Client(this.address, this.credentials, CHANNEL);
+    if (!this.client) {
+      this.client = new this.speech.grpc.Client(this.address, this.credentials, CHANNEL);
+      this.monitor(this.client);
+    }
     return this.client;
+  }
+
+  /** gRPC reconnects silently, so a server that is replaced between two requests causes no error. */
+  private monitor(client: Client): void {
+    const { READY, SHUTDOWN } = this.speech.grpc.connectivityState;
+    const channel = client.getChannel();
+    const state = channel.getConnectivityState(false);
+    if (state === SHUTDOWN) return;
+    channel.watchConnectivityState(state, Infinity, () => {
+      if (state === READY) this.onInterruption();
+      this.monitor(client);
+    });
   }
 
   /** While somebody waits for an answer, looks whether there is still anybody to give one. */
@@ -141,19 +164,24 @@ export class Member {
     if (nowMs - dueAtMs > LATE_MS) this.heardAtMs = nowMs - Math.max(0, silentMs);
     else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)
-      if (nowMs - call.sentAtMs > CALL_LIMIT_MS)
+      if (nowMs - call.sentAtMs > CALL_LIMIT_MS) {
+        this.onInterruption();
         call.fail(new EtcdFailure(`no response within ${CALL_LIMIT_MS} ms`, false, true));
-      else if (this.terms.isOutlived(call.sentAtMs, dueAtMs))
+      } else if (this.terms.isOutlived(call.sentAtMs, dueAtMs))
         call.fail(new EtcdFailure('the leader changed during the request', false, false));
     if (silentMs < limitMs / 3) this.isProbed = false;
-    else if (!this.isProbed) this.probe();
+    else if (!this.isProbed) this.probe(oldest.metadata.clone());
     this.listen();
   }
 
-  /** A server answers this by itself, also when it is slow to write, or has lost the others. */
-  private probe(): void {
+  /**
+   * A member answers this by itself, even if it is slow to write or partitioned. A rejection also proves that
+   * it is responsive, but lacks the Raft term; newer releases need the auth token for that.
+   */
+  private probe(metadata: Metadata): void {
     this.isProbed = true;
-    this.ask('Maintenance/Status', {}, new this.speech.grpc.Metadata()).then(
+    metadata.remove('hasleader');
+    this.ask('Maintenance/Status', {}, metadata).then(
       () => void (this.isProbed = false),
       () => undefined,
     );

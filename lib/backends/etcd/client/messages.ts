@@ -12,7 +12,7 @@ export interface Header {
 
 /** What any answer may have. */
 export interface Answer {
-  readonly header?: { readonly raftTerm?: number } | null;
+  readonly header?: { readonly raftTerm?: number; readonly revision?: Long } | null;
 }
 
 export interface KeyValue {
@@ -129,7 +129,11 @@ export interface Methods {
   'Lease/LeaseGrant': [{ readonly TTL: number }, { readonly ID: Long; readonly TTL: Long }];
   'Lease/LeaseRevoke': [{ readonly ID: Long }, object];
   'Lease/LeaseKeepAlive': [{ readonly ID: Long }, { readonly TTL: Long }];
-  'Lease/LeaseTimeToLive': [{ readonly ID: Long }, { readonly TTL: Long }];
+  'Lease/LeaseTimeToLive': [
+    { readonly ID: Long; readonly keys?: boolean },
+    { readonly TTL: Long; readonly keys: readonly string[] },
+  ];
+  'Cluster/MemberList': [object, { readonly members: readonly { readonly isLearner: boolean }[] }];
   'Maintenance/Status': [object, StatusResponse];
   'Maintenance/Alarm': [{ readonly action: 'GET' }, AlarmResponse];
   'Auth/Authenticate': [{ readonly name: string; readonly password: string }, { readonly token: string }];
@@ -271,8 +275,11 @@ export const SCHEMA = {
         LeaseRevokeResponse: message({}),
         LeaseKeepAliveRequest: message({ ID: ['int64', 1] }),
         LeaseKeepAliveResponse: message({ TTL: ['int64', 3] }),
-        LeaseTimeToLiveRequest: message({ ID: ['int64', 1] }),
-        LeaseTimeToLiveResponse: message({ TTL: ['int64', 3] }),
+        LeaseTimeToLiveRequest: message({ ID: ['int64', 1], keys: ['bool', 2] }),
+        LeaseTimeToLiveResponse: message({ TTL: ['int64', 3], keys: ['string', 5, 'repeated'] }),
+        MemberListRequest: message({}),
+        Member: message({ isLearner: ['bool', 5] }),
+        MemberListResponse: message({ members: ['Member', 2, 'repeated'] }),
         StatusRequest: message({}),
         StatusResponse: message({
           header: ['MemberHeader', 1],
@@ -289,6 +296,7 @@ export const SCHEMA = {
         ...service('Watch', 'Watch'),
         ...service('Lease', 'LeaseGrant', 'LeaseRevoke', 'LeaseKeepAlive', 'LeaseTimeToLive'),
         ...service('Maintenance', 'Status', 'Alarm'),
+        ...service('Cluster', 'MemberList'),
         ...service('Auth', 'Authenticate'),
       },
     },

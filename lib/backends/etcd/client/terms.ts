@@ -9,6 +9,16 @@ export class Terms {
   private latest: number | undefined;
   private changedAtMs = -Infinity;
 
+  /** The highest term seen so far. */
+  get current(): number {
+    return this.latest ?? 0;
+  }
+
+  /** Continues from a lower term: a wiped or restored cluster starts counting again. */
+  rewind(term: number): void {
+    this.latest = term;
+  }
+
   /** @param term of Raft, as an answer names it */
   learn(term: number, nowMs: number): void {
     this.latest ??= term;

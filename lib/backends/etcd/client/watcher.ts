@@ -17,6 +17,8 @@ export interface WatchListener {
   /** It is told of all that comes after that revision; again when the connection broke, and something may be missing. */
   onBegin(revision: bigint): void;
   onEvents(events: readonly Event[]): void;
+  /** The stream broke. Later revisions may belong to a wiped or restored cluster. */
+  onBreak(): void;
 }
 
 interface Watch {
@@ -77,7 +79,8 @@ export class Watcher {
     this.opening = this.client.watch().then(
       (stream) => {
         this.opening = undefined;
-        if (this.isClosed) return stream.cancel();
+        // Cancelling emits an error, which would end the process without a listener.
+        if (this.isClosed) return stream.on('error', () => undefined).cancel();
         this.stream = stream;
         stream.on('data', (answer: WatchResponse) => this.hear(answer));
         // both may come, and the first one counts
@@ -111,6 +114,7 @@ export class Watcher {
   private onBreak(stream: ClientDuplexStream<WatchRequest, WatchResponse>, member: Member): void {
     if (this.stream !== stream) return;
     this.stream = undefined;
+    for (const { listener } of this.watches.values()) listener.onBreak();
     this.client.leave(member);
     this.openLater();
   }
