@@ -4,18 +4,17 @@ interface Ranked<T> {
   readonly nth: number;
 }
 
-/** Things by their rank, the lowest first; of equal ones that which came first. */
+/** Things by their rank, the lowest first; `nth` orders those of equal rank. */
 export class Heap<T> {
   private readonly nodes: Ranked<T>[] = [];
-  private added = 0;
 
   get first(): T | undefined {
     return this.nodes[0]?.item;
   }
 
-  add(item: T, rank: number): void {
+  add(item: T, rank: number, nth: number): void {
     const { nodes } = this;
-    const node = { item, rank, nth: this.added++ };
+    const node = { item, rank, nth };
     let at = nodes.length;
     for (let above = (at - 1) >> 1; at > 0; above = (at - 1) >> 1) {
       const parent = nodes[above];

@@ -2,15 +2,28 @@ import type { Clock } from '../../seam/clock.js';
 import type {
   Arrival,
   Arrived,
+  DeadLetterQuery,
   Delivery,
   Ending,
   Keeping,
   QueueCounts,
   QueueRules,
+  RetryOutcome,
   Served,
   Service,
   StepMark,
+  StoredDeadLetterPage,
 } from '../queue-store.js';
+import {
+  deadLetterPage,
+  decodeCursor,
+  decodeDeadLettered,
+  decodeDeath,
+  decodePayload,
+  encodeCause,
+  encodePayload,
+  withinBytes,
+} from '../stored-format.js';
 import { Ears, type Waiting } from './ears.js';
 import { Shelf, type Kept } from './shelf.js';
 import { Steps } from './steps.js';
@@ -37,6 +50,9 @@ export class MemoryQueue {
   private last = 0;
   private paused = false;
   private stuck = 0;
+  private buried = '';
+  /** The retention of a dead-letter queue, as its source queue recorded it. */
+  private keepMs = Infinity;
 
   /** @param dead where its dead letters go; itself for a queue of dead letters */
   constructor(
@@ -86,6 +102,7 @@ export class MemoryQueue {
   }
 
   count(): QueueCounts {
+    (this.dead ?? this).expire();
     const [delayed, inFlight] = [this.delayed.size, this.flying.size];
     const waiting = this.messages.size - delayed - inFlight;
     const counts = {
@@ -95,29 +112,63 @@ export class MemoryQueue {
       dead: (this.dead ?? this).messages.size,
       paused: this.paused,
     };
+    if (this.ready.size === 0) return counts;
+    const { nowMs } = this;
+    let oldestAgeMs = 0;
     for (const { shelf, place } of this.messages.values())
-      if (shelf === this.ready) return { ...counts, oldestAgeMs: Math.max(0, this.nowMs - pushedMs(place)) };
-    return counts;
+      if (shelf === this.ready) oldestAgeMs = Math.max(oldestAgeMs, nowMs - pushedMs(place));
+    return { ...counts, oldestAgeMs };
   }
 
-  redrive({ maxLength, newestFirst }: QueueRules, most: number): number {
-    const room = Math.min(most, maxLength - this.messages.size);
+  redrive(rules: QueueRules, most: number): number {
+    this.dead?.land();
+    const room = Math.min(most, rules.maxLength - this.messages.size);
     let moved = 0;
     for (; moved < room; moved++) {
       const letter = this.dead?.ready.pop();
       if (!letter) break;
-      this.dead?.messages.delete(letter.id);
-      const place = this.next() * (newestFirst ? -1 : 1);
-      this.enter(this.add({ ...letter, endsMs: Infinity, death: undefined }, place));
+      this.requeue(letter, rules);
     }
     if (moved > 0) this.ears.wake();
     return moved;
   }
 
+  retry(rules: QueueRules, id: string): RetryOutcome {
+    const letter = this.dead?.available(id);
+    if (!letter) return 'missing';
+    if (this.messages.size >= rules.maxLength) return 'full';
+    this.requeue(letter, rules);
+    this.ears.wake();
+    return 'retried';
+  }
+
+  /** For a dead-letter queue. */
+  list({ after, limit, maxBytes }: DeadLetterQuery): StoredDeadLetterPage {
+    this.land();
+    const from = Number(decodeCursor(after)?.place ?? -Infinity);
+    const found = [...this.messages.values()]
+      .filter(({ shelf, place }) => shelf === this.ready && place > from)
+      .sort((a, b) => a.place - b.place);
+    const page = withinBytes(found.slice(0, limit), maxBytes, ({ data }) => Buffer.byteLength(data));
+    const last = page.length < found.length ? page.at(-1) : undefined;
+    return deadLetterPage(
+      page.map((kept) => this.deliveryOf(kept)),
+      last && { place: String(last.place), id: last.id },
+    );
+  }
+
+  /** For a dead-letter queue. */
+  delete(id: string): boolean {
+    const letter = this.available(id);
+    if (letter) this.remove(letter);
+    return letter !== undefined;
+  }
+
   purge(most: number): number {
+    this.expire();
     let removed = 0;
     while (removed < most) {
-      const kept = this.ready.pop() ?? this.delayed.pop();
+      const kept = this.ready.pop() ?? this.delayed.pop() ?? this.popBehind();
       if (!kept) break;
       this.remove(kept);
       removed++;
@@ -137,41 +188,89 @@ export class MemoryQueue {
     return (this.last = Math.max(this.last + 1, Math.floor(this.nowMs * 1_000)));
   }
 
+  private available(id: string): Kept | undefined {
+    this.land();
+    const kept = this.messages.get(id);
+    return kept?.shelf === this.ready ? kept : undefined;
+  }
+
+  private popBehind(): Kept | undefined {
+    for (const { rest } of this.lines.values()) if (rest.size > 0) return rest.pop();
+    return undefined;
+  }
+
+  private requeue(letter: Kept, { newestFirst }: QueueRules): void {
+    this.dead?.remove(letter);
+    this.enter(this.add({ ...letter, endsMs: Infinity, failure: '' }, this.next() * (newestFirst ? -1 : 1)));
+  }
+
   private serveNow(rules: QueueRules, service: Service, from: Waiting): Served {
     const { take, visibilityMs, waits, lookMs } = service;
     this.stuck = 0;
-    if (take > 0) this.land(rules);
+    this.buried = '';
     const ended = service.endings.map((ending) => this.finish(ending, rules));
-    const taken: Delivery[] = [];
-    while (taken.length < take && !this.paused) {
-      const kept = this.ready.pop();
-      if (!kept) break;
-      if (kept.endsMs <= this.nowMs) this.bury(kept, 'expired', rules);
-      else taken.push(this.deliver(kept, visibilityMs));
+    if (take > 0) {
+      this.land(rules);
+      this.dead?.expire(rules.keepDeadMs);
     }
-    let nextMs = Infinity;
-    if (waits && taken.length < take) {
+    const { taken, more } = this.receive(rules, service);
+    let nextMs = more ? 0 : Infinity;
+    if (waits && !more && taken.length < take) {
       nextMs = Math.max(0, Math.min(this.delayed.firstRank, this.flying.firstRank) - this.nowMs);
       this.ears.listen(from, this.nowMs + Math.min(nextMs, lookMs));
     } else if (this.ready.size > 0 && !this.paused) {
       this.ears.wake();
     }
     if (taken.length > 0) this.ears.remind(this.nowMs + visibilityMs);
-    return { ended, taken, nextMs, stuck: this.stuck };
+    return { ended, taken, nextMs, more, stuck: this.stuck, deadLettered: decodeDeadLettered(this.buried) };
+  }
+
+  private receive(
+    rules: QueueRules,
+    { take, visibilityMs, maxBytes = Infinity }: Service,
+  ): Pick<Served, 'taken' | 'more'> {
+    const taken: Delivery[] = [];
+    let bytes = 0;
+    while (taken.length < take && !this.paused) {
+      const kept = this.ready.pop();
+      if (!kept) break;
+      const isExpired = kept.deliveries === 0 && !kept.afterTimeout && kept.endsMs <= this.nowMs;
+      if (this.dead && (isExpired || kept.failure !== '')) {
+        this.bury(kept, 'expired', rules);
+        continue;
+      }
+      bytes += Buffer.byteLength(kept.data);
+      if (bytes > maxBytes && taken.length > 0) {
+        this.ready.put(kept, kept.place);
+        return { taken, more: true };
+      }
+      taken.push(this.deliver(kept, visibilityMs));
+    }
+    return { taken, more: false };
   }
 
   private deliver(kept: Kept, visibilityMs: number): Delivery {
     kept.fence = this.next();
     kept.deliveries++;
     this.flying.put(kept, this.nowMs + visibilityMs);
-    const { id, data, key, fence, deliveries, death } = kept;
-    const told = death && {
-      death: { reason: death.reason, deliveries: death.deliveries, agoMs: this.nowMs - death.atMs },
-    };
-    return { id, data, key, fence: String(fence), deliveries, ...told };
+    return this.deliveryOf(kept);
   }
 
-  private finish({ how, id, fence, delayMs, reason }: Ending, rules: QueueRules): boolean {
+  private deliveryOf({ id, data, key, fence, deliveries, failure, place, afterTimeout }: Kept): Delivery {
+    const death = decodeDeath(failure && `${Math.floor(pushedMs(place))},${failure}`, this.nowMs);
+    return {
+      id,
+      key,
+      fence: String(fence),
+      deliveries,
+      ...decodePayload(data),
+      ...death,
+      ...(afterTimeout && { afterTimeout }),
+    };
+  }
+
+  private finish(ending: Ending, rules: QueueRules): boolean {
+    const { how, id, fence, delayMs } = ending;
     const kept = this.messages.get(id);
     if (!kept || kept.fence > Number(fence)) return false;
     if (how === 'ack') {
@@ -180,9 +279,9 @@ export class MemoryQueue {
     }
     if (how === 'return') kept.deliveries = Math.max(0, kept.deliveries - 1);
     else if (this.dead && (how === 'bury' || kept.deliveries >= rules.maxDeliveries)) {
-      this.bury(kept, how === 'bury' ? reason : 'nack', rules);
+      this.bury(kept, encodeCause(ending), rules);
       return true;
-    }
+    } else kept.afterTimeout = false;
     // so that nothing more comes of this delivery
     kept.fence = this.next();
     if (how === 'nack' && delayMs > 0) {
@@ -193,13 +292,15 @@ export class MemoryQueue {
   }
 
   private arrive(arrival: Arrival, newestFirst: boolean): Arrived {
-    const { id, data, key, dedupe, delayMs, priority, ttlMs } = arrival;
+    const { id, key, dedupe, delayMs, priority, ttlMs } = arrival;
     const first = dedupe && this.earlier(dedupe.id);
     if (first !== undefined) return { id: first, duplicate: true };
     if (dedupe) this.once.set(dedupe.id, { id, endsMs: this.nowMs + dedupe.ttlMs });
-    const comes = Math.max(this.next(), Math.floor((this.nowMs + delayMs) * 1_000));
+    const sequence = this.next();
+    const comes = Math.max(sequence, Math.floor((this.nowMs + delayMs) * 1_000));
     const place = priority * PRIORITY + comes * (newestFirst ? -1 : 1);
-    const kept = this.add({ id, data, key, endsMs: this.nowMs + ttlMs, death: undefined }, place);
+    const data = encodePayload(arrival);
+    const kept = this.add({ id, data, key, sequence, endsMs: this.nowMs + ttlMs, failure: '' }, place);
     if (delayMs > 0) this.delayed.put(kept, this.nowMs + delayMs);
     else this.enter(kept);
     return { id, duplicate: false };
@@ -219,17 +320,36 @@ export class MemoryQueue {
     return mark && mark.endsMs > this.nowMs ? mark.id : undefined;
   }
 
-  private add(message: Pick<Kept, 'id' | 'data' | 'key' | 'endsMs' | 'death'>, place: number): Kept {
-    const { id, data, key, endsMs, death } = message;
-    const kept = { id, data, key, endsMs, death, place, fence: 0, deliveries: 0, shelf: undefined, entry: 0 };
-    this.messages.set(id, kept);
+  private add(
+    message: Pick<Kept, 'id' | 'data' | 'key' | 'sequence' | 'endsMs' | 'failure'>,
+    place: number,
+  ): Kept {
+    // with a new fence, so that a consumer from before a redrive cannot settle it
+    const kept = {
+      ...message,
+      place,
+      fence: this.last,
+      deliveries: 0,
+      afterTimeout: false,
+      shelf: undefined,
+      entry: 0,
+    };
+    this.messages.set(kept.id, kept);
     return kept;
   }
 
   /** Lets a message be taken, or puts it behind the others of its key. */
   private enter(kept: Kept): void {
     const line = this.dead && kept.key !== '' ? this.lines.get(kept.key) : undefined;
-    if (line && line.head !== kept) return line.rest.put(kept, kept.place);
+    if (line && line.head !== kept) {
+      const { head, rest } = line;
+      // an undelivered message that was pushed after this one came due yields to it
+      const isEarlier = (pushedMs(kept.place) - pushedMs(head.place) || kept.sequence - head.sequence) < 0;
+      if (!isEarlier || head.deliveries > 0 || head.shelf !== this.ready)
+        return rest.put(kept, pushedMs(kept.place));
+      rest.put(head, pushedMs(head.place));
+      line.head = kept;
+    }
     if (this.dead && kept.key !== '' && !line) this.lines.set(kept.key, { head: kept, rest: new Shelf() });
     this.ready.put(kept, kept.place);
   }
@@ -247,24 +367,34 @@ export class MemoryQueue {
     } else this.lines.delete(kept.key);
   }
 
-  private bury(kept: Kept, reason: string, { maxDead, keepDeadMs }: QueueRules): void {
+  private bury(kept: Kept, cause: string, { maxDead, keepDeadMs }: QueueRules): void {
     const { dead, nowMs } = this;
     if (!dead) return;
+    dead.expire(keepDeadMs);
+    kept.failure ||= `${kept.deliveries},${cause}`;
     if (dead.messages.size >= maxDead) {
       this.stuck++;
       return this.flying.put(kept, nowMs + STUCK_MS);
     }
     this.remove(kept);
-    const death = { reason, deliveries: kept.deliveries, atMs: nowMs };
+    this.buried += `${kept.id},${kept.failure};`;
     const place = dead.next();
-    const letter = dead.add({ ...kept, endsMs: Infinity, death }, place);
+    const letter = dead.add({ ...kept, endsMs: Infinity }, place);
     dead.ready.put(letter, place);
     dead.ears.wake();
-    while (dead.ready.firstRank < (nowMs - keepDeadMs) * 1_000) dead.purge(1);
+  }
+
+  /** Deletes the dead letters whose retention has ended. */
+  private expire(keepMs = this.keepMs): void {
+    this.keepMs = keepMs;
+    while (this.ready.size > 0 && pushedMs(this.ready.firstRank) < this.nowMs - keepMs) {
+      const letter = this.ready.pop();
+      if (letter) this.remove(letter);
+    }
   }
 
   /** What is delayed and due comes in; what nobody answered for in time comes back, or is a dead letter. */
-  private land(rules: QueueRules): void {
+  private land(rules?: QueueRules): void {
     while (this.delayed.firstRank <= this.nowMs) {
       const kept = this.delayed.pop();
       if (kept) this.enter(kept);
@@ -272,9 +402,12 @@ export class MemoryQueue {
     while (this.flying.firstRank <= this.nowMs) {
       const kept = this.flying.pop();
       if (!kept) continue;
-      if (this.dead && kept.deliveries >= rules.maxDeliveries) this.bury(kept, 'timeout', rules);
+      kept.afterTimeout = true;
+      if (this.dead && rules && (kept.deliveries >= rules.maxDeliveries || kept.failure !== ''))
+        this.bury(kept, 'timeout', rules);
       else this.ready.put(kept, kept.place);
     }
+    this.expire();
   }
 }
 

@@ -4,14 +4,17 @@ import { deadOf, isDead } from '../queue-name.js';
 import type {
   Arrival,
   Arrived,
+  DeadLetterQuery,
   Keeping,
   QueueCounts,
   QueueEar,
   QueueRules,
   QueueStore,
+  RetryOutcome,
   Served,
   Service,
   StepMark,
+  StoredDeadLetterPage,
 } from '../queue-store.js';
 import { MemoryQueue } from './memory-queue.js';
 
@@ -57,12 +60,24 @@ export class MemoryQueues implements QueueStore {
 
   async *names(): AsyncGenerator<readonly string[]> {
     const ours = `${this.prefix}:`;
-    const names = [...this.queues.keys()].filter((name) => name.startsWith(ours) && !isDead(name));
-    yield names.map((name) => name.slice(ours.length));
+    const names = [...this.queues.keys()].filter((name) => name.startsWith(ours));
+    yield names.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
   }
 
   async redrive(rules: QueueRules, most: number): Promise<number> {
     return this.of(rules.name).redrive(rules, most);
+  }
+
+  async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
+    return this.of(deadOf(queue)).list(query);
+  }
+
+  async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
+    return this.of(rules.name).retry(rules, id);
+  }
+
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    return this.of(deadOf(queue)).delete(id);
   }
 
   async purge(queue: string, most: number): Promise<number> {

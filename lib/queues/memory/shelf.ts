@@ -6,7 +6,11 @@ export interface Kept {
   readonly data: string;
   readonly key: string;
   readonly endsMs: number;
-  readonly death: { readonly reason: string; readonly deliveries: number; readonly atMs: number } | undefined;
+  /** Push order, which breaks ties. */
+  readonly sequence: number;
+  /** `deliveries,cause` of a dead letter, or of a message that waits for room among them; otherwise ''. */
+  failure: string;
+  afterTimeout: boolean;
   /** Among the others: the lowest is taken first. */
   place: number;
   /** Of the last delivery; 0 before the first. */
@@ -26,7 +30,7 @@ export class Shelf {
     this.take(kept);
     kept.shelf = this;
     this.size++;
-    this.heap.add({ kept, entry: ++kept.entry, rank }, rank);
+    this.heap.add({ kept, entry: ++kept.entry, rank }, rank, kept.sequence);
   }
 
   /** Takes a message off whatever shelf it is on. */

@@ -3,13 +3,15 @@
 
 -- How many dead letters there was no room for.
 local stuck = 0
+-- `id,deliveries,cause;` of each new dead letter.
+local buried = ''
 
 -- It must be in none of ready, delayed and flying.
-local function bury(id, deliveries, reason, key)
+local function bury(id, deliveries, cause, key)
   -- when it is tried again
   local STUCK_MS = 10000
   local call, queue = redis.call, KEYS[1]
-  local mostDead, keepDeadMs = tonumber(ARGV[4]), tonumber(ARGV[5])
+  local mostDead = tonumber(ARGV[4])
   local dead = string.gsub(queue, ':queue$', ':dead')
   local deadMessages, deadReady = dead .. ':messages', dead .. ':ready'
   local message = call('HGET', queue .. ':messages', id)
@@ -17,25 +19,30 @@ local function bury(id, deliveries, reason, key)
     call('HDEL', queue .. ':states', id)
     return
   end
+  if stuck == 0 and buried == '' then
+    call('HSET', dead, 'keep', ARGV[5])
+    expire(dead)
+  end
+  local ends, pending, data = string.match(message, '^(%d*)|([^|]*)|(.*)$')
+  local failure = string.match(pending, ',(.*)') or text(deliveries) .. ',' .. cause
+  local letter = '|' .. text(nowMs) .. ',' .. failure .. '|' .. data
   if mostDead and call('HLEN', deadMessages) >= mostDead then
     stuck = stuck + 1
+    if pending == '' then
+      call('HSET', queue .. ':messages', id, ends .. letter)
+    end
     call('ZADD', queue .. ':flying', text(nowMs + STUCK_MS), id)
     return
   end
-  local data = string.match(message, '^%d*|[^|]*|(.*)$')
-  call('HSET', deadMessages, id, '|' .. text(nowMs) .. ',' .. deliveries .. ',' .. reason .. '|' .. data)
-  call('HSET', dead .. ':states', id, '0|0|' .. text(nowUs) .. '|' .. key)
-  call('ZADD', deadReady, text(nowUs), id)
+  -- unique, so that a redrive keeps their order
+  local place = text(math.max((call('HGET', dead, 'last') or 0) + 1, nowUs))
+  call('HSET', dead, 'last', place)
+  call('HSET', deadMessages, id, letter)
+  call('HSET', dead .. ':states', id, place .. '|0|' .. place .. '|' .. key)
+  call('ZADD', deadReady, place, id)
   call('HDEL', queue .. ':messages', id)
   call('HDEL', queue .. ':states', id)
+  buried = buried .. id .. ',' .. failure .. ';'
   follow(key)
   wake(dead .. ':ears')
-  if keepDeadMs then
-    local old = call('ZRANGEBYSCORE', deadReady, '-inf', text(nowUs - keepDeadMs * 1000), 'LIMIT', '0', '100')
-    if #old > 0 then
-      call('ZREM', deadReady, unpack(old))
-      call('HDEL', deadMessages, unpack(old))
-      call('HDEL', dead .. ':states', unpack(old))
-    end
-  end
 end

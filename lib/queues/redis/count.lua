@@ -1,6 +1,7 @@
 -- Answers how many messages are inside, delayed and in flight, how many dead letters there are, a '1' when it is paused, and for how
 -- many ms the oldest of those has waited that can be taken now, or ''.
 local dead = string.gsub(queue, ':queue$', ':dead')
+expire(dead)
 
 -- Places are those of push.lua: the time of the push after or, with the newest first, before the middle of its priority.
 local PRIORITY = 4000000000000000

@@ -1,6 +1,9 @@
 -- Removes messages that are not in flight; ARGV: how many at most.
 local left = tonumber(ARGV[1])
 local removed = 0
+if isDead() then
+  expire(queue)
+end
 for _, from in ipairs({ ready, queue .. ':delayed' }) do
   while removed < left do
     local first = call('ZPOPMIN', from, math.min(left - removed, 100))
@@ -22,6 +25,24 @@ for _, from in ipairs({ ready, queue .. ':delayed' }) do
       end
     end
     removed = removed + #ids
+  end
+end
+
+-- The keys that remain have a message in flight, and possibly others behind it.
+local cursor = '0'
+while removed < left do
+  local page = call('HSCAN', queue .. ':heads', cursor, 'COUNT', '100')
+  for at = 1, #page[2], 2 do
+    local behind = removed < left and call('ZPOPMIN', queue .. ':line:' .. page[2][at], left - removed) or {}
+    for nth = 1, #behind, 2 do
+      call('HDEL', messages, behind[nth])
+      call('HDEL', states, behind[nth])
+      removed = removed + 1
+    end
+  end
+  cursor = page[1]
+  if cursor == '0' then
+    break
   end
 end
 return removed

@@ -40,7 +40,7 @@ while ARGV[at] do
       else
         local comes = nextNumber()
         if delayMs ~= '' then
-          comes = nowUs + delayMs * 1000
+          comes = comes + delayMs * 1000
         end
         -- priorities are further apart than all times
         local place = text(priority * 4000000000000000 + (order == '-' and -comes or comes))
@@ -51,7 +51,8 @@ while ARGV[at] do
         end
         if delayMs ~= '' then
           local dueMs = nowMs + delayMs
-          call('ZADD', queue .. ':delayed', text(dueMs), id)
+          -- with a fraction, because equal scores would come due in the order of their ids
+          call('ZADD', queue .. ':delayed', string.format('%.3f', (nowUs + nth) / 1000 + delayMs), id)
           soonestMs = math.min(soonestMs or dueMs, dueMs)
         elseif key ~= '' then
           woken = enter(id, place, key) or woken

@@ -5,26 +5,47 @@ import { isDead, queueOf } from '../queue-name.js';
 import type {
   Arrival,
   Arrived,
-  Death,
+  DeadLetterQuery,
   Delivery,
   Keeping,
   QueueCounts,
   QueueEar,
   QueueRules,
   QueueStore,
+  RetryOutcome,
   Served,
   Service,
   StepMark,
+  StoredDeadLetterPage,
 } from '../queue-store.js';
+import {
+  deadLetterPage,
+  decodeCursor,
+  decodeDeadLettered,
+  decodeDeath,
+  decodePayload,
+  encodeCause,
+  encodePayload,
+} from '../stored-format.js';
 import { scripts } from './scripts.generated.js';
 
 const pushScript = [scripts.pushOne, scripts.state, scripts.step, scripts.push].join('\n');
-const serveScript = [scripts.state, scripts.step, scripts.bury, scripts.serve].join('\n');
-const keepScript = [scripts.state, scripts.keep].join('\n');
-const pauseScript = [scripts.state, scripts.pause].join('\n');
-const countScript = [scripts.state, scripts.count].join('\n');
-const redriveScript = [scripts.state, scripts.redrive].join('\n');
-const purgeScript = [scripts.state, scripts.purge].join('\n');
+const serveScript = [
+  scripts.drain,
+  scripts.state,
+  scripts.step,
+  scripts.retention,
+  scripts.bury,
+  scripts.serve,
+].join('\n');
+const keepScript = [scripts.drain, scripts.state, scripts.keep].join('\n');
+const pauseScript = [scripts.drain, scripts.state, scripts.pause].join('\n');
+const countScript = [scripts.state, scripts.retention, scripts.count].join('\n');
+const purgeScript = [scripts.state, scripts.retention, scripts.purge].join('\n');
+const deadLetterPrelude = [scripts.state, scripts.retention, scripts.reclaim].join('\n');
+const redriveScript = [deadLetterPrelude, scripts.redrive].join('\n');
+const listDeadScript = [deadLetterPrelude, scripts.listDead].join('\n');
+const deleteDeadScript = [deadLetterPrelude, scripts.deleteDead].join('\n');
 
 /** Values for each message that a script tells of. */
 const PER_DELIVERY = 5;
@@ -54,7 +75,7 @@ export class RedisQueues implements QueueStore {
     const given = [sender, String(number), limit(maxLength), newestFirst ? '-' : ''];
     for (const batch of batches) {
       given.push(String(batch.length));
-      for (const arrival of batch) given.push(arrival.id, optionsOf(arrival), arrival.data);
+      for (const arrival of batch) given.push(arrival.id, optionsOf(arrival), encodePayload(arrival));
     }
     const keys = this.keysOf(name);
     const what = `push to the queue ${name}`;
@@ -87,9 +108,12 @@ export class RedisQueues implements QueueStore {
       waits || leaves ? ear + hand : '',
       leaves ? '' : String(lookMs),
       seen,
+      limit(service.maxBytes ?? Infinity),
     ];
-    for (const { how, id, fence, delayMs, reason } of endings)
-      given.push(how, id, fence, how === 'nack' ? String(delayMs) : encodeURIComponent(reason));
+    for (const ending of endings) {
+      const { how, id, fence, delayMs } = ending;
+      given.push(how, id, fence, (how === 'nack' ? `${delayMs},` : '') + encodeCause(ending));
+    }
     const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
     const reply = await this.run(what, serveScript, name, given, endings.length > 0);
     refuseLate(reply);
@@ -136,6 +160,35 @@ export class RedisQueues implements QueueStore {
   async redrive({ name, maxLength, newestFirst }: QueueRules, most: number): Promise<number> {
     const given = [String(most), limit(maxLength), newestFirst ? '-' : ''];
     return Number(await this.run(`redrive the queue ${name}`, redriveScript, name, given, true));
+  }
+
+  async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
+    const after = decodeCursor(query.after);
+    const given = [String(query.limit), limit(query.maxBytes), after?.place ?? '', after?.id ?? ''];
+    const reply = await this.run(`list the dead letters of the queue ${queue}`, listDeadScript, queue, given);
+    const [nowMs, place, ...fields] = reply as readonly string[];
+    const letters: Delivery[] = [];
+    for (let at = 0; at < fields.length; at += 3) {
+      const [id = '', key = '', message = ''] = fields.slice(at, at + 3);
+      letters.push(deliveryOf(id, '0', '0', key, message, Number(nowMs)));
+    }
+    const last = letters.at(-1);
+    return deadLetterPage(letters, place && last ? { place, id: last.id } : undefined);
+  }
+
+  async retryDead({ name, maxLength, newestFirst }: QueueRules, id: string): Promise<RetryOutcome> {
+    const given = ['1', limit(maxLength), newestFirst ? '-' : '', id];
+    const moved = Number(
+      await this.run(`retry a dead letter of the queue ${name}`, redriveScript, name, given, true),
+    );
+    if (moved < 0) return 'full';
+    return moved > 0 ? 'retried' : 'missing';
+  }
+
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    return (
+      Number(await this.run(`delete a dead letter of the queue ${queue}`, deleteDeadScript, queue, [id])) > 0
+    );
   }
 
   async purge(queue: string, most: number): Promise<number> {
@@ -226,9 +279,9 @@ function arrivedBy(
 }
 
 function servedBy(reply: readonly string[]): Served {
-  const [ended = '', next = '', stuck = '0', now = '0', last = '0'] = reply;
+  const [ended = '', next = '', stuck = '0', now = '0', last = '0', more = '', buried = ''] = reply;
   const taken: Delivery[] = [];
-  for (let at = 5; at < reply.length; at += PER_DELIVERY) {
+  for (let at = 7; at < reply.length; at += PER_DELIVERY) {
     const [id = '', fence = '', deliveries = '', key = '', message = ''] = reply.slice(at, at + PER_DELIVERY);
     taken.push(deliveryOf(id, fence, deliveries, key, message, Number(now)));
   }
@@ -237,6 +290,8 @@ function servedBy(reply: readonly string[]): Served {
     taken,
     nextMs: next === '' ? Infinity : Number(next),
     stuck: Number(stuck),
+    more: more === '1',
+    deadLettered: decodeDeadLettered(buried),
     last,
   };
 }
@@ -252,13 +307,16 @@ function deliveryOf(
 ): Delivery {
   const behindEnd = message.indexOf('|') + 1;
   const behindDeath = message.indexOf('|', behindEnd) + 1;
-  const death = deathOf(message.slice(behindEnd, behindDeath - 1), nowMs);
-  return { id, fence, key, data: message.slice(behindDeath), deliveries: Number(deliveries), ...death };
-}
-
-function deathOf(text: string, nowMs: number): { readonly death?: Death } {
-  if (text === '') return {};
-  const [atMs = '', deliveries = '', reason = ''] = text.split(',');
-  const agoMs = Math.max(0, nowMs - Number(atMs));
-  return { death: { reason: decodeURIComponent(reason), deliveries: Number(deliveries), agoMs } };
+  const death = decodeDeath(message.slice(behindEnd, behindDeath - 1), nowMs);
+  const { data, metadata } = decodePayload(message.slice(behindDeath));
+  return {
+    id,
+    fence,
+    key,
+    data,
+    deliveries: Number(deliveries),
+    ...(metadata !== undefined && { metadata }),
+    ...(deliveries.startsWith('0') && { afterTimeout: true }),
+    ...death,
+  };
 }

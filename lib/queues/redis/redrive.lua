@@ -1,14 +1,18 @@
 -- Puts dead letters back into their queue. What somebody has taken from among them stays with him.
---   ARGV: how many at most, most messages inside ('' for no limit), '-' when the newest is taken first
-local dead = string.gsub(queue, ':queue$', ':dead')
-local most, inside = tonumber(ARGV[1]), tonumber(ARGV[2])
+--   ARGV: how many at most, most messages inside ('' for no limit), '-' when the newest is taken first, and optionally
+--         the id of the only one to move
+-- Returns how many were moved, or -1 if there is no room for the one with that id.
+local most, inside, only = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[4]
+if only and not call('ZSCORE', dead .. ':ready', only) then
+  return 0
+end
 if inside then
   most = math.min(most, inside - call('HLEN', messages))
 end
 if most <= 0 then
-  return 0
+  return only and -1 or 0
 end
-local first = call('ZPOPMIN', dead .. ':ready', most)
+local first = only and { only, call('ZREM', dead .. ':ready', only) } or call('ZPOPMIN', dead .. ':ready', most)
 for at = 1, #first, 2 do
   local id = first[at]
   local message = call('HGET', dead .. ':messages', id)
@@ -17,7 +21,8 @@ for at = 1, #first, 2 do
     local comes = nextNumber()
     local place = text(ARGV[3] == '-' and -comes or comes)
     call('HSET', messages, id, '||' .. string.match(message, '^%d*|[^|]*|(.*)$'))
-    call('HSET', states, id, '0|0|' .. place .. '|' .. key)
+    -- with a new fence, so that a consumer from before its death cannot settle it
+    call('HSET', states, id, text(comes) .. '|0|' .. place .. '|' .. key)
     enter(id, place, key)
     call('HDEL', dead .. ':messages', id)
     call('HDEL', dead .. ':states', id)

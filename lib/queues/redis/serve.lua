@@ -1,18 +1,21 @@
 -- Ends deliveries, and begins others.
 --   ARGV: sender, number of the step, most deliveries, most dead letters, how long these are kept ('' for no limit in all three),
 --         how many to take, their time in ms, the ear of this process ('' when it does not wait), in how many ms it asks again by
---         itself ('' when nobody waits there any more), the last number that it has seen; then of each delivery that ends: how, id,
---         fence, delay in ms or reason
+--         itself ('' when nobody waits there any more), the last number that it has seen, most bytes to take ('' for no
+--         limit); then of each delivery that ends: how, id, fence, and the cause, which for a nack follows `delay in ms,`
 -- Answers: a '1' for each ending that counted and a '0' for each that did not; in how many ms something is due, or ''; how many
--- are stuck; the time in ms; the last number; then of each message: id, fence, deliveries, key, what is in `messages`.
-local reply = { '', '', '0', text(nowMs), text(last) }
+-- are stuck; the time in ms; the last number; '1' if a limit cut the batch short; the new dead letters; then of each message:
+-- id, fence, deliveries, key, what is in `messages`.
+local reply = { '', '', '0', text(nowMs), text(last), '', '' }
+-- as in push.lua
+local PRIORITY = 4000000000000000
 
 local delayed, flying = queue .. ':delayed', queue .. ':flying'
 local most, wanted, visibilityMs = tonumber(ARGV[3]), tonumber(ARGV[6]), tonumber(ARGV[7])
 local before, count, given = '', 0, ''
 if answer then
-  reply[1], before = string.match(answer, '^(%d*) (.*)$')
-  reply[2] = '0'
+  reply[1], reply[7], before = string.match(answer, '^(%d*) (%S*) (.*)$')
+  reply[2], reply[6] = '0', wanted > 0 and '1' or ''
 end
 -- What was handed over and did not arrive is taken by this step, if its time is not over.
 local lostFence, lostId = string.match(handed or '', '^(%d+) %d+ (.*)$')
@@ -37,49 +40,44 @@ if answer then
   return reply
 end
 
--- What is delayed and due comes in; what nobody answered for in time comes back, or is a dead letter.
-for _, from in ipairs(wanted > 0 and { delayed, flying } or {}) do
-  for _, id in ipairs(call('ZRANGEBYSCORE', from, '-inf', reply[4], 'LIMIT', '0', '100')) do
-    call('ZREM', from, id)
-    local _, deliveries, place, key = readState(call('HGET', states, id) or '0|0|0|')
-    if from == delayed then
-      enter(id, place, key)
-    elseif most and tonumber(deliveries) >= most then
-      bury(id, deliveries, 'timeout', key)
-    else
-      call('ZADD', ready, place, id)
-    end
-  end
-end
-
 -- Without a state a message has gone; or nobody has told this server of the delivery, because it took over from another one.
 local ended, done = '', {}
-for at = 11, #ARGV, 4 do
+for at = 12, #ARGV, 4 do
   local how, id, fence, more = ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3]
   local state = call('HGET', states, id)
   local latest, deliveries, place, key = readState(state or '0|0||')
-  local counts = tonumber(latest) <= tonumber(fence) and (state or call('HEXISTS', messages, id) == 1)
+  local counts = not done[id] and tonumber(latest) <= tonumber(fence) and (state or call('HEXISTS', messages, id) == 1)
   ended = ended .. (counts and '1' or '0')
+  -- after a failover, the message may still be behind another one of its key here
+  local isBehind = counts and latest ~= fence and key ~= '' and not isDead() and call('HGET', queue .. ':heads', key) ~= id
   if counts and how == 'ack' then
-    done[#done + 1] = id
-    if key ~= '' then
+    done[#done + 1], done[id] = id, true
+    if isBehind then
+      call('ZREM', queue .. ':line:' .. key, id)
+    elseif key ~= '' then
       follow(key)
     end
-  elseif counts and state then
+  elseif counts and state and not isBehind then
     if call('ZREM', flying, id) == 0 then
       -- its time was over, and it had come back
       call('ZREM', ready, id)
+      call('ZREM', delayed, id)
+    end
+    local waitMs, cause = 0, more
+    if how == 'nack' then
+      waitMs, cause = string.match(more, '^([^,]*),(.*)$')
     end
     if how == 'return' then
-      deliveries = text(math.max(deliveries - 1, 0))
+      deliveries = (string.match(deliveries, '^(0)%d') or '') .. text(math.max(deliveries - 1, 0))
+    else
+      deliveries = text(deliveries)
     end
     if how ~= 'return' and not isDead() and (how == 'bury' or (most and tonumber(deliveries) >= most)) then
-      bury(id, deliveries, how == 'bury' and more or 'nack', key)
+      bury(id, deliveries, cause, key)
     else
       -- with a number of its own, so that nothing more comes of this delivery
       call('HSET', states, id, text(nextNumber()) .. '|' .. deliveries .. '|' .. place .. '|' .. key)
-      local waitMs = how == 'nack' and tonumber(more) or 0
-      if waitMs > 0 then
+      if tonumber(waitMs) > 0 then
         call('ZADD', delayed, text(nowMs + waitMs), id)
         remind(nowMs + waitMs, ears)
       else
@@ -93,33 +91,87 @@ if #done > 0 then
   call('HDEL', states, unpack(done))
   if call('ZREM', flying, unpack(done)) < #done then
     call('ZREM', ready, unpack(done))
+    call('ZREM', delayed, unpack(done))
   end
 end
 reply[1] = ended
 
+-- Enqueues due messages and takes back expired deliveries. This follows the settlements, so that a late ack still counts.
+-- `pendingUs` is the due time of the first delayed message that is left for the next operation.
+local pendingUs, hasBacklog
+if wanted > 0 then
+  local due = call('ZRANGEBYSCORE', delayed, '-inf', string.format('%.3f', nowUs / 1000), 'LIMIT', '0', '101')
+  pendingUs = due[101] and call('ZSCORE', delayed, table.remove(due)) * 1000
+  for _, id in ipairs(due) do
+    call('ZREM', delayed, id)
+    local _, _, place, key = readState(call('HGET', states, id) or '0|0|0|')
+    local head = key ~= '' and call('HGET', queue .. ':heads', key)
+    if head and head ~= id then
+      -- an undelivered message that was pushed after this one came due yields to it
+      local _, attempts, headPlace = readState(call('HGET', states, head) or '0|0|0|')
+      if attempts == '0' and place % PRIORITY < headPlace % PRIORITY and call('ZREM', ready, head) == 1 then
+        call('ZADD', queue .. ':line:' .. key, headPlace, head)
+        call('HSET', queue .. ':heads', key, id)
+      end
+    end
+    enter(id, place, key)
+  end
+  local overdue = call('ZRANGEBYSCORE', flying, '-inf', reply[4], 'LIMIT', '0', '100')
+  hasBacklog = pendingUs or overdue[100]
+  for _, id in ipairs(overdue) do
+    call('ZREM', flying, id)
+    local fence, deliveries, place, key = readState(call('HGET', states, id) or '0|0|0|')
+    local message = call('HGET', messages, id)
+    if not message or not isDead() and (most and tonumber(deliveries) >= most or string.find(message, '^%d*|%d')) then
+      bury(id, deliveries, 'timeout', key)
+    else
+      call('HSET', states, id, fence .. '|0' .. text(deliveries) .. '|' .. place .. '|' .. key)
+      call('ZADD', ready, place, id)
+    end
+  end
+  if isDead() then
+    expire(queue)
+  elseif isNewSecond then
+    local dead = string.gsub(queue, ':queue$', ':dead')
+    if call('EXISTS', dead .. ':ready') == 1 then
+      call('HSET', dead, 'keep', ARGV[5])
+      expire(dead)
+    end
+  end
+end
+
 -- What was too old makes room for others, as often as that takes, up to a limit.
 local isOpen = wanted > 0 and not isPaused
-local mayHaveMore, looked = isOpen, 0
-while mayHaveMore and count < wanted and looked < 200 do
+local mayHaveMore, looked, room, isCut = isOpen, 0, tonumber(ARGV[11]) or math.huge, false
+while mayHaveMore and count < wanted and looked < 200 and not isCut do
   local first = call('ZPOPMIN', ready, wanted - count)
-  looked = looked + #first / 2
   mayHaveMore = #first / 2 == wanted - count
   local newStates, dues = {}, {}
   for at = 1, #first, 2 do
     local id = first[at]
     local message, state = call('HGET', messages, id), call('HGET', states, id)
-    local deliveries, key = 0, ''
+    local deliveries, key, putBackFrom = '0', '', nil
+    looked = looked + 1
     if state then
       local _
       _, deliveries, _, key = readState(state)
     end
-    local ends = message and string.match(message, '^%d+')
-    if ends and tonumber(ends) <= nowMs then
-      bury(id, text(deliveries), 'expired', key)
+    local ends, death = string.match(message or '||', '^(%d*)|(%d?)')
+    local isNew = deliveries == '0'
+    if pendingUs and isNew and key ~= '' and first[at + 1] % PRIORITY >= pendingUs - 1 then
+      -- an earlier message of its key may be among those that are still to be enqueued
+      putBackFrom, isCut = at, true
+    elseif (death ~= '' or isNew and ends ~= '' and tonumber(ends) <= nowMs) and not isDead() then
+      bury(id, deliveries, 'expired', key)
       mayHaveMore = true
+      -- the next message of its key may precede the rest
+      putBackFrom = key ~= '' and at + 2
+    elseif message and count > 0 and #message > room then
+      putBackFrom, isCut = at, true
     elseif message then
       local fence, size = text(nextNumber()), #reply
-      deliveries = text(deliveries + 1)
+      room = room - #message
+      deliveries = isNew and '1' or (string.match(deliveries, '^0') or '') .. text(deliveries + 1)
       newStates[#newStates + 1] = id
       newStates[#newStates + 1] = fence .. '|' .. deliveries .. '|' .. first[at + 1] .. '|' .. key
       dues[#dues + 1] = text(nowMs + visibilityMs)
@@ -129,31 +181,45 @@ while mayHaveMore and count < wanted and looked < 200 do
       reply[size + 1], reply[size + 2], reply[size + 3] = id, fence, deliveries
       reply[size + 4], reply[size + 5] = key, message
     end
+    if putBackFrom then
+      local rest = {}
+      for nth = putBackFrom, #first, 2 do
+        rest[#rest + 1] = first[nth + 1]
+        rest[#rest + 1] = first[nth]
+      end
+      if #rest > 0 then
+        call('ZADD', ready, unpack(rest))
+      end
+      break
+    end
   end
   if #dues > 0 then
     call('HSET', states, unpack(newStates))
     call('ZADD', flying, unpack(dues))
   end
 end
-reply[3], reply[5] = text(stuck), text(last)
-remember(ended .. ' ' .. string.sub(given, 2))
+local hasMore = isOpen and count < wanted and (isCut or mayHaveMore or hasBacklog)
+reply[3], reply[5], reply[6], reply[7] = text(stuck), text(last), hasMore and '1' or '', buried
+remember(ended .. ' ' .. buried .. ' ' .. string.sub(given, 2))
 
 if ARGV[9] == '' then
   call('ZREM', ears, ARGV[8])
+elseif hasMore then
+  reply[2] = '0'
 elseif ARGV[8] ~= '' and count < wanted then
-  local nextMs = mayHaveMore and nowMs or nil
+  local nextMs
   for _, from in ipairs({ delayed, flying }) do
     local first = tonumber(call('ZRANGE', from, '0', '0', 'WITHSCORES')[2])
     nextMs = first and math.min(first, nextMs or first) or nextMs
   end
-  reply[2] = nextMs and text(math.max(nextMs - nowMs, 0)) or ''
+  reply[2] = nextMs and text(math.ceil(math.max(nextMs - nowUs / 1000, 0))) or ''
   local looksMs = nowMs + ARGV[9]
   call('ZADD', ears, text(math.min(nextMs or looksMs, looksMs)), ARGV[8])
   -- until it is absent for certain
   call('PEXPIRE', ears, text(2 * ARGV[9] + 1000))
 end
 if call('EXISTS', ears) == 1 then
-  if (isOpen and count == wanted or wanted == 0) and call('EXISTS', ready) == 1 then
+  if (hasMore or isOpen and count == wanted or wanted == 0) and call('EXISTS', ready) == 1 then
     wake(ears)
   end
   if count > 0 then

@@ -4,10 +4,12 @@
 -- letters, which are a queue as well.
 --   queue            hash    last: the last number given out (places and fences, in µs since 1970); paused; did:SENDER: number,
 --                            time in s and answer of the last step of that sender; did:SENDER+: fence, time in s and id of the
---                            last message that was handed to it while it waited
+--                            last message that was handed to it while it waited; keep, of dead letters: their retention in ms
 --   queue:messages   hash    id → until|death|data. A message is in the queue as long as it is in here; until: the end of its
---                            ttl in ms, or ''; death, of a dead letter: ms,deliveries,reason
---   queue:states     hash    id → fence|deliveries|place|key, of those that have a key, or were delivered or delayed
+--                            ttl in ms, or ''; death, of a dead letter: ms,deliveries,reason[,error]. In the source queue, death
+--                            marks a message that waits for room among the dead letters
+--   queue:states     hash    id → fence|deliveries|place|key, of those that have a key, or were delivered or delayed.
+--                            A leading zero in deliveries means that the previous attempt timed out
 --   queue:ready      zset    id → place, of those that can be taken: the lowest first
 --   queue:delayed    zset    id → when they come in, in ms
 --   queue:flying     zset    id → until when their consumer has them, in ms
@@ -99,8 +101,21 @@ local function follow(key)
     return
   end
   local heads = KEYS[1] .. ':heads'
-  local follower = redis.call('ZPOPMIN', KEYS[1] .. ':line:' .. key)
-  if follower[1] then
+  local line = KEYS[1] .. ':line:' .. key
+  -- Places sort by priority first, so the earliest message is the first of one of the priorities.
+  local PRIORITY = 4000000000000000
+  local follower
+  local found = redis.call('ZRANGE', line, '0', '0', 'WITHSCORES')
+  while found[1] do
+    local pushedUs = found[2] % PRIORITY
+    if not follower or pushedUs < follower[2] % PRIORITY then
+      follower = found
+    end
+    local from = string.format('%.0f', found[2] - pushedUs + PRIORITY)
+    found = redis.call('ZRANGEBYSCORE', line, from, '+inf', 'WITHSCORES', 'LIMIT', '0', '1')
+  end
+  if follower then
+    redis.call('ZREM', line, follower[1])
     redis.call('HSET', heads, key, follower[1])
     redis.call('ZADD', KEYS[1] .. ':ready', follower[2], follower[1])
   else

@@ -4,9 +4,12 @@ local number, did = ARGV[2], 'did:' .. ARGV[1]
 local facts = call('HMGET', queue, 'last', 'paused', did, did .. '+')
 local isPaused, handed = facts[2], facts[4]
 local answer
+-- true for the first operation of a sender in each second
+local isNewSecond = true
 last = tonumber(facts[1] or 0)
 if facts[3] then
-  local latest, before = string.match(facts[3], '^(%d+) %d+ (.*)$')
+  local latest, latestS, before = string.match(facts[3], '^(%d+) (%d+) (.*)$')
+  isNewSecond = latestS ~= time[1]
   if latest == number then
     answer = before
     -- a write, so that replicas are waited for once more

@@ -1,10 +1,10 @@
 import type { SqlLink } from '../../seam/server-link.js';
 import { listenFunction, tellFunction } from './ears.js';
 import { push } from './push.js';
-import { definitionOf, DIALECTS } from './routine.js';
+import { definitionOf, DIALECTS, type Routine } from './routine.js';
 import { QueueState, type QueueNames } from './state.js';
 import { step } from './step.js';
-import { MESSAGES, NOTES, QUEUES } from './tables.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
 
 /** Where the tables and routines are. */
 export type Place = Pick<SqlLink, 'kind' | 'nameOf'>;
@@ -18,12 +18,12 @@ export interface QueueRoutine {
   readonly trial: string;
 }
 
-const TABLES = [QUEUES, MESSAGES, NOTES] as const;
+const TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
 
-/** Format 1, by their names: a release that changes a routine brings the next number, and leaves the old one to others. */
+/** A release that changes a routine brings the next number, and leaves the old one to others. */
 const PARTS = {
-  push: 'queue_push_v1',
-  step: 'queue_step_v1',
+  push: 'queue_push_v2',
+  step: 'queue_step_v2',
   listen: 'queue_listen_v1',
   tell: 'queue_tell_v1',
 } as const;
@@ -33,27 +33,48 @@ export function queueNames({ nameOf }: Place): QueueNames {
     queues: nameOf(QUEUES.part),
     messages: nameOf(MESSAGES.part),
     notes: nameOf(NOTES.part),
+    outbox: nameOf(OUTBOX.part),
     listen: nameOf(PARTS.listen),
     tell: nameOf(PARTS.tell),
   };
 }
 
-/** What a process calls. */
-export function queueSteps(place: Place): Readonly<Record<'push' | 'step', QueueRoutine>> {
+/** A routine that processes call. */
+export interface QueueCall extends Omit<QueueRoutine, 'definition'> {
+  /** The number of parameters before the JSON document. */
+  readonly arity: number;
+}
+
+export type Verb = 'push' | 'step';
+
+/** The current routines. */
+export function queueSteps(place: Place): Readonly<Record<Verb, QueueRoutine & QueueCall>> {
   const sql = DIALECTS[place.kind];
   const state = new QueueState(sql, queueNames(place));
-  const made = (part: string, routine: ReturnType<typeof push>): QueueRoutine => {
-    const name = place.nameOf(part);
-    // for no queue it does nothing
-    const given = Object.values(routine.parameters).map((type) => (type === 'number' ? '0' : "''"));
-    const call = `${name}(${[...given, "'[]'"].join(', ')})`;
-    return {
-      name,
-      definition: definitionOf(sql, name, routine),
-      trial: `${sql.kind === 'postgres' ? 'SELECT' : 'CALL'} ${call}`,
-    };
-  };
+  const made = (part: string, routine: Routine): QueueRoutine & QueueCall => ({
+    ...callOf(place, part, routine),
+    definition: definitionOf(sql, place.nameOf(part), routine),
+  });
   return { push: made(PARTS.push, push(state)), step: made(PARTS.step, step(state)) };
+}
+
+/** The routines of a database that has not been migrated. They take the leading parameters of the current ones. */
+export function version1Steps(place: Place): Readonly<Record<Verb, QueueCall>> {
+  const state = new QueueState(DIALECTS[place.kind], queueNames(place));
+  return {
+    push: callOf(place, 'queue_push_v1', push(state), 7),
+    step: callOf(place, 'queue_step_v1', step(state), 15),
+  };
+}
+
+function callOf({ kind, nameOf }: Place, part: string, { parameters }: Routine, arity?: number): QueueCall {
+  const name = nameOf(part);
+  // with an empty queue name, a routine does nothing
+  const given = Object.values(parameters)
+    .slice(0, arity)
+    .map((type) => (type === 'number' ? '0' : "''"));
+  const trial = `${kind === 'postgres' ? 'SELECT' : 'CALL'} ${name}(${given.join(', ')}, '[]')`;
+  return { name, trial, arity: given.length };
 }
 
 /** Those that the steps need themselves come first. */

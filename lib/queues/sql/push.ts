@@ -1,3 +1,4 @@
+import { Outbox, OUTBOX_VARIABLES } from './outbox.js';
 import type { Routine } from './routine.js';
 import { INSIDE, NEVER, PARAMETERS, PRIORITY, READY, VARIABLES, type QueueState } from './state.js';
 import { LENGTHS } from './tables.js';
@@ -20,6 +21,7 @@ export function push(state: QueueState): Routine {
     },
     variables: {
       ...VARIABLES,
+      ...OUTBOX_VARIABLES,
       v_nth: 'number',
       v_batch: 'number',
       v_full: 'number',
@@ -51,6 +53,7 @@ export function push(state: QueueState): Routine {
     IF v_did >= p_number AND v_until > v_now THEN
     ${sql.answer("SELECT CASE WHEN v_did = p_number THEN v_answer ELSE 'late' END")}
     END IF;
+    ${new Outbox(state).admit()}
     SET v_answer = '';
     SET v_nth = 0;
     SET v_batch = -1;
@@ -78,23 +81,24 @@ export function push(state: QueueState): Routine {
         SELECT n.value INTO v_first FROM ${names.notes} AS n WHERE n.name = ${once} AND n.until > v_now;
         IF v_first IS NULL THEN
           DELETE FROM ${names.notes} WHERE name = ${once};
-          INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${once}, 0, a_id, v_now + a_once_until);
+          INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${once}, v_now, a_id, v_now + a_once_until);
         ELSE
           SET v_answer = CONCAT(v_answer, v_nth, ' ', v_first, ' ');
         END IF;
       END IF;
       IF v_full = 0 AND v_first IS NULL THEN
         SET v_last = GREATEST(v_last + 1, v_now);
-        SET v_place = a_priority * ${PRIORITY} + p_sign * GREATEST(v_last, v_now + a_delay);
+        SET v_place = a_priority * ${PRIORITY} + p_sign * (v_last + a_delay);
         SET v_line = a_line;
         SET v_heads = 0;
         IF a_delay > 0 THEN
           SET v_to = 'l';
-          SET v_spot = v_now + a_delay;
+          -- equal times would come due in the order of their ids
+          SET v_spot = v_now + a_delay + v_nth;
           SET v_soon = LEAST(v_soon, v_spot);
         ELSE
           SET v_spot = v_place;
-          ${state.enter()}
+          ${state.enter('a_id')}
         END IF;
         INSERT INTO ${names.messages} (id, queue, shelf, spot, place, until, fence, deliveries, heads, line, turn, death, data)
         VALUES (a_id, p_queue, v_to, v_spot, v_place, CASE WHEN a_until < 0 THEN ${NEVER} ELSE v_now + a_until END,

@@ -2,35 +2,53 @@ import { createHash } from 'node:crypto';
 import { provide, provideTable } from '../../backends/sql/feature-table.js';
 import { REFUSALS } from '../../backends/sql/sql-error.js';
 import { BackendError } from '../../seam/backend-error.js';
+import { LockConfigurationError } from '../../seam/errors.js';
 import type { SqlLink } from '../../seam/server-link.js';
-import type { QueueCounts } from '../queue-store.js';
-import { queueDefinitions, queueNames, queueRoutines, queueSteps } from './definitions.js';
-import { DIALECTS } from './routine.js';
-import type { QueueNames } from './state.js';
-import { MESSAGES, NOTES, QUEUES, SHELVES } from './tables.js';
+import {
+  queueDefinitions,
+  queueRoutines,
+  queueSteps,
+  version1Steps,
+  type QueueCall,
+  type Verb,
+} from './definitions.js';
+import { placeholders } from './routine.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
 
 export type Given = string | number;
 
-/** So many calls are between two looks for notes that are over. */
-const SWEPT_EVERY = 1_000;
-const SWEPT = 500;
-const PAGE = 500;
-/** So long nobody can mean them any more. */
-const OVER_US = 60_000_000;
+/** Refusals that say nothing about the schema. */
+const TRANSIENT = [REFUSALS.starting, REFUSALS.connections];
 
 /** The tables and routines of queues in one database. */
 export class QueueRoutines {
-  private readonly names: QueueNames;
   private readonly isPostgres: boolean;
   /** The beginning of each call, and by what name a connection of PostgreSQL prepares it. */
   private readonly texts = new Map<string, { readonly text: string; readonly name: string }>();
-  private readonly steps: ReturnType<typeof queueSteps>;
-  private calls = 0;
+  private steps: Readonly<Record<Verb, QueueCall>>;
+  /** Why the current schema is unavailable, if the version 1 routines are used instead. */
+  private obstacle: string | undefined;
 
   constructor(private readonly link: SqlLink) {
     this.isPostgres = link.kind === 'postgres';
-    this.names = queueNames(link);
     this.steps = queueSteps(link);
+  }
+
+  get isCurrent(): boolean {
+    return this.obstacle === undefined;
+  }
+
+  get warning(): string | undefined {
+    if (this.isCurrent) return undefined;
+    return `The queue schema is outdated, so queues work as in the previous release: without transactional pushes, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry. ${this.obstacle} Run this, grant access to the new objects and restart: ${this.script}`;
+  }
+
+  /** @throws LockConfigurationError if the database has only the version 1 routines */
+  requireCurrent(what: string): void {
+    if (this.isCurrent) return;
+    throw new LockConfigurationError(
+      `Could not ${what}: the queue schema is outdated. Run the statements in the startup warning and restart.`,
+    );
   }
 
   /**
@@ -42,11 +60,7 @@ export class QueueRoutines {
     const { link } = this;
     try {
       for (const table of [QUEUES, MESSAGES, NOTES]) await provideTable(link, table);
-      for (const { name, definition, trial } of queueRoutines(link)) {
-        const what = `the routine ${name}`;
-        const look = (): Promise<unknown> => link.ask({ what: `call ${what}`, text: trial, values: [] });
-        await provide(link, { what, definition, look });
-      }
+      await this.provideCurrent().catch((error: unknown) => this.useVersion1(error));
     } catch (error) {
       if (!(error instanceof BackendError) || error.isFinal) throw error;
       const cause = error.cause instanceof BackendError ? error.cause : error;
@@ -58,61 +72,58 @@ export class QueueRoutines {
       const advice = `If a table or routine is missing, run this: ${this.script}`;
       throw new BackendError(`${message} ${advice}`, 'denied', { cause });
     }
-    await this.sweep();
   }
 
   /** What a routine answers. */
   call(
-    verb: 'push' | 'step',
+    verb: Verb,
     what: string,
     given: readonly Given[],
     rows: readonly (readonly Given[])[],
   ): Promise<readonly string[]> {
-    if (++this.calls % SWEPT_EVERY === 0) void this.sweep();
+    const values = [...given.slice(0, this.steps[verb].arity), this.documentOf(rows)];
+    return this.link.ask({ what, ...this.callOf(verb), values });
+  }
+
+  /** Encodes rows as one parameter. */
+  documentOf(rows: readonly (readonly Given[])[]): string {
     const document = JSON.stringify(rows);
     // without quotes and backslashes, which not every session of MySQL reads alike
-    const last = this.isPostgres ? document : Buffer.from(document).toString('base64');
-    return this.link.ask({ what, ...this.callOf(verb, given.length), values: [...given, last] });
+    return this.isPostgres ? document : Buffer.from(document).toString('base64');
   }
 
-  async count(what: string, queue: string, dead: string): Promise<QueueCounts> {
-    const inside = [...Object.values(SHELVES), 'behind'];
-    const own = inside.map((count) => `q.${count}`);
-    const text = `SELECT CONCAT(q.name, ' ', q.paused, ' ', ${own.join(", ' ', ")}) FROM ${this.names.queues} AS q WHERE q.name IN (${this.places(2)})`;
-    const rows = await this.link.ask({ what, text, values: [queue, dead] });
-    const countsOf = (name: string): readonly number[] => {
-      const row = rows.map((found) => found.split(' ')).find(([found]) => found === name);
-      return row ? row.slice(1).map(Number) : [];
-    };
-    const [paused = 0, high = 0, usual = 0, low = 0, delayed = 0, inFlight = 0, behind = 0] = countsOf(queue);
-    const [, ...letters] = countsOf(dead);
-    return {
-      waiting: high + usual + low + behind,
-      delayed,
-      inFlight,
-      dead: letters.reduce((sum, count) => sum + count, 0),
-      paused: paused === 1,
-    };
-  }
-
-  /** Names that begin like this, in pages. */
-  async *namesOf(what: string, beginning: string): AsyncGenerator<readonly string[]> {
-    // the sign behind the last one of the beginning
-    const end = beginning.slice(0, -1) + String.fromCharCode(beginning.charCodeAt(beginning.length - 1) + 1);
-    const [after, before] = this.isPostgres ? ['$1', '$2'] : ['?', '?'];
-    const text = `SELECT name FROM ${this.names.queues} WHERE name > ${after} AND name < ${before} ORDER BY name LIMIT ${PAGE}`;
-    for (let last = beginning, size = PAGE; size === PAGE;) {
-      const names = await this.link.ask({ what, text, values: [last, end] });
-      yield names;
-      size = names.length;
-      last = names.at(-1) ?? last;
+  private async provideCurrent(): Promise<void> {
+    const { link } = this;
+    await provideTable(link, OUTBOX);
+    for (const routine of queueRoutines(link)) {
+      const { name, definition } = routine;
+      await provide(link, { what: `the routine ${name}`, definition, look: () => this.probe(routine) });
     }
   }
 
-  private callOf(verb: 'push' | 'step', count: number): { readonly text: string; readonly name: string } {
+  /** Lets an application start that may not change its schema. Rethrows `error` if version 1 is missing as well. */
+  private async useVersion1(error: unknown): Promise<void> {
+    if (!(error instanceof BackendError)) throw error;
+    const { message, said, certainty } = error.cause instanceof BackendError ? error.cause : error;
+    if (said === undefined || certainty === 'unknown' || TRANSIENT.some((text) => message.includes(text)))
+      throw error;
+    const steps = version1Steps(this.link);
+    for (const routine of Object.values(steps))
+      await this.probe(routine).catch((reason: unknown) => {
+        throw reason instanceof BackendError && reason.said === undefined ? reason : error;
+      });
+    this.steps = steps;
+    this.obstacle = `The database reported: ${said}.`;
+  }
+
+  private probe({ name, trial }: Omit<QueueCall, 'arity'>): Promise<unknown> {
+    return this.link.ask({ what: `call the routine ${name}`, text: trial, values: [] });
+  }
+
+  private callOf(verb: Verb): { readonly text: string; readonly name: string } {
     const known = this.texts.get(verb);
     if (known) return known;
-    const { name } = this.steps[verb];
+    const { name, arity: count } = this.steps[verb];
     const text = this.isPostgres
       ? `SELECT ${name}(${this.places(count + 1)})`
       : `CALL ${name}(${this.places(count)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`;
@@ -123,7 +134,7 @@ export class QueueRoutines {
   }
 
   private places(count: number): string {
-    return Array.from({ length: count }, (_, nth) => (this.isPostgres ? `$${nth + 1}` : '?')).join(', ');
+    return placeholders(this.link.kind, count).join(', ');
   }
 
   /** For the command line client, which on MySQL has to be told where a procedure ends. */
@@ -131,18 +142,5 @@ export class QueueRoutines {
     const definitions = queueDefinitions(this.link);
     if (this.isPostgres) return `${definitions.join(';\n')};`;
     return `\nDELIMITER //\n${definitions.map((definition) => `${definition} //`).join('\n')}\nDELIMITER ;\n`;
-  }
-
-  /** Never rejects: the next one will do. */
-  private async sweep(): Promise<void> {
-    const { link, names } = this;
-    const what = 'delete expired queue metadata';
-    const isOver = `until < ${DIALECTS[link.kind].now} - ${OVER_US}`;
-    // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
-    const text = `SELECT name FROM ${names.notes} WHERE ${isOver} ORDER BY until LIMIT ${SWEPT}`;
-    const found = await link.ask({ what, text, values: [] }).catch(() => []);
-    if (found.length === 0) return;
-    const deletion = `DELETE FROM ${names.notes} WHERE name IN (${this.places(found.length)}) AND ${isOver}`;
-    await link.ask({ what, text: deletion, values: found }).catch(() => undefined);
   }
 }

@@ -96,9 +96,8 @@ function forPostgres(body: string): string {
 
 function mysqlProcedure(name: string, { parameters, variables, given, body }: Routine): string {
   const fetched = Object.entries(given);
-  const columns = fetched.map(([one, type], nth) => `${one} ${columnType(type)} PATH '$[${nth}]'`);
   const cursor = `given CURSOR FOR SELECT ${fetched.map(([one]) => `t.${one}`).join(', ')}
-      FROM JSON_TABLE(p_doc, '$[*]' COLUMNS (n FOR ORDINALITY, ${columns.join(', ')})) AS t ORDER BY t.n`;
+      FROM ${jsonTable('p_doc', given)} AS t ORDER BY t.n`;
   const declared = [...listed('mysql', { ...variables, ...given }), cursor];
   return `CREATE PROCEDURE IF NOT EXISTS ${name}(${[...listed('mysql', parameters), 'p_doc JSON'].join(', ')}) SQL SECURITY INVOKER
 BEGIN
@@ -119,6 +118,18 @@ ${body}
   ${COMMIT};
   SET SESSION innodb_lock_wait_timeout = v_limit;
 END`;
+}
+
+/** MySQL: reads a JSON array of arrays as a table, with the row number in `n`. */
+export function jsonTable(document: string, fields: Typed): string {
+  const columns = Object.entries(fields).map(
+    ([one, type], nth) => `${one} ${columnType(type)} PATH '$[${nth}]'`,
+  );
+  return `JSON_TABLE(${document}, '$[*]' COLUMNS (n FOR ORDINALITY, ${columns.join(', ')}))`;
+}
+
+export function placeholders(kind: Kind, count: number): string[] {
+  return Array.from({ length: count }, (_, nth) => (kind === 'postgres' ? `$${nth + 1}` : '?'));
 }
 
 /** What JSON_TABLE makes is of the characters of the document. */

@@ -6,18 +6,34 @@ import { deadOf, isDead } from '../queue-name.js';
 import type {
   Arrival,
   Arrived,
-  Death,
+  DeadLetterQuery,
   Delivery,
   Keeping,
   QueueCounts,
   QueueEar,
   QueueRules,
   QueueStore,
+  QueueTransaction,
+  RetryOutcome,
   Served,
   Service,
   StepMark,
+  StoredDeadLetterPage,
 } from '../queue-store.js';
+import {
+  decodeDeadLettered,
+  decodeDeath,
+  decodePayload,
+  encodeCause,
+  encodePayload,
+  withinBytes,
+} from '../stored-format.js';
+import { queueNames } from './definitions.js';
+import { NoteSweeper } from './note-sweeper.js';
+import { outboxInsert } from './outbox.js';
+import { QueueReader } from './queue-reader.js';
 import { QueueRoutines, type Given } from './queue-routines.js';
+import { executorOf } from './user-transaction.js';
 
 const NO_STEP: StepMark = { sender: '', number: 0 };
 /** Where nobody tells those who wait: how often a queue is asked for at first, and after a while. */
@@ -25,11 +41,19 @@ const FIRST_POLL_MS = 10;
 const LONGEST_POLL_MS = 250;
 /** More than any number of messages, and longer than any time. */
 const NO_LIMIT = 1e15;
+/** Limits of one statement. */
+const MAX_ROWS = 200;
+const MAX_INSERT_BYTES = 500_000;
+/** Anything else is no message's id, and MySQL would refuse it as a parameter. */
+const MESSAGE_ID = /^[\w-]{1,64}$/;
 
 /** A step on a queue, as its routine takes it. */
 interface Job {
   readonly rules?: QueueRules;
   readonly take?: number;
+  readonly maxBytes?: number | undefined;
+  /** The id of a single dead letter. */
+  readonly only?: string;
   readonly visibilityMs?: number;
   readonly ear?: string;
   readonly lookMs?: number;
@@ -45,6 +69,9 @@ interface Done extends Served {
 export class SqlQueues implements QueueStore {
   private readonly letters: Letterbox;
   private readonly routines: QueueRoutines;
+  private readonly reader: QueueReader;
+  private readonly sweeper: NoteSweeper;
+  private readonly outboxInsert: string;
   /** By queue, where nobody tells: when it is asked for again. */
   private readonly pollsMs = new Map<string, number>();
 
@@ -54,6 +81,10 @@ export class SqlQueues implements QueueStore {
     private readonly ear: QueueEar,
   ) {
     this.routines = new QueueRoutines(link);
+    this.reader = new QueueReader(link, () => this.routines.isCurrent);
+    const names = queueNames(link);
+    this.sweeper = new NoteSweeper(link, names.notes);
+    this.outboxInsert = outboxInsert(link.kind, names);
     this.letters = link.listen({
       // behind the name is what tells one message from the next
       receive: (message) => ear.wake(message.slice(0, message.indexOf('#'))),
@@ -61,8 +92,31 @@ export class SqlQueues implements QueueStore {
     });
   }
 
-  open(): Promise<void> {
-    return this.routines.open();
+  get warning(): string | undefined {
+    return this.routines.warning;
+  }
+
+  async open(): Promise<void> {
+    await this.routines.open();
+    await this.sweeper.sweep();
+  }
+
+  async pushInTransaction(
+    transaction: QueueTransaction,
+    { name, newestFirst }: QueueRules,
+    arrivals: readonly Arrival[],
+  ): Promise<void> {
+    const execute = executorOf(transaction);
+    this.routines.requireCurrent(`push to the queue ${name} in a transaction`);
+    for (let at = 0; at < arrivals.length;) {
+      const part = withinBytes(arrivals.slice(at, at + MAX_ROWS), MAX_INSERT_BYTES, ({ data }) =>
+        Buffer.byteLength(data),
+      );
+      const rows = part.map((arrival) => [this.nameOf(name), newestFirst ? -1 : 1, ...fieldsOf(arrival)]);
+      await execute(this.outboxInsert, [this.routines.documentOf(rows)]);
+      at += part.length;
+    }
+    this.sweeper.record(countDeduplicated(arrivals));
   }
 
   async push(
@@ -71,49 +125,59 @@ export class SqlQueues implements QueueStore {
     batches: readonly (readonly Arrival[])[],
   ): Promise<readonly (readonly Arrived[] | 'full')[]> {
     const rows = batches.flatMap((batch, nth) => {
-      const marked = batch.filter(({ dedupe }) => dedupe).length;
+      const marked = countDeduplicated(batch);
       return batch.map((arrival) => [nth, batch.length, marked, ...fieldsOf(arrival)]);
     });
     const given = [...this.startOf(name, mark), limit(maxLength), newestFirst ? -1 : 1, rows.length];
     const [answer = ''] = await this.routines.call('push', `push to the queue ${name}`, given, rows);
     refuseLate(answer);
+    this.sweeper.record(countDeduplicated(batches.flat()));
     this.tellOwn(name);
     return arrivedBy(answer, batches);
   }
 
   async serve(mark: StepMark, rules: QueueRules, service: Service): Promise<Served> {
-    const { take, visibilityMs, waits, lookMs } = service;
+    const { take, maxBytes, visibilityMs, waits, lookMs } = service;
     const { name } = rules;
     const { channel } = this.letters;
     const ear = waits && channel !== '' ? `${channel}|${this.letters.mark}${name}` : '';
-    const endings = service.endings.map(({ how, id, fence, delayMs, reason }) => [
-      how,
-      id,
-      Number(fence),
-      micros(delayMs),
-      encodeURIComponent(reason),
+    const endings = service.endings.map((ending) => [
+      ending.how,
+      ending.id,
+      Number(ending.fence),
+      micros(ending.delayMs),
+      encodeCause(ending),
     ]);
     const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
     const served = await this.step(
       'serve',
       what,
       name,
-      { rules, take, visibilityMs, ear, lookMs, endings },
+      { rules, take, maxBytes, visibilityMs, ear, lookMs, endings },
       mark,
     );
     return channel === '' && waits ? { ...served, nextMs: this.pollAfter(name, served, take) } : served;
   }
 
   async keep(deliveries: readonly Keeping[]): Promise<readonly RenewOutcome[]> {
-    const outcomes: RenewOutcome[] = [];
-    for (const { queue, id, fence, visibilityMs } of deliveries) {
-      const endings = [['keep', id, Number(fence), micros(visibilityMs), '']];
-      const { ended } = await this.step('keep', `renew a visibility timeout in the queue ${queue}`, queue, {
-        endings,
-      });
-      outcomes.push(ended[0] ? 'renewed' : 'gone');
+    const renewed = new Set<Keeping>();
+    for (const queue of new Set(deliveries.map((delivery) => delivery.queue))) {
+      const what = `renew a visibility timeout in the queue ${queue}`;
+      const own = deliveries.filter((delivery) => delivery.queue === queue);
+      for (let at = 0; at < own.length; at += MAX_ROWS) {
+        const part = own.slice(at, at + MAX_ROWS);
+        const endings = part.map(({ id, fence, visibilityMs }) => [
+          'keep',
+          id,
+          Number(fence),
+          micros(visibilityMs),
+          '',
+        ]);
+        const { ended } = await this.step('keep', what, queue, { endings });
+        for (const [nth, delivery] of part.entries()) if (ended[nth]) renewed.add(delivery);
+      }
     }
-    return outcomes;
+    return deliveries.map((delivery) => (renewed.has(delivery) ? 'renewed' : 'gone'));
   }
 
   serverOf(queue: string): unknown {
@@ -126,21 +190,54 @@ export class SqlQueues implements QueueStore {
     if (!paused) this.tellOwn(queue);
   }
 
-  count(queue: string): Promise<QueueCounts> {
-    return this.routines.count(`inspect the queue ${queue}`, this.nameOf(queue), this.nameOf(deadOf(queue)));
+  async count(queue: string): Promise<QueueCounts> {
+    const what = `inspect the queue ${queue}`;
+    const names = [this.nameOf(queue), this.nameOf(deadOf(queue))] as const;
+    const { counts, hasExpired } = await this.reader.count(what, ...names);
+    if (!hasExpired || !this.routines.isCurrent) return counts;
+    await this.step('expire', what, deadOf(queue), {});
+    return (await this.reader.count(what, ...names)).counts;
   }
 
   async *names(): AsyncGenerator<readonly string[]> {
     const ours = this.nameOf('');
-    for await (const page of this.routines.namesOf('list the queues', ours))
+    for await (const page of this.reader.namesOf('list the queues', ours))
       yield page.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
   }
 
   async redrive(rules: QueueRules, most: number): Promise<number> {
     const { name } = rules;
-    const { count } = await this.step('redrive', `redrive the queue ${name}`, name, { rules, take: most });
+    const what = `redrive the queue ${name}`;
+    await this.reclaim(what, name);
+    const { count } = await this.step('redrive', what, name, { rules, take: most });
     this.tellOwn(name);
     return count;
+  }
+
+  async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
+    const what = `list the dead letters of the queue ${queue}`;
+    await this.reclaim(what, queue);
+    return this.reader.listDead(what, this.nameOf(deadOf(queue)), query);
+  }
+
+  async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
+    const { name } = rules;
+    const what = `retry a dead letter of the queue ${name}`;
+    this.routines.requireCurrent(what);
+    await this.reclaim(what, name);
+    if (!MESSAGE_ID.test(id)) return 'missing';
+    const { count } = await this.step('redrive', what, name, { rules, take: 1, only: id });
+    if (count <= 0) return count === 0 ? 'missing' : 'full';
+    this.tellOwn(name);
+    return 'retried';
+  }
+
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    const what = `delete a dead letter of the queue ${queue}`;
+    this.routines.requireCurrent(what);
+    await this.reclaim(what, queue);
+    if (!MESSAGE_ID.test(id)) return false;
+    return (await this.step('purge', what, deadOf(queue), { take: 1, only: id })).count > 0;
   }
 
   async purge(queue: string, most: number): Promise<number> {
@@ -149,13 +246,19 @@ export class SqlQueues implements QueueStore {
 
   close(): void {
     this.letters.close();
+    this.sweeper.close();
+  }
+
+  /** A dead-letter queue often has no consumer that would take back abandoned letters and delete expired ones. */
+  private async reclaim(what: string, queue: string): Promise<void> {
+    if (this.routines.isCurrent) await this.step('reclaim', what, deadOf(queue), {});
   }
 
   private async step(
     job: string,
     what: string,
     queue: string,
-    { rules, take = 0, visibilityMs = 0, ear = '', lookMs = 0, endings = [] }: Job,
+    { rules, take = 0, maxBytes, only = '', visibilityMs = 0, ear = '', lookMs = 0, endings = [] }: Job,
     mark = NO_STEP,
   ): Promise<Done> {
     const given = [
@@ -171,9 +274,12 @@ export class SqlQueues implements QueueStore {
       ear,
       micros(lookMs),
       endings.length,
+      limit(maxBytes),
+      only,
     ];
     const rows = await this.routines.call('step', what, given, endings);
     refuseLate(rows[0]);
+    this.sweeper.record(0);
     return doneBy(rows);
   }
 
@@ -208,11 +314,25 @@ function micros(ms: number): number {
   return limit(Math.ceil(ms * 1_000));
 }
 
-/** Behind the number and the size of its batch, and how many of that have a `dedupe.id`. */
-function fieldsOf({ id, data, key, priority, delayMs, ttlMs, dedupe }: Arrival): readonly Given[] {
+function countDeduplicated(arrivals: readonly Arrival[]): number {
+  return arrivals.filter(({ dedupe }) => dedupe).length;
+}
+
+/** The trailing fields of a row for the push routine or the outbox. */
+function fieldsOf(arrival: Arrival): readonly Given[] {
+  const { id, key, priority, delayMs, ttlMs, dedupe } = arrival;
   const ends = ttlMs === Infinity ? -1 : micros(ttlMs);
   const once = dedupe ? [hashOf('o', dedupe.id), micros(dedupe.ttlMs)] : ['', 0];
-  return [id, key && hashOf('k', key), key, priority, micros(delayMs), ends, ...once, ascii(data)];
+  return [
+    id,
+    key && hashOf('k', key),
+    key,
+    priority,
+    micros(delayMs),
+    ends,
+    ...once,
+    ascii(encodePayload(arrival)),
+  ];
 }
 
 /** Of the same length for all texts. */
@@ -254,14 +374,18 @@ function arrivedBy(
 }
 
 function doneBy(rows: readonly string[]): Done {
-  const [dueUs = 0, stuck = 0, nowUs = 0, count = 0] = (rows[0] ?? '').slice(1).split(' ').map(Number);
-  const ended = (rows[0] ?? '').split(' ').at(-1) ?? '';
+  const head = (rows[0] ?? '').slice(1).split(' ');
+  const [dueUs = 0, stuck = 0, nowUs = 0, count = 0] = head.map(Number);
+  // the version 1 routine stops after `ended`
+  const [ended = '', buried = '', more] = head.slice(4);
   const taken = rows.slice(1).map((row) => deliveryOf(row, nowUs));
   return {
     ended: Array.from(ended, (sign) => sign === '1'),
     taken: taken.sort((a, b) => Number(a.fence) - Number(b.fence)),
     nextMs: dueUs > Number.MAX_SAFE_INTEGER ? Infinity : Math.max(0, (dueUs - nowUs) / 1_000),
     stuck,
+    more: more === '1',
+    deadLettered: decodeDeadLettered(buried),
     count,
   };
 }
@@ -269,12 +393,13 @@ function doneBy(rows: readonly string[]): Done {
 function deliveryOf(row: string, nowUs: number): Delivery {
   const [id = '', fence = '', deliveries = '', key = '', death = ''] = row.split(' ', 5);
   const data = row.slice([id, fence, deliveries, key, death].join(' ').length + 1);
-  return { id, fence, key, data, deliveries: Number(deliveries), ...deathOf(death, nowUs) };
-}
-
-function deathOf(text: string, nowUs: number): { readonly death?: Death } {
-  if (text === '') return {};
-  const [atUs = '', deliveries = '', reason = ''] = text.split(',');
-  const agoMs = Math.max(0, nowUs - Number(atUs)) / 1_000;
-  return { death: { reason: decodeURIComponent(reason), deliveries: Number(deliveries), agoMs } };
+  return {
+    id,
+    fence,
+    key,
+    deliveries: Number(deliveries),
+    ...decodePayload(data),
+    ...(deliveries.startsWith('0') && { afterTimeout: true }),
+    ...decodeDeath(death, nowUs, 1_000),
+  };
 }

@@ -6,6 +6,7 @@ export interface QueueNames {
   readonly queues: string;
   readonly messages: string;
   readonly notes: string;
+  readonly outbox: string;
   /** On PostgreSQL alone. */
   readonly listen: string;
   readonly tell: string;
@@ -14,6 +15,8 @@ export interface QueueNames {
 /** Before and behind all times and places. */
 export const FIRST = '-9000000000000000000';
 export const NEVER = '9000000000000000000';
+/** In `until` of a message: the previous attempt timed out. Version 1 routines read it as no expiry. */
+export const TIMED_OUT = '9000000000000000001';
 /** Priorities are further apart than all times. */
 export const PRIORITY = '1000000000000000000';
 
@@ -57,6 +60,11 @@ export const VARIABLES: Readonly<Record<string, Type>> = {
   v_heads: 'number',
   v_line: LENGTHS.line,
   v_front: 'number',
+  // another message of its key
+  k_id: LENGTHS.id,
+  k_place: 'number',
+  k_shelf: LENGTHS.line,
+  k_from: 'number',
   // when something is due that this step has put there
   v_soon: 'number',
 };
@@ -137,18 +145,39 @@ export class QueueState {
     return `CASE WHEN ${place} < -${half} THEN '1' WHEN ${place} < ${half} THEN '2' ELSE '3' END`;
   }
 
-  /** Lets a message be taken, or puts it behind the first one of its key: by `v_line`, `v_place` and `v_heads` into `v_to`. */
-  enter(): string {
+  /** The time at which a message of a FIFO queue was enqueued: its place without the priority. */
+  timeOf(place: string): string {
+    return `MOD(${place} + 2 * ${PRIORITY}, ${PRIORITY})`;
+  }
+
+  /**
+   * Lets a message be taken, or puts it behind the first one of its key: by `v_line`, `v_place` and `v_heads` into `v_to`.
+   * A `backdated` message, one that was delayed or in the outbox, goes ahead of a later one that has not been delivered.
+   */
+  enter(id: string, { backdated = false } = {}): string {
     const { sql, names } = this;
     const line = "CONCAT(p_queue, ' ', v_line)";
+    const findLater = `SELECT CASE WHEN m.queue = p_queue AND m.heads = 1 AND m.deliveries = 0 AND ${this.timeOf('m.place')} > ${this.timeOf('v_place')}
+                 THEN m.shelf END, m.place INTO k_shelf, k_place FROM ${names.messages} AS m WHERE m.id = k_id;`;
+    const displace = `SET k_shelf = NULL;
+          ${findLater}
+          IF k_shelf IN ('1', '2', '3') THEN
+            UPDATE ${names.messages} SET shelf = v_line, heads = 0 WHERE id = k_id;
+            UPDATE ${names.notes} SET mark = LEAST(v_front, k_place), value = ${id} ${sql.same(names.notes, line)};
+            ${this.leave('k_shelf')}
+            SET v_behind = v_behind + 1;
+            SET v_heads = 1;
+          END IF;`;
     return `SET v_to = ${this.shelfOf('v_place')};
       IF v_line <> '' AND p_dead <> '' AND v_heads = 0 THEN
         SET v_front = NULL;
-        SELECT n.mark INTO v_front FROM ${names.notes} AS n ${sql.one('n', line)};
+        SELECT n.mark, n.value INTO v_front, k_id FROM ${names.notes} AS n ${sql.one('n', line)};
         IF v_front IS NULL THEN
-          INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${line}, ${NEVER}, '', ${NEVER});
+          INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${line}, ${NEVER}, ${id}, ${NEVER});
           SET v_heads = 1;
-        ELSE
+        ${backdated ? `ELSE ${displace}` : ''}
+        END IF;
+        IF v_heads = 0 THEN
           SET v_to = v_line;
           IF v_place < v_front THEN
             UPDATE ${names.notes} SET mark = v_place ${sql.same(names.notes, line)};
@@ -184,14 +213,26 @@ export class QueueState {
     return `SET v_front = NULL;
           SELECT n.mark INTO v_front FROM ${names.notes} AS n ${sql.one('n', line)};
           SET v_next = NULL;
-          SELECT m.id, m.place INTO v_next, v_place FROM ${names.messages} AS m${sql.by('shelves')}
-           WHERE m.queue = p_queue AND m.shelf = v_line AND m.spot >= COALESCE(v_front, ${FIRST}) ORDER BY m.spot LIMIT 1;
+          SET k_from = COALESCE(v_front, ${FIRST});
+          -- places sort by priority first, so the earliest message is the first of one of the priorities
+          WHILE k_from IS NOT NULL DO
+            SET k_id = NULL;
+            SET k_place = NULL;
+            SELECT m.id, m.spot INTO k_id, k_place FROM ${names.messages} AS m${sql.by('shelves')}
+             WHERE m.queue = p_queue AND m.shelf = v_line AND m.spot >= k_from ORDER BY m.spot LIMIT 1;
+            IF v_next IS NULL THEN SET v_front = k_place; END IF;
+            IF v_next IS NULL OR ${this.timeOf('k_place')} < ${this.timeOf('v_place')} THEN
+              SET v_next = k_id;
+              SET v_place = k_place;
+            END IF;
+            SET k_from = k_place - ${this.timeOf('k_place')} + ${PRIORITY};
+          END WHILE;
           IF v_next IS NULL THEN
             DELETE FROM ${names.notes} ${sql.same(names.notes, line)};
           ELSE
             SET v_to = ${this.shelfOf('v_place')};
             UPDATE ${names.messages} SET shelf = v_to, spot = v_place, heads = 1 WHERE id = v_next;
-            UPDATE ${names.notes} SET mark = v_place ${sql.same(names.notes, line)};
+            UPDATE ${names.notes} SET mark = v_front, value = v_next ${sql.same(names.notes, line)};
             SET v_behind = v_behind - 1;
             ${this.arrive('v_to', 'v_place')}
           END IF;`;
@@ -219,7 +260,7 @@ export class QueueState {
     if (sql.kind !== 'postgres') return '';
     return `IF p_ear <> '' AND v_wanted > 0 THEN
       SET v_ears = ${names.listen}(v_ears, p_ear, GREATEST(v_now, LEAST(v_due, v_now + p_look)), v_now);
-    ELSEIF ${READY} > 0 AND v_paused = 0 AND p_job IN ('serve', 'redrive', 'resume') THEN
+    ELSEIF ${READY} > 0 AND v_paused = 0 AND p_job IN ('serve', 'redrive', 'resume', 'purge') THEN
       SET v_ears = ${names.tell}(v_ears, 0, v_now);
     END IF;`;
   }

@@ -78,11 +78,12 @@ export const QUEUES = table(
  * - `shelf`: a letter of {@link SHELVES}, or `line` for one that is behind others of its key; `spot`: its place there, or when
  *   it is due
  * - `place`: among those that can be taken, the lowest first
- * - `until`: the end of its ttl
+ * - `until`: the end of its ttl, or `TIMED_OUT` if the previous attempt ended by visibility timeout
  * - `fence`, `deliveries`: of its last delivery
  * - `heads`: 1 when it is the one of its key whose turn it is
  * - `line`: `k` and a hash of its key, or ''; `turn`: the key itself
- * - `death`: of a dead letter: when, after how many deliveries, and why
+ * - `death`: of a dead letter: when, after how many deliveries, and why. In the source queue, it marks a message that waits
+ *   for room among the dead letters
  */
 export const MESSAGES = table(
   'queue_message_v1',
@@ -106,11 +107,38 @@ export const MESSAGES = table(
  * What is known of a queue for a time; behind `until` a row may be deleted. `name` is the queue, a blank, and
  *
  * - `s` and a sender: `mark` is the number of its last step, `value` what came of it
- * - `o` and a hash of a `dedupe.id`: `value` is the id of the message that was pushed with it
- * - `k` and a hash of a key of which there are messages: none of those that wait behind the first is before `mark`
+ * - `o` and a hash of a `dedupe.id`: `value` is the id of the message that was pushed with it, `mark` the time or 0
+ * - `k` and a hash of a key of which there are messages: none of those that wait behind the first is before `mark`;
+ *   `value` is the id of the first, unless a version 1 routine chose it
+ * - `r`, for a dead-letter queue: `mark` is the retention
+ * - `t`, on PostgreSQL: the queue had a transactional push recently
  */
 export const NOTES = table(
   'queue_note_v1',
   [text('name', LENGTHS.note), number('mark'), text('value', 'long'), number('until')],
   { postgres: ['PRIMARY KEY (name)', 'UNIQUE (until, name)'], mysql: ['PRIMARY KEY (name)', 'KEY (until)'] },
+);
+
+/**
+ * Messages pushed in a user's transaction. After the commit, the next operation on their queue moves them to {@link MESSAGES}.
+ *
+ * - `pushed`: the time of the insert, from which `delay`, `ttl` (-1 for none) and `once_ttl` count
+ * - `direction`: -1 in a LIFO queue, otherwise 1
+ * - `once`: `o` and a hash of the `dedupe.id`, or ''
+ */
+export const OUTBOX = table(
+  'queue_outbox_v1',
+  [
+    text('id', LENGTHS.id),
+    text('queue', LENGTHS.queue),
+    ...['pushed', 'direction', 'priority', 'delay', 'ttl', 'once_ttl'].map(number),
+    text('once', LENGTHS.line),
+    text('line', LENGTHS.line),
+    text('turn', LENGTHS.turn),
+    text('data', 'long'),
+  ],
+  {
+    postgres: ['PRIMARY KEY (id)', 'UNIQUE (queue, pushed, id)'],
+    mysql: ['PRIMARY KEY (id)', 'KEY arrivals (queue, pushed)'],
+  },
 );
