@@ -30,7 +30,7 @@ const SHORT_MS = 300;
 const LONG_MS = 60_000;
 
 /** A process: its store, its steps, and what it was told. */
-class Peer {
+export class Peer {
   private static made = 0;
   readonly woken: string[] = [];
   readonly handed: Delivery[] = [];

@@ -38,7 +38,7 @@ const STUCK_MS = 10_000;
 /** One queue in memory, and its rules as Redis has them in scripts. */
 export class MemoryQueue {
   private readonly messages = new Map<string, Kept>();
-  private readonly ready = new Shelf();
+  private readonly ready = new Shelf(({ place, sequence }) => Math.sign(offsetOf(place)) * sequence);
   private readonly delayed = new Shelf();
   private readonly flying = new Shelf();
   /** By key: the message whose turn it is, and those behind it. */
@@ -411,7 +411,11 @@ export class MemoryQueue {
   }
 }
 
-/** When a message with that place was pushed: the time is before or after the middle of its priority. */
+/** The distance of a place from the middle of its priority: the push time in µs, negated in a LIFO queue. */
+function offsetOf(place: number): number {
+  return place - PRIORITY * Math.round(place / PRIORITY);
+}
+
 function pushedMs(place: number): number {
-  return Math.abs(place - PRIORITY * Math.round(place / PRIORITY)) / 1_000;
+  return Math.abs(offsetOf(place)) / 1_000;
 }

@@ -26,11 +26,14 @@ export class Shelf {
   size = 0;
   private readonly heap = new Heap<{ readonly kept: Kept; readonly entry: number; readonly rank: number }>();
 
+  /** @param tieBreaker orders messages of equal rank */
+  constructor(private readonly tieBreaker = ({ sequence }: Kept): number => sequence) {}
+
   put(kept: Kept, rank: number): void {
     this.take(kept);
     kept.shelf = this;
     this.size++;
-    this.heap.add({ kept, entry: ++kept.entry, rank }, rank, kept.sequence);
+    this.heap.add({ kept, entry: ++kept.entry, rank }, rank, this.tieBreaker(kept));
   }
 
   /** Takes a message off whatever shelf it is on. */

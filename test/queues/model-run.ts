@@ -1,0 +1,237 @@
+import { expect } from '@jest/globals';
+import type { Arrival, Delivery, Ending, StepMark, StoredDeadLetter } from '../../lib/queues/queue-store.js';
+import {
+  LONG_MS,
+  TICK_MS,
+  type Command,
+  type MessageSpec,
+  type PushCommand,
+  type Scenario,
+  type ServeCommand,
+  type Target,
+} from './model-commands.js';
+import { ReferenceQueue, type ModelMessage } from './reference-queue.js';
+import type { VirtualTimeStore } from './virtual-time.js';
+
+interface Side {
+  readonly model: ReferenceQueue;
+  /** The latest first. */
+  readonly delivered: Delivery[];
+  readonly unsettled: Delivery[];
+}
+
+let runs = 0;
+
+/** Runs one scenario on a store and on the reference model, and compares every result. */
+export class ModelRun {
+  private readonly name = `model${++runs}`;
+  private readonly sides: Readonly<Record<Target, Side>>;
+  private operations = 0;
+  private pushed = 0;
+
+  constructor(
+    private readonly fixture: VirtualTimeStore,
+    private readonly scenario: Scenario,
+  ) {
+    const now = (): number => fixture.nowMs;
+    // The retention in the rules of a dead-letter queue must have no effect.
+    const dead = new ReferenceQueue(
+      { ...scenario.rules, name: `${this.name}:dead`, maxDeliveries: Infinity, keepDeadMs: 1 },
+      now,
+    );
+    const source = new ReferenceQueue({ ...scenario.rules, name: this.name }, now, dead);
+    this.sides = {
+      source: { model: source, delivered: [], unsettled: [] },
+      dead: { model: dead, delivered: [], unsettled: [] },
+    };
+  }
+
+  async run(): Promise<void> {
+    for (const command of this.scenario.commands) await this.execute(command);
+    await this.drain();
+  }
+
+  /** Consumes both queues to the end, which shows that every remaining message is reachable exactly once. */
+  private async drain(): Promise<void> {
+    await this.execute({ op: 'pause', paused: false });
+    const ack = { how: 'ack', pick: 0, stale: false, delayMs: 0, reason: '' } as const;
+    const take = {
+      op: 'serve',
+      take: 20,
+      visibilityMs: LONG_MS,
+      maxBytes: Infinity,
+      waits: false,
+      resend: false,
+    } as const;
+    for (;;) {
+      await this.execute({ op: 'inspect', on: 'source' });
+      const { waiting, delayed, inFlight, dead } = this.sides.source.model.count();
+      if (waiting + delayed + inFlight + dead === 0) return;
+      this.fixture.nowMs += 10 * TICK_MS;
+      for (const on of ['source', 'dead'] as const) {
+        const { unsettled } = this.sides[on];
+        do await this.execute({ ...take, on, settle: unsettled.map(() => ack) });
+        while (unsettled.length > 0);
+      }
+      // a renewal may have extended a message that nobody settles
+      if (inFlight > 0) this.fixture.nowMs += 2_000 * TICK_MS;
+    }
+  }
+
+  private async execute(command: Command): Promise<void> {
+    const { store } = this.fixture;
+    const { model, delivered } = this.sides['on' in command ? command.on : 'source'];
+    const queue = model.rules.name;
+    this.fixture.nowMs += TICK_MS;
+    switch (command.op) {
+      case 'push':
+        return this.push(command);
+      case 'serve':
+        return this.serve(command);
+      case 'advance':
+        return this.fixture.advance(command.ticks * TICK_MS);
+      case 'pause':
+        model.paused = command.paused;
+        return store.pause(queue, command.paused);
+      case 'inspect':
+        return expect(await store.count(queue)).toMatchObject({ ...model.count() });
+      case 'purge':
+        return expect(await store.purge(queue, 1_000)).toBe(model.purge());
+      case 'renew': {
+        const { pick, visibilityMs } = command;
+        const renewals = delivered
+          .slice(pick, pick + 2)
+          .map(({ id, fence }) => ({ queue, id, fence, visibilityMs }));
+        if (renewals.length === 0) return;
+        return expect(await store.keep(renewals)).toEqual(
+          renewals.map(({ fence }) => model.renew(fence, visibilityMs)),
+        );
+      }
+      case 'list':
+        return this.list(command.n + 1);
+      case 'redrive':
+      case 'retry':
+      case 'delete':
+        return this.manageDeadLetters(command.op, command.n);
+    }
+  }
+
+  private async push({ batches: specs, mode }: PushCommand): Promise<void> {
+    const { store, transaction } = this.fixture;
+    const { model } = this.sides.source;
+    const batches = specs.map((batch) => batch.map((spec) => this.arrivalOf(spec)));
+    const mark = this.mark();
+    if (mode === 'transaction' && transaction && store.pushInTransaction) {
+      model.push(batches.flat(), Infinity);
+      await store.pushInTransaction(transaction, model.rules, batches.flat());
+      this.fixture.nowMs += TICK_MS;
+      // duplicates are counted until the next operation drops them
+      if (batches.flat().some(({ dedupe }) => dedupe)) await store.push(mark, model.rules, []);
+      return;
+    }
+    const expected = batches.map((batch) => model.push(batch));
+    expect(await store.push(mark, model.rules, batches)).toEqual(expected);
+    if (mode === 'resend') expect(await store.push(mark, model.rules, batches)).toEqual(expected);
+  }
+
+  private async serve({
+    on,
+    settle,
+    take,
+    visibilityMs,
+    maxBytes,
+    waits,
+    resend,
+  }: ServeCommand): Promise<void> {
+    const { model, delivered, unsettled } = this.sides[on];
+    const endings = settle.flatMap(({ pick, stale, ...ending }): Ending[] => {
+      const delivery = stale ? delivered[pick] : unsettled.splice(pick % unsettled.length, 1)[0];
+      return delivery ? [{ ...ending, id: delivery.id, fence: delivery.fence }] : [];
+    });
+    const service = {
+      endings,
+      take,
+      visibilityMs,
+      maxBytes,
+      waits,
+      lookMs: 5_000,
+      byHand: false,
+      seen: '0',
+      leaves: false,
+    };
+    const mark = this.mark();
+    const served = await this.fixture.store.serve(mark, model.rules, service);
+    const ended = endings.map((ending) => model.settle(ending));
+    const { taken, more } = model.take(take, visibilityMs, maxBytes);
+    const deadLettered = model.deadLettered.splice(0);
+    expect(served.taken.map(({ id }) => id)).toEqual(taken.map(({ arrival }) => arrival.id));
+    expect(served).toMatchObject({ ended, more, deadLettered });
+    for (const [nth, message] of taken.entries()) {
+      const delivery = served.taken[nth]!;
+      const { fence, deliveries, afterTimeout = false, ...content } = delivery;
+      expect([content, deliveries, afterTimeout]).toEqual([
+        this.contentOf(message),
+        message.deliveries,
+        message.afterTimeout,
+      ]);
+      expect(Number(fence)).toBeGreaterThan(Number(delivered[0]?.fence ?? 0));
+      message.fence = fence;
+      delivered.unshift(delivery);
+      unsettled.unshift(delivery);
+    }
+    if (resend)
+      expect(await this.fixture.store.serve(mark, model.rules, service)).toMatchObject({
+        ended,
+        deadLettered,
+        taken: served.taken,
+      });
+  }
+
+  private async list(limit: number): Promise<void> {
+    const listed: StoredDeadLetter[] = [];
+    let after: string | undefined;
+    do {
+      const { letters, next } = await this.fixture.store.listDead(this.name, {
+        limit,
+        maxBytes: 1_500,
+        ...(after && { after }),
+      });
+      expect(letters.length).toBeLessThanOrEqual(limit);
+      expect(letters.map(({ data }) => data).join('').length).toBeLessThanOrEqual(1_500);
+      listed.push(...letters);
+      after = next;
+    } while (after && listed.length <= this.pushed);
+    expect(listed).toEqual(this.sides.dead.model.list().map((letter) => this.contentOf(letter)));
+  }
+
+  private async manageDeadLetters(op: 'redrive' | 'retry' | 'delete', n: number): Promise<void> {
+    const { store } = this.fixture;
+    const { source, dead } = this.sides;
+    const letters = dead.model.list();
+    if (op === 'redrive') {
+      const moved = letters.slice(0, n + 1).filter((letter) => source.model.retry(letter) === 'retried');
+      return expect(await store.redrive(source.model.rules, n + 1)).toBe(moved.length);
+    }
+    const id = letters[n]?.arrival.id ?? (dead.delivered[0] ?? source.delivered[n])?.id ?? 'no such é';
+    const letter = letters.find(({ arrival }) => arrival.id === id);
+    if (op === 'retry')
+      return expect(await store.retryDead(source.model.rules, id)).toBe(source.model.retry(letter));
+    dead.model.remove(letter);
+    expect(await store.deleteDead(this.name, id)).toBe(letter !== undefined);
+  }
+
+  private contentOf({ arrival: { id, key, data, metadata }, death, enqueuedAt }: ModelMessage): object {
+    return { id, key, data, metadata, death: death && { ...death, agoMs: this.fixture.nowMs - enqueuedAt } };
+  }
+
+  private arrivalOf({ size, key, ...options }: MessageSpec): Arrival {
+    const { descendingIds, rules } = this.scenario;
+    const nth = ++this.pushed;
+    const id = `${this.name}-${5_000 + (descendingIds ? -nth : nth)}`;
+    return { ...options, id, key: rules.newestFirst ? '' : key, data: `"${nth} |${'x'.repeat(size)}"` };
+  }
+
+  private mark(): StepMark {
+    return { sender: 'model', number: ++this.operations };
+  }
+}

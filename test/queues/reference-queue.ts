@@ -1,0 +1,194 @@
+import type {
+  Arrival,
+  Arrived,
+  DeadLettered,
+  Ending,
+  QueueCounts,
+  QueueRules,
+  RetryOutcome,
+} from '../../lib/queues/queue-store.js';
+
+/** How long a message that found the dead-letter queue full waits for its next try. */
+const OVERFLOW_RETRY_MS = 10_000;
+
+export interface ModelMessage {
+  readonly arrival: Arrival;
+  readonly enqueuedAt: number;
+  readonly expiresAt: number;
+  readonly priority: number;
+  state: 'waiting' | 'delayed' | 'inFlight';
+  /** The end of its delay or visibility timeout. */
+  until: number;
+  deliveries: number;
+  afterTimeout: boolean;
+  /** The fencing token of the delivery that may settle it. */
+  fence: string | undefined;
+  death: Omit<DeadLettered, 'id'> | undefined;
+}
+
+/** The promises of docs/queues.md as a plain list, in which each message has exactly one state. */
+export class ReferenceQueue {
+  paused = false;
+  /** The caller removes the entries that it has checked. */
+  readonly deadLettered: DeadLettered[] = [];
+  private messages: ModelMessage[] = [];
+  private readonly deduplicated = new Map<string, { readonly id: string; readonly until: number }>();
+
+  /** @param dead absent for a dead-letter queue */
+  constructor(
+    readonly rules: QueueRules,
+    private readonly now: () => number,
+    private readonly dead?: ReferenceQueue,
+  ) {}
+
+  push(batch: readonly Arrival[], maxLength = this.rules.maxLength): readonly Arrived[] | 'full' {
+    const needed = batch.filter((arrival) => !this.originalOf(arrival)).length;
+    if (needed > 0 && this.messages.length + needed > maxLength) return 'full';
+    return batch.map((arrival) => {
+      const { id, dedupe, delayMs, ttlMs, priority } = arrival;
+      const original = this.originalOf(arrival);
+      if (original) return { id: original, duplicate: true };
+      if (dedupe) this.deduplicated.set(dedupe.id, { id, until: this.now() + dedupe.ttlMs });
+      const due = this.now() + delayMs;
+      const state = delayMs > 0 ? 'delayed' : 'waiting';
+      this.add(arrival, { state, priority, enqueuedAt: due, until: due, expiresAt: this.now() + ttlMs });
+      return { id, duplicate: false };
+    });
+  }
+
+  take(count: number, visibilityMs: number, maxBytes: number): { taken: ModelMessage[]; more: boolean } {
+    if (count > 0) this.catchUp();
+    const taken: ModelMessage[] = [];
+    let bytes = 0;
+    for (let next = this.next(); next && taken.length < count && !this.paused; next = this.next()) {
+      const hasStarted = next.deliveries > 0 || next.afterTimeout;
+      if (this.dead && (next.death || (!hasStarted && next.expiresAt <= this.now()))) {
+        this.deadLetter(next, 'expired');
+        continue;
+      }
+      bytes += next.arrival.data.length;
+      if (bytes > maxBytes && taken.length > 0) return { taken, more: true };
+      next.deliveries++;
+      this.move(next, 'inFlight', visibilityMs);
+      taken.push(next);
+    }
+    return { taken, more: false };
+  }
+
+  settle({ how, fence, delayMs, reason, error }: Ending): boolean {
+    const message = this.messages.find((one) => one.fence === fence);
+    if (!message) return false;
+    if (how === 'ack') this.remove(message);
+    else if (this.dead && how === 'bury') this.deadLetter(message, reason, error);
+    else if (how === 'nack' && message.deliveries >= this.rules.maxDeliveries)
+      this.deadLetter(message, 'nack', error);
+    else {
+      if (how === 'return') message.deliveries--;
+      else message.afterTimeout = false;
+      message.fence = undefined;
+      this.move(message, how === 'nack' && delayMs > 0 ? 'delayed' : 'waiting', delayMs);
+    }
+    return true;
+  }
+
+  renew(fence: string, visibilityMs: number): 'renewed' | 'gone' {
+    const message = this.messages.find((one) => one.fence === fence);
+    if (message) this.move(message, 'inFlight', visibilityMs);
+    return message ? 'renewed' : 'gone';
+  }
+
+  count(): QueueCounts {
+    const dead = this.dead ?? this;
+    dead.expire();
+    const counts = { waiting: 0, delayed: 0, inFlight: 0, dead: dead.messages.length, paused: this.paused };
+    for (const { state } of this.messages) counts[state]++;
+    return counts;
+  }
+
+  purge(): number {
+    if (!this.dead) this.expire();
+    const before = this.messages.length;
+    this.messages = this.messages.filter(({ state }) => state === 'inFlight');
+    return before - this.messages.length;
+  }
+
+  /** For a dead-letter queue. */
+  list(): readonly ModelMessage[] {
+    this.catchUp();
+    return this.messages.filter(({ state }) => state === 'waiting');
+  }
+
+  retry(letter: ModelMessage | undefined): RetryOutcome {
+    if (!letter) return 'missing';
+    if (this.messages.length >= this.rules.maxLength) return 'full';
+    this.dead?.remove(letter);
+    this.add(letter.arrival, {});
+    return 'retried';
+  }
+
+  remove(message: ModelMessage | undefined): void {
+    this.messages = this.messages.filter((one) => one !== message);
+  }
+
+  /** Only the earliest message of a key competes; among the competitors, priority comes before order. */
+  private next(): ModelMessage | undefined {
+    const inOrder = this.messages.toSorted((a, b) => a.enqueuedAt - b.enqueuedAt);
+    const isFirstOfKey = ({ arrival: { key } }: ModelMessage, at: number): boolean =>
+      !this.dead || key === '' || inOrder.findIndex(({ arrival }) => arrival.key === key) === at;
+    const candidates = inOrder.filter(isFirstOfKey).filter(({ state }) => state === 'waiting');
+    if (this.dead && this.rules.newestFirst) candidates.reverse();
+    return candidates.sort((a, b) => a.priority - b.priority)[0];
+  }
+
+  private catchUp(): void {
+    const due = this.messages.filter(({ state, until }) => state !== 'waiting' && until <= this.now());
+    for (const message of due.sort((a, b) => a.until - b.until || (a.arrival.id < b.arrival.id ? -1 : 1))) {
+      const timedOut = message.state === 'inFlight';
+      message.state = 'waiting';
+      message.afterTimeout ||= timedOut;
+      if (timedOut && (message.death || message.deliveries >= this.rules.maxDeliveries))
+        this.deadLetter(message, 'timeout');
+    }
+    (this.dead ?? this).expire();
+  }
+
+  private deadLetter(message: ModelMessage, reason: string, error?: string): void {
+    const { dead } = this;
+    if (!dead) return;
+    dead.expire();
+    const death = (message.death ??= { reason, deliveries: message.deliveries, ...(error && { error }) });
+    if (dead.messages.length >= this.rules.maxDead) return this.move(message, 'inFlight', OVERFLOW_RETRY_MS);
+    this.remove(message);
+    dead.add(message.arrival, { death, expiresAt: this.now() + this.rules.keepDeadMs });
+    this.deadLettered.push({ id: message.arrival.id, ...death });
+  }
+
+  private expire(): void {
+    this.messages = this.messages.filter(
+      ({ state, expiresAt }) => state !== 'waiting' || expiresAt > this.now(),
+    );
+  }
+
+  private move(message: ModelMessage, state: ModelMessage['state'], forMs: number): void {
+    message.state = state;
+    message.until = this.now() + forMs;
+  }
+
+  private originalOf({ dedupe }: Arrival): string | undefined {
+    const record = dedupe && this.deduplicated.get(dedupe.id);
+    return record && record.until > this.now() ? record.id : undefined;
+  }
+
+  private add(arrival: Arrival, given: Partial<ModelMessage>): void {
+    const unused = { deliveries: 0, afterTimeout: false, fence: undefined, death: undefined, until: 0 };
+    this.messages.push({
+      arrival,
+      state: 'waiting',
+      enqueuedAt: this.now(),
+      expiresAt: Infinity,
+      priority: 0,
+      ...unused,
+      ...given,
+    });
+  }
+}
