@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
 import { entries } from './entries.mjs';
-import { buildPage } from './page.mjs';
+import { buildPage, embedPage } from './page.mjs';
 import { root, run, script } from './run.mjs';
 
 /** Kept apart so that importing a backend loads neither Nest nor rxjs. */
@@ -83,9 +83,10 @@ await script(async () => {
     await run('tsc', ['-p', 'tsconfig.build.json', '--outDir', compiled]);
     await copyFile(join(root, 'node_modules/tslib/tslib.es6.mjs'), join(compiled, 'tslib.mjs'));
     await rm(join(root, 'dist'), { recursive: true, force: true });
+    await buildPage(join(root, 'dist/console'));
+    await embedPage(join(root, 'dist/console'), compiled);
     await bundle(compiled, { ...entries, cli: 'cli/main' }, 'js', 'js', { ...code, format: 'es' });
     await bundle(compiled, entries, 'js', 'cjs', { ...code, format: 'cjs' });
-    await buildPage(join(root, 'dist/console'));
     await bundle(compiled, entries, 'd.ts', 'd.ts', types);
     await bundle(compiled, entries, 'd.ts', 'd.cts', types);
   } finally {

@@ -1,4 +1,7 @@
-/** The page of the console: three files, made of `lib/console/page`. `node scripts/page.mjs <folder>` makes them alone. */
+/**
+ * Builds the three files of the console page from `lib/console/page`.
+ * Usage: `node scripts/page.mjs [folder] [compiled library to embed them in]`.
+ */
 import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -40,5 +43,24 @@ export async function buildPage(folder) {
   await copyFile(join(source, 'index.html'), join(folder, 'index.html'));
 }
 
+/**
+ * Replaces the compiled `console/page-assets.js` with a module that contains the page, so that it survives bundling.
+ * @param {string} folder the output of `buildPage`
+ * @param {string} compiled the compiled `lib` folder
+ */
+export async function embedPage(folder, compiled) {
+  /** @type {Record<string, string>} */
+  const assets = {};
+  for (const name of await readdir(folder)) assets[name] = await readFile(join(folder, name), 'utf8');
+  await writeFile(
+    join(compiled, 'console/page-assets.js'),
+    `const ASSETS = ${JSON.stringify(assets, null, 2)};\nexport const readAsset = async (name) => Buffer.from(ASSETS[name]);\n`,
+  );
+}
+
 if (process.argv[1] && import.meta.url === pathToFileURL(process.argv[1]).href)
-  await script(() => buildPage(resolve(process.argv[2] ?? join(root, 'dist/console'))));
+  await script(async () => {
+    const [folder = join(root, 'dist/console'), compiled] = process.argv.slice(2);
+    await buildPage(resolve(folder));
+    if (compiled !== undefined) await embedPage(folder, compiled);
+  });

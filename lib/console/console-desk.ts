@@ -6,10 +6,12 @@ import { errorMessage, LockError } from '../seam/errors.js';
 import { EventStreams } from './event-streams.js';
 import { readingObjection, writingObjection } from './gate.js';
 import { Lookout, type Picture } from './lookout.js';
-import { PageFiles } from './page-files.js';
-import { bodyOf, queryOf, Refusal, reply, send } from './replies.js';
+import { OpenResponses } from './open-responses.js';
+import { PageFiles, type PageFile } from './page-files.js';
+import { bodyOf, json, queryOf, reply, send, type Reply } from './replies.js';
+import { Refusal } from './request-errors.js';
 import type { ConsoleAnswer, ConsoleState } from './state.js';
-import { Steering, WrongAction } from './steering.js';
+import { Steering } from './steering.js';
 import { cut } from './text.js';
 
 /** One request, by whomever it was let in. */
@@ -24,6 +26,8 @@ export interface Visit {
   writes(): boolean | Promise<boolean>;
   /** Who it is, for the log and the records. */
   by(): string;
+  /** The headers that the application's CSRF protection requires on an action. */
+  csrfHeaders?(): Promise<Readonly<Record<string, string>>>;
 }
 
 /** What a desk is set up with. */
@@ -31,13 +35,11 @@ export interface DeskOptions {
   readonly title?: string | undefined;
   /** The queues of the application, with its settings; else others are made. */
   readonly queues?: QueueService | undefined;
-  /** Where the files of the page are. */
-  readonly page?: string | undefined;
 }
 
 const LONGEST_PATTERN = 500;
 
-type Route = (visit: Visit) => Promise<void>;
+type Route = (visit: Visit) => Promise<Reply>;
 
 /** Answers what the page of the console asks, on any server: the state, the locks, and what somebody does. */
 export class ConsoleDesk {
@@ -45,6 +47,7 @@ export class ConsoleDesk {
   private readonly lookout: Lookout;
   private readonly steering: Steering;
   private readonly streams: EventStreams;
+  private readonly responses: OpenResponses;
   private readonly files: PageFiles;
   /** Of each picture, for those who may change something and for the others: however many look, it is written twice at most. */
   private readonly texts = new WeakMap<Picture, Map<boolean, string>>();
@@ -52,7 +55,7 @@ export class ConsoleDesk {
   private readonly ownQueues: QueueService | undefined;
   private readonly routes: ReadonlyMap<string, readonly [method: 'GET' | 'POST', route: Route]>;
 
-  constructor(locks: LockService, { title, queues, page }: DeskOptions = {}) {
+  constructor(locks: LockService, { title, queues }: DeskOptions = {}) {
     const runner = runnerOf(locks);
     const { clock, server } = runner;
     this.warn = (message) => runner.warn(message);
@@ -61,100 +64,98 @@ export class ConsoleDesk {
     this.ownQueues = queues ? undefined : known;
     this.lookout = new Lookout(locks, known);
     this.steering = new Steering(locks, known, this.lookout);
-    this.streams = new EventStreams(this.lookout, clock);
-    this.files = new PageFiles(page);
-    this.routes = new Map([
+    this.responses = new OpenResponses(clock);
+    this.streams = new EventStreams(this.lookout, clock, this.responses);
+    this.files = new PageFiles();
+    this.routes = new Map<string, readonly ['GET' | 'POST', Route]>([
       ['state', ['GET', (visit) => this.tellState(visit)]],
       ['events', ['GET', (visit) => this.tellEvents(visit)]],
       ['locks', ['GET', (visit) => this.tellLocks(visit)]],
       ['runs', ['GET', (visit) => this.tellRuns(visit)]],
+      ['csrf', ['GET', csrfReply]],
       ['act', ['POST', (visit) => this.act(visit)]],
     ]);
   }
 
-  /** Never rejects. */
-  async answer(visit: Visit): Promise<void> {
-    const { response } = visit;
+  /** Handles a request without writing to its response; pass the result to `send`. Never rejects. */
+  async answer(visit: Visit): Promise<Reply> {
     try {
-      await this.route(visit);
+      if (!this.responses.admit(visit.response))
+        throw new Refusal(503, 'The console has too many open requests. Try again later.');
+      return await this.route(visit);
     } catch (error) {
-      if (response.headersSent) return void response.end();
       const refused: ConsoleAnswer = { done: false, says: cut(errorMessage(error)) };
-      if (error instanceof Refusal) return reply(response, error.status, refused, error.headers);
-      if (error instanceof WrongAction) return reply(response, 400, refused);
-      // what is no error of ours may say what is nobody's business
-      const isOurs = error instanceof LockError;
-      if (!isOurs) this.warn(`The console failed: ${errorMessage(error)}`);
-      reply(response, isOurs ? 503 : 500, isOurs ? refused : { done: false, says: 'The console failed.' });
+      if (error instanceof Refusal) return json(refused, error.status, error.headers);
+      if (error instanceof LockError) return json(refused, 503);
+      // other errors may contain confidential details
+      this.warn(`The console failed: ${errorMessage(error)}`);
+      return json({ done: false, says: 'The console failed.' }, 500);
+    }
+  }
+
+  /** Never throws, even if middleware hooks into the response and fails. */
+  send(response: ServerResponse, prepared: Reply): void {
+    try {
+      send(response, prepared);
+    } catch (error) {
+      this.warn(`The console could not send a response: ${errorMessage(error)}`);
+      response.destroy();
     }
   }
 
   /** Ends all streams; whoever comes later is turned away. */
   async close(): Promise<void> {
+    this.responses.disconnectStalled();
     this.streams.close();
     await this.lookout.close();
     this.ownQueues?.onApplicationShutdown();
   }
 
-  private async route(visit: Visit): Promise<void> {
-    const { part, request, response } = visit;
+  private async route(visit: Visit): Promise<Reply> {
+    const { part, request } = visit;
     const { method = 'GET' } = request;
-    if (part === undefined) return redirect(request, response);
+    if (part === undefined) return redirect(request);
     const file = this.files.of(part);
     if (file) {
       if (method !== 'GET' && method !== 'HEAD') throw notAllowed('GET');
-      return sendFile(request, response, await file);
+      return fileReply(request, await file);
     }
     const [allowed, route] = this.routes.get(part) ?? [];
     if (!route || !allowed) throw new Refusal(404, 'Not found.');
     if (method !== allowed) throw notAllowed(allowed);
     const objection = allowed === 'POST' ? writingObjection(request) : readingObjection(request);
     if (objection !== undefined) throw new Refusal(403, objection);
-    await route(visit);
+    return route(visit);
   }
 
-  private async tellState(visit: Visit): Promise<void> {
+  private async tellState(visit: Visit): Promise<Reply> {
     const textOf = await this.textFor(visit);
-    send(visit.response, 200, textOf(await this.lookout.look()));
+    return reply(200, textOf(await this.lookout.look()));
   }
 
-  private async tellEvents(visit: Visit): Promise<void> {
-    const { response } = visit;
-    if (this.streams.isFull)
-      throw new Refusal(
-        503,
-        'Too many console pages are open, or the application is shutting down. Try again later.',
-      );
-    const textOf = await this.textFor(visit);
-    // whoever compresses or collects answers on the way would keep these back
-    response.writeHead(200, {
-      'content-type': 'text/event-stream; charset=utf-8',
-      'cache-control': 'no-store, no-transform',
-      'x-accel-buffering': 'no',
-      'x-content-type-options': 'nosniff',
-    });
-    await this.streams.open(response, textOf);
+  private async tellEvents(visit: Visit): Promise<Reply> {
+    return this.streams.open(visit.response, await this.textFor(visit));
   }
 
-  private async tellLocks({ request, response }: Visit): Promise<void> {
+  private async tellLocks({ request }: Visit): Promise<Reply> {
     const query = queryOf(request);
     const [pattern = '', after = ''] = ['pattern', 'after'].map((name) => query.get(name) ?? '');
     if (pattern.length > LONGEST_PATTERN || after.length > LONGEST_PATTERN)
       throw new Refusal(400, `The pattern is too long; use at most ${LONGEST_PATTERN} characters.`);
     await this.lookout.look();
-    reply(response, 200, await this.lookout.pages.page(pattern, after));
+    return json(await this.lookout.pages.page(pattern, after, query.get('ticks') === 'hide'));
   }
 
-  private async tellRuns({ request, response }: Visit): Promise<void> {
+  private async tellRuns({ request }: Visit): Promise<Reply> {
     const job = queryOf(request).get('job') ?? '';
     await this.lookout.look();
-    reply(response, 200, this.lookout.jobs.runs(job));
+    return json(this.lookout.jobs.runs(job));
   }
 
-  private async act(visit: Visit): Promise<void> {
-    if ((await visit.writes()) !== true) throw new Refusal(403, 'You have read-only access to this console.');
+  private async act(visit: Visit): Promise<Reply> {
+    await requireWrite(visit);
     const body = await bodyOf(visit.request, visit.body);
-    reply(visit.response, 200, await this.steering.act(body, visit.by()));
+    return json(await this.steering.act(body, visit.by()));
   }
 
   /** The picture as text, with what this visitor may do. */
@@ -171,22 +172,27 @@ export class ConsoleDesk {
   }
 }
 
+async function requireWrite(visit: Visit): Promise<void> {
+  if ((await visit.writes()) !== true) throw new Refusal(403, 'You have read-only access to this console.');
+}
+
+async function csrfReply(visit: Visit): Promise<Reply> {
+  await requireWrite(visit);
+  return { ...json((await visit.csrfHeaders?.()) ?? {}), setsCookies: true };
+}
+
 /** To the address with a slash behind it, from which the page finds the rest; as the browser sees it, whatever a proxy strips. */
-function redirect({ url = '' }: IncomingMessage, response: ServerResponse): void {
+function redirect({ url = '' }: IncomingMessage): Reply {
   const [path = '', query] = url.split('?', 2);
   const last = path.slice(path.lastIndexOf('/') + 1);
   const location = `./${last}/${query === undefined ? '' : `?${query}`}`;
-  send(response, 302, '', { location });
+  return reply(302, '', { location });
 }
 
-function sendFile(
-  { headers, method }: IncomingMessage,
-  response: ServerResponse,
-  { type, text, etag }: { readonly type: string; readonly text: Buffer; readonly etag: string },
-): void {
+function fileReply({ headers, method }: IncomingMessage, { type, text, etag }: PageFile): Reply {
   const isKnown = headers['if-none-match'] === etag;
   const facts = { 'content-type': type, 'cache-control': 'private, no-cache', etag };
-  send(response, isKnown ? 304 : 200, isKnown || method === 'HEAD' ? '' : text, facts);
+  return reply(isKnown ? 304 : 200, isKnown || method === 'HEAD' ? '' : text, facts);
 }
 
 function notAllowed(allowed: string): Refusal {

@@ -1,10 +1,11 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { LockService } from '../locks/lock.service.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { printable } from '../seam/errors.js';
 import { ConsoleDesk } from './console-desk.js';
 import type { ConsoleOptions } from './console-options.js';
+import { rawResponse, sendAfterInterceptors, type PlatformResponse } from './platform-response.js';
 
 const LONGEST_NAME = 100;
 /** What guards leave of somebody, the likeliest first. */
@@ -30,17 +31,19 @@ export class ConsoleHost implements OnApplicationBootstrap, OnModuleDestroy {
     this.desk = new ConsoleDesk(locks, { title: options.title, queues });
   }
 
-  async answer(request: AnyRequest, response: ServerResponse, part: string | undefined): Promise<void> {
+  async answer(request: AnyRequest, response: PlatformResponse, part: string | undefined): Promise<void> {
     const { raw = request, body, originalUrl, url = '' } = request;
     const [path = ''] = (originalUrl ?? url).split('?', 1);
-    await this.desk.answer({
+    const reply = await this.desk.answer({
       part: part ?? (path.endsWith('/') ? '' : undefined),
       request: raw,
-      response,
+      response: rawResponse(response),
       body,
       writes: () => this.mayWrite(request),
       by: () => this.nameOf(request),
+      csrfHeaders: () => this.csrfHeaders(request, response),
     });
+    await sendAfterInterceptors(response, reply, (final) => this.desk.send(rawResponse(response), final));
   }
 
   onApplicationBootstrap(): void {
@@ -57,6 +60,14 @@ export class ConsoleHost implements OnApplicationBootstrap, OnModuleDestroy {
   private mayWrite(request: AnyRequest): boolean | Promise<boolean> {
     const { write = false } = this.options;
     return typeof write === 'function' ? write(request as never) : write;
+  }
+
+  private async csrfHeaders(
+    request: AnyRequest,
+    response: PlatformResponse,
+  ): Promise<Record<string, string>> {
+    const { csrfToken, csrfHeader = 'x-csrf-token' } = this.options;
+    return csrfToken ? { [csrfHeader]: await csrfToken(request as never, response as never) } : {};
   }
 
   private nameOf(request: AnyRequest): string {

@@ -16,6 +16,13 @@ export interface ConsoleOptions {
    * guard stored in `request.user`, otherwise the client's network address.
    */
   readonly by?: (request: never) => string;
+  /**
+   * Returns a token for the application's CSRF middleware, such as `request.csrfToken()`. The page requests one
+   * before each admin action and sends it in `csrfHeader`. Default: no token.
+   */
+  readonly csrfToken?: (request: never, response: never) => string | Promise<string>;
+  /** The request header for the CSRF token. Default 'x-csrf-token'. */
+  readonly csrfHeader?: string;
 }
 
 /** The console's route and access control, which must be known before the application starts. */
@@ -27,14 +34,21 @@ export interface ConsoleExtras extends Pick<ModuleMetadata, 'imports'> {
    * `imports`.
    */
   readonly guards?: readonly (Type<CanActivate> | CanActivate)[];
+  /**
+   * Method decorators for the console's route handler, such as `Public()` or `SkipThrottle()` for global guards.
+   * They cannot disable `guards`, which then run twice: without and with their metadata. Default: none.
+   */
+  readonly decorators?: readonly MethodDecorator[];
   /** Explicitly allows running without guards: anyone who can reach the application can view the console. */
   readonly open?: true;
   /** The `name` of the lock service. Default: the unnamed service. */
   readonly locks?: string;
 }
 
-const OPTIONS: ReadonlySet<string> = new Set(['write', 'title', 'by']);
-const EXTRAS: ReadonlySet<string> = new Set(['path', 'guards', 'open', 'locks', 'imports']);
+export type RouteOptions = Required<Pick<ConsoleExtras, 'path' | 'guards' | 'decorators'>>;
+
+const OPTIONS: ReadonlySet<string> = new Set(['write', 'title', 'by', 'csrfToken', 'csrfHeader']);
+const EXTRAS: ReadonlySet<string> = new Set(['path', 'guards', 'decorators', 'open', 'locks', 'imports']);
 /** Plain segments: anything else would be a pattern to a router. */
 const PATH = /^\/?[\w.~-]+(?:\/[\w.~-]+)*\/?$/;
 
@@ -43,7 +57,7 @@ export const EXTRA_NAMES: readonly string[] = [...EXTRAS];
 /** @throws LockConfigurationError that says which option is wrong, and how */
 export function checkOptions(options: ConsoleOptions): ConsoleOptions {
   refuseUnknown('option of the console', options, OPTIONS);
-  const { write = false, title, by } = options;
+  const { write = false, title, by, csrfToken, csrfHeader } = options;
   if (typeof write !== 'boolean' && typeof write !== 'function')
     throw new LockConfigurationError(
       `write is ${show(write)}; expected true, false, or a function that decides per request.`,
@@ -54,18 +68,30 @@ export function checkOptions(options: ConsoleOptions): ConsoleOptions {
     throw new LockConfigurationError(
       `by is ${show(by)}; expected a function that returns the user's name for a request.`,
     );
+  if (csrfToken !== undefined && typeof csrfToken !== 'function')
+    throw new LockConfigurationError(
+      'csrfToken is invalid; expected a function that returns the token for a request.',
+    );
+  if (csrfHeader !== undefined && (typeof csrfHeader !== 'string' || !/^[\w-]+$/.test(csrfHeader)))
+    throw new LockConfigurationError(
+      `csrfHeader is ${show(csrfHeader)}; expected a header name such as 'x-csrf-token'.`,
+    );
   return options;
 }
 
 /** @throws LockConfigurationError when the path is none, or when nobody guards the console and that is not said in words */
-export function checkExtras(extras: ConsoleExtras): Required<Pick<ConsoleExtras, 'path' | 'guards'>> {
+export function checkExtras(extras: ConsoleExtras): RouteOptions {
   refuseUnknown('option of the console', extras, EXTRAS);
-  const { path = 'interlock', guards = [], open } = extras;
+  const { path = 'interlock', guards = [], decorators = [], open } = extras;
   if (typeof path !== 'string' || !PATH.test(path))
     throw new LockConfigurationError(`path is ${show(path)}; expected a route such as 'interlock'.`);
   const isList = Array.isArray(guards) && guards.every((guard) => isGuard(guard));
   if (!isList)
     throw new LockConfigurationError('guards is invalid; expected an array of guards such as [AdminGuard].');
+  if (!Array.isArray(decorators) || decorators.some((decorator) => typeof decorator !== 'function'))
+    throw new LockConfigurationError(
+      'decorators is invalid; expected an array of method decorators such as [Public()].',
+    );
   if (open !== undefined && open !== true)
     throw new LockConfigurationError(`open is ${show(open)}; set it to true, or omit it and pass guards.`);
   if (guards.length === 0 && !open)
@@ -76,7 +102,7 @@ export function checkExtras(extras: ConsoleExtras): Required<Pick<ConsoleExtras,
     throw new LockConfigurationError(
       'The console options guards and open are mutually exclusive; remove one of them.',
     );
-  return { path, guards };
+  return { path, guards, decorators };
 }
 
 function isGuard(guard: unknown): boolean {

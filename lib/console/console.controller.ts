@@ -1,63 +1,62 @@
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import {
   All,
+  applyDecorators,
   Controller,
   Inject,
   Param,
   Req,
   Res,
+  SetMetadata,
   UseGuards,
   VERSION_NEUTRAL,
-  type CanActivate,
   type Type,
 } from '@nestjs/common';
+import { LockConfigurationError } from '../seam/errors.js';
 import type { AnyRequest, ConsoleHost } from './console-host.js';
-
-type Params = Readonly<Record<string, string | readonly string[] | undefined>>;
-
-interface AnyReply extends ServerResponse {
-  readonly raw?: ServerResponse;
-  hijack?(): void;
-}
+import type { RouteOptions } from './console-options.js';
+import { mandatoryGuards } from './mandatory-guards.js';
+import type { PlatformResponse } from './platform-response.js';
+import { handlerPaths, wildcardOf, type RouteParams } from './route-syntax.js';
 
 /**
- * The routes of one console: all of them are one, behind the same guards, and whatever is added later is so too.
+ * Creates the controller of one console. A single handler serves all routes, so that none can miss the guards.
  *
  * @param host the token of its {@link ConsoleHost}
  */
-export function consoleController(
-  path: string,
-  guards: readonly (Type<CanActivate> | CanActivate)[],
-  host: symbol,
-): Type {
+export function consoleController({ path, guards, decorators }: RouteOptions, host: symbol): Type {
   @Controller({ path, version: VERSION_NEUTRAL })
-  @UseGuards(...guards)
+  @UseGuards(...(decorators.length > 0 ? mandatoryGuards(guards) : guards))
+  // @ApiExcludeController(), without a dependency on @nestjs/swagger
+  @SetMetadata('swagger/apiExcludeController', [true])
   class ConsoleController {
     constructor(@Inject(host) private readonly console: ConsoleHost) {}
 
-    @All(['', '*part'])
-    async answer(@Req() request: AnyRequest, @Res() given: AnyReply, @Param() params: Params): Promise<void> {
-      // Express has segments under the name, and Fastify a text under the sign
-      const part = params['part'] ?? params['*'];
-      await this.console.answer(request, responseOf(given), typeof part === 'object' ? part.join('/') : part);
+    @All(handlerPaths('express'))
+    @applyDecorators(...decorators.map(checked))
+    async answer(
+      @Req() request: AnyRequest,
+      @Res() response: PlatformResponse,
+      @Param() params: RouteParams,
+    ): Promise<void> {
+      await this.console.answer(request, response, wildcardOf(params));
     }
   }
   return ConsoleController;
 }
 
-/** Fastify writes otherwise what stands for all that is behind a path. Before the routes are made. */
+/** Fastify has another wildcard syntax. Call before the routes are registered. */
 export function fitTo(platform: string, controller: Type): void {
   const { prototype } = controller as { readonly prototype: object };
   const method = Object.getOwnPropertyDescriptor(prototype, 'answer');
-  if (platform === 'fastify' && method) All(['', '*'])(prototype, 'answer', method);
+  if (method) All(handlerPaths(platform))(prototype, 'answer', method);
 }
 
-/** What hooks have said by then stays on the answer. */
-function responseOf(given: AnyReply): ServerResponse {
-  const { raw } = given;
-  if (!raw) return given;
-  const headers: OutgoingHttpHeaders = given.getHeaders();
-  given.hijack?.();
-  for (const [name, value] of Object.entries(headers)) if (value !== undefined) raw.setHeader(name, value);
-  return raw;
+/** Rejects a decorator factory that was not called, which would silently do nothing. */
+function checked(decorator: MethodDecorator): MethodDecorator {
+  return (target, key, descriptor) => {
+    const result: unknown = decorator(target, key, descriptor);
+    if (typeof result === 'function')
+      throw new LockConfigurationError('decorators contains a decorator factory; pass Public(), not Public.');
+    Object.assign(descriptor, result);
+  };
 }

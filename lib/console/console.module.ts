@@ -8,7 +8,7 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
-import { HttpAdapterHost } from '@nestjs/core';
+import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
 import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../locks/lock.tokens.js';
 import type { QueueService } from '../queues/queue.service.js';
@@ -22,7 +22,9 @@ import {
   type ConsoleOptions,
 } from './console-options.js';
 import { consoleController, fitTo } from './console.controller.js';
+import { widenPrefixExclusion } from './global-prefix.js';
 
+const PATH = Symbol('path of the console');
 const CONTROLLER = Symbol('controller of the console');
 
 /** Options of `LockConsoleModule.forRootAsync`. */
@@ -39,6 +41,8 @@ export class LockConsoleModule implements NestModule {
   constructor(
     @Inject(CONTROLLER) private readonly controller: Type,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
+    @Inject(ApplicationConfig) private readonly config: ApplicationConfig,
+    @Inject(PATH) private readonly path: string,
   ) {}
 
   /**
@@ -68,6 +72,7 @@ export class LockConsoleModule implements NestModule {
   /** @internal */
   configure(): void {
     fitTo(this.host.httpAdapter.getType(), this.controller);
+    widenPrefixExclusion(this.config, this.path);
   }
 }
 
@@ -75,11 +80,13 @@ function moduleOf(
   extras: ConsoleExtras,
   { inject = [], useFactory }: Pick<ConsoleAsyncOptions, 'inject' | 'useFactory'>,
 ): DynamicModule {
-  const { path, guards } = checkExtras(extras);
+  const route = checkExtras(extras);
+  const { path, guards } = route;
   const { locks, imports = [] } = extras;
   const [options, host] = [Symbol('options of the console'), Symbol('console')];
-  const controller = consoleController(path, guards, host);
+  const controller = consoleController(route, host);
   const providers: Provider[] = [
+    { provide: PATH, useValue: path },
     { provide: CONTROLLER, useValue: controller },
     { provide: options, inject, useFactory: useFactory as (...args: unknown[]) => unknown },
     {

@@ -21,6 +21,7 @@ const DAY_MS = 86_400_000;
 export class JobSight {
   readonly ledger: Ledger;
   private looks = 0;
+  private readAtMs = 0;
 
   constructor(private readonly access: ServerAccess) {
     this.ledger = new Ledger(access);
@@ -34,6 +35,7 @@ export class JobSight {
   async look(): Promise<number> {
     if (!this.isPossible) return 0;
     await (this.looks++ % ALL_EVERY === 0 ? this.ledger.readAll() : this.ledger.readNews());
+    this.readAtMs = this.ledger.nowMs;
     return 1;
   }
 
@@ -58,13 +60,18 @@ export class JobSight {
     return { replicas, jobs, missed: missed.slice(0, MOST_MISSED) };
   }
 
+  /** Records are judged as of the last read. Otherwise an outage would look like dead replicas and missed ticks. */
+  private get lastRead(): Pick<Ledger, 'replicas' | 'nowMs'> {
+    return { replicas: this.ledger.replicas, nowMs: this.readAtMs };
+  }
+
   private get states(): readonly JobState[] {
     return this.ledger.states.filter(({ seen }) => seen.plan !== undefined);
   }
 
   /** By the names that people know, without the part that is another one after each start, as long as these differ. */
   private replicasWith(others: ReadonlySet<string>, atMs: number): readonly ReplicaRow[] {
-    const { replicas, nowMs } = this.ledger;
+    const { replicas, nowMs } = this.lastRead;
     const rows = new Map<string, ReplicaRow>();
     for (const { replica, seenMs, sinceMs, version } of [...replicas.all].sort(
       (a, b) => a.seenMs - b.seenMs,
@@ -88,7 +95,7 @@ export class JobSight {
   private jobOf(state: JobState, length: number): JobRow {
     const { plan, nextMs, paused } = state.seen;
     const { job = '', pattern = '', timeZone } = plan ?? {};
-    const { replicas, nowMs } = this.ledger;
+    const { replicas, nowMs } = this.lastRead;
     return {
       job,
       pattern: cut(pattern),
@@ -102,14 +109,14 @@ export class JobSight {
   }
 
   private rowsOf({ seen }: JobState): RunRow[] {
-    const { replicas, nowMs } = this.ledger;
+    const { replicas, nowMs } = this.lastRead;
     const job = seen.plan?.job ?? '';
     return seen.runs.map((run) => rowOf(recordOf(job, run, replicas, nowMs)));
   }
 
   /** What had no run, unless that was long ago and the job has run since; and what is due, with nobody to run it. */
   private missedOf(state: JobState): RunRow[] {
-    const { nowMs, replicas } = this.ledger;
+    const { nowMs, replicas } = this.lastRead;
     const { plan, nextMs, paused } = state.seen;
     const rows = this.rowsOf(state);
     const lastGoodMs = Math.max(

@@ -2,12 +2,14 @@ import type { ServerLocks } from '../core/server-locks.js';
 import type { Clock } from '../seam/clock.js';
 import { Gentle } from './gentle.js';
 import { keyPattern } from './key-pattern.js';
+import type { ConsoleState } from './state.js';
 
 /** Beyond that nobody looks for one by turning pages. */
 const MOST_KEYS = 500_000;
 
 /** What the locks of jobs, leaders and shards begin with. */
 const OURS = /^(tick|leader|shards|shard-map):/;
+const TICK_PREFIX = 'tick:';
 
 /** Some of the keys, and how many there are. */
 export interface KeyPage {
@@ -34,9 +36,10 @@ export class KeyIndex {
     this.gentle = new Gentle(clock);
   }
 
-  get counts(): { readonly count: number; readonly waitedFor: number; readonly ageMs: number } {
+  get counts(): ConsoleState['locks'] {
     const ageMs = this.seenAtMs === undefined ? 0 : Math.round(this.clock.now() - this.seenAtMs);
-    return { count: this.sorted.length, waitedFor: this.waitedFor, ageMs };
+    const ticks = placeOf(this.sorted, `${TICK_PREFIX}\uffff`) - placeOf(this.sorted, TICK_PREFIX);
+    return { count: this.sorted.length, waitedFor: this.waitedFor, ageMs, ...(ticks > 0 && { ticks }) };
   }
 
   get problem(): string | undefined {
@@ -67,7 +70,7 @@ export class KeyIndex {
    * Those behind `after` that match, and how many match in all. The locks by which jobs, leaders and shards work come last:
    * each of these has a place of its own on the page.
    */
-  page(pattern: string, after: string, size: number): KeyPage {
+  page(pattern: string, after: string, size: number, hidesTicks = false): KeyPage {
     const { beginning, matches } = keyPattern(pattern);
     const { sorted } = this;
     const [own, others]: [string[], string[]] = [[], []];
@@ -76,7 +79,7 @@ export class KeyIndex {
     for (let at = placeOf(sorted, beginning); at < sorted.length; at++) {
       const key = sorted[at] ?? '';
       if (!key.startsWith(beginning)) break;
-      if (!matches(key)) continue;
+      if (!matches(key) || (hidesTicks && key.startsWith(TICK_PREFIX))) continue;
       count++;
       if (!isBehind(key, after)) continue;
       const some = OURS.test(key) ? own : others;

@@ -2,6 +2,7 @@ import type { ServerLocks } from '../core/server-locks.js';
 import type { Clock } from '../seam/clock.js';
 import type { LockSnapshot } from '../seam/lock-backend.js';
 import type { KeyIndex } from './key-index.js';
+import { ReadLimiter } from './read-limiter.js';
 import type { LockPage, LockRow } from './state.js';
 import { sinceOf } from './text.js';
 
@@ -21,6 +22,7 @@ interface Page {
 /** The locks in pages, each with what the server says of it now. */
 export class LockPages {
   private readonly pages = new Map<string, Page>();
+  private readonly limiter: ReadLimiter;
 
   constructor(
     private readonly locks: Pick<ServerLocks, 'inspectAll' | 'looksAtOnce'>,
@@ -28,21 +30,23 @@ export class LockPages {
     private readonly clock: Clock,
     private readonly server: { readonly nowMs: number },
     private readonly groups: { nameOf(key: string, owner: string): string },
-  ) {}
+  ) {
+    this.limiter = new ReadLimiter(clock);
+  }
 
   /** @throws LockUnavailableError when the lock server did not say */
-  page(pattern: string, after: string): Promise<LockPage> {
-    const name = JSON.stringify([pattern, after]);
+  page(pattern: string, after: string, hidesTicks: boolean): Promise<LockPage> {
+    const name = JSON.stringify([pattern, after, hidesTicks]);
     const known = this.pages.get(name);
     const nowMs = this.clock.now();
     if (known && nowMs - known.atMs < (this.locks.looksAtOnce ? FRESH_MS : FRESH_ONE_BY_ONE_MS))
       return known.answer;
+    const answer = this.limiter.run(() => this.read(pattern, after, hidesTicks));
     this.pages.delete(name);
     for (const oldest of this.pages.size >= MOST_PAGES ? this.pages.keys() : []) {
       this.pages.delete(oldest);
       break;
     }
-    const answer = this.read(pattern, after);
     this.pages.set(name, { atMs: nowMs, answer });
     answer.catch(() => this.pages.delete(name));
     return answer;
@@ -53,8 +57,8 @@ export class LockPages {
     this.pages.clear();
   }
 
-  private async read(pattern: string, after: string): Promise<LockPage> {
-    const { keys, isLast, count } = this.index.page(pattern, after, PAGE);
+  private async read(pattern: string, after: string, hidesTicks: boolean): Promise<LockPage> {
+    const { keys, isLast, count } = this.index.page(pattern, after, PAGE, hidesTicks);
     const snapshots = await this.locks.inspectAll(keys);
     const { nowMs } = this.server;
     // what has come free since the index was made is left out

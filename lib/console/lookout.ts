@@ -41,6 +41,7 @@ export class Lookout {
   private readonly queueSight: QueueSight;
   private readonly sights: Readonly<Record<'locks' | 'queueNames' | 'jobs' | 'groups' | 'queues', Sight>>;
   private health: LockHealth | undefined;
+  private currentAtMs: number | undefined;
   private picture: Picture | undefined;
   private readonly listeners = new Set<(picture: Picture) => void>();
   private readonly closing = new AbortController();
@@ -158,7 +159,7 @@ export class Lookout {
       return await this.lookNow();
     } catch (error) {
       const before = this.picture ?? { servers: [], locks: this.index.counts };
-      this.show({ ...before, atMs: this.nowMs, problems: [cut(errorMessage(error))] });
+      this.show({ ...before, atMs: this.nowMs, stale: this.staleness, problems: [cut(errorMessage(error))] });
       return 0;
     }
   }
@@ -176,9 +177,20 @@ export class Lookout {
       sights.groups.refresh(() => groups.look()),
       sights.queues.refresh(() => queueSight.look()),
     ]);
+    if (this.health?.status === 'down' && health.status !== 'down')
+      for (const sight of Object.values(sights)) sight.retryNow();
     this.health = health;
+    if (!this.isStale) this.currentAtMs = this.nowMs;
     this.show(this.draw());
     return commands.reduce((sum, count) => sum + count, 0);
+  }
+
+  private get isStale(): boolean {
+    return this.health?.status === 'down' || Object.values(this.sights).some(({ isStale }) => isStale);
+  }
+
+  private get staleness(): NonNullable<Picture['stale']> {
+    return this.currentAtMs === undefined ? {} : { sinceMs: this.currentAtMs };
   }
 
   private draw(): Picture {
@@ -196,6 +208,7 @@ export class Lookout {
       ...this.groups.rows(nowMs),
       ...queueSight.rows(nowMs),
       locks: index.counts,
+      ...(this.isStale && { stale: this.staleness }),
       problems: [...new Set(problems.filter((problem) => problem !== undefined))].map((text) => cut(text)),
     };
   }

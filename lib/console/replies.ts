@@ -1,15 +1,14 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { WrongAction } from './steering.js';
+import { WrongAction } from './request-errors.js';
 
-/** A request that gets nothing, and why. */
-export class Refusal extends Error {
-  constructor(
-    readonly status: number,
-    message: string,
-    readonly headers: OutgoingHttpHeaders = {},
-  ) {
-    super(message);
-  }
+/** A response that is ready to be sent. */
+export interface Reply {
+  readonly status: number;
+  readonly headers: OutgoingHttpHeaders;
+  /** A function writes a stream, after the headers. */
+  readonly body: string | Buffer | (() => void);
+  /** Application code may have set a cookie or changed the session. */
+  readonly setsCookies?: true;
 }
 
 /** On every answer, in the place of what the application says of its own pages. */
@@ -25,22 +24,20 @@ const HEADERS = {
 };
 const LONGEST_BODY = 10_000;
 
-export function send(
-  response: ServerResponse,
-  status: number,
-  body: string | Buffer,
-  headers: OutgoingHttpHeaders = {},
-): void {
-  response.writeHead(status, { ...HEADERS, ...headers }).end(body);
+export function reply(status: number, body: Reply['body'], headers: OutgoingHttpHeaders = {}): Reply {
+  return { status, body, headers: { ...HEADERS, ...headers } };
 }
 
-export function reply(
-  response: ServerResponse,
-  status: number,
-  value: unknown,
-  headers: OutgoingHttpHeaders = {},
-): void {
-  send(response, status, JSON.stringify(value), headers);
+export function json(value: unknown, status = 200, headers: OutgoingHttpHeaders = {}): Reply {
+  return reply(status, JSON.stringify(value), headers);
+}
+
+/** Does nothing if the viewer has left or the application has already responded, for example with a timeout. */
+export function send(response: ServerResponse, { status, headers, body }: Reply): void {
+  if (response.destroyed || response.headersSent) return;
+  response.writeHead(status, headers);
+  if (typeof body === 'function') body();
+  else response.end(body);
 }
 
 export function queryOf({ url = '' }: IncomingMessage): URLSearchParams {

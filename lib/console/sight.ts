@@ -12,8 +12,19 @@ export class Sight {
   problem: string | undefined;
   private pauseMs = FIRST_PAUSE_MS;
   private nextAtMs = -Infinity;
+  private hasData = false;
 
   constructor(private readonly clock: Clock) {}
+
+  /** Whether data was read earlier, but the latest read failed. */
+  get isStale(): boolean {
+    return this.hasData && this.problem !== undefined;
+  }
+
+  /** Ends the backoff. */
+  retryNow(): void {
+    this.nextAtMs = -Infinity;
+  }
 
   /** Never rejects. @param read says how many commands it took */
   async refresh(read: () => Promise<number>): Promise<number> {
@@ -22,6 +33,7 @@ export class Sight {
       const commands = await read();
       this.problem = undefined;
       this.pauseMs = FIRST_PAUSE_MS;
+      this.hasData ||= commands > 0;
       return commands;
     } catch (error) {
       this.problem = cut(errorMessage(error));

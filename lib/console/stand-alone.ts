@@ -6,9 +6,9 @@ import type { LockSettings } from '../core/settings.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../seam/lock-backend.js';
 import { ConsoleDesk, type DeskOptions } from './console-desk.js';
-import { reply } from './replies.js';
+import { json } from './replies.js';
 
-export interface StandAloneOptions extends Pick<DeskOptions, 'title' | 'page'> {
+export interface StandAloneOptions extends Pick<DeskOptions, 'title'> {
   /** 0 for any that is free. */
   readonly port: number;
   readonly write: boolean;
@@ -32,22 +32,30 @@ const OWN_NAMES = /^(localhost|127\.0\.0\.1)(:\d+)?$/i;
 export async function standAlone(
   backend: LockBackend,
   settings: LockSettings,
-  { port, write, title, page }: StandAloneOptions,
+  { port, write, title }: StandAloneOptions,
 ): Promise<StandAlone> {
   const locks = new LockService(backend, settings);
   const by = `${userNow()} at a terminal`;
   try {
     await locks.start();
-    const desk = new ConsoleDesk(locks, { title, page });
+    const desk = new ConsoleDesk(locks, { title });
     const server = createServer((request, response) => {
       const { url = '/', headers } = request;
       if (!OWN_NAMES.test(headers.host ?? ''))
-        return reply(response, 421, {
-          done: false,
-          says: 'This host name is not allowed; open the console at localhost.',
-        });
+        return desk.send(
+          response,
+          json(
+            {
+              done: false,
+              says: 'This host name is not allowed; open the console at localhost.',
+            },
+            421,
+          ),
+        );
       const [path = ''] = url.split('?', 1);
-      void desk.answer({ part: path.slice(1), request, response, writes: () => write, by: () => by });
+      void desk
+        .answer({ part: path.slice(1), request, response, writes: () => write, by: () => by })
+        .then((reply) => desk.send(response, reply));
     });
     server.listen(port, LOCAL);
     await once(server, 'listening');

@@ -18,7 +18,15 @@ export interface ConsoleState {
   readonly shards?: readonly ShardRow[];
   readonly queues?: readonly QueueRow[];
   /** Counts of locks that are held or have waiters, as of `atMs - ageMs`. */
-  readonly locks: { readonly count: number; readonly waitedFor: number; readonly ageMs: number };
+  readonly locks: {
+    readonly count: number;
+    readonly waitedFor: number;
+    readonly ageMs: number;
+    /** How many of `count` are internal `tick:` claims of jobs; undefined if none. */
+    readonly ticks?: number;
+  };
+  /** Set while the lock server cannot be read. `sinceMs` is the time of the last current snapshot, if any. */
+  readonly stale?: { readonly sinceMs?: number };
   /** Messages about data that could not be read. The remaining data is still shown. */
   readonly problems: readonly string[];
 }
@@ -107,7 +115,7 @@ export interface LockRow {
   readonly line?: readonly string[];
 }
 
-/** `GET locks?pattern=seat:*&after=…`, sorted by key. */
+/** `GET locks?pattern=seat:*&after=…`, sorted by key. `ticks=hide` omits the `tick:` claims of jobs. */
 export interface LockPage {
   readonly rows: readonly LockRow[];
   /** Cursor for the next page; undefined on the last page. */

@@ -6,6 +6,7 @@ import { runnerOf } from '../locks/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../seam/errors.js';
 import type { Lookout } from './lookout.js';
+import { WrongAction } from './request-errors.js';
 import type { ConsoleAction, ConsoleAnswer } from './state.js';
 import { cut } from './text.js';
 
@@ -24,9 +25,6 @@ const SUBJECTS: Readonly<Record<ActionType, string>> = {
   'resume-queue': 'queue',
 };
 const LONGEST_SUBJECT = 1_000;
-
-/** Something that cannot be meant. */
-export class WrongAction extends Error {}
 
 /** What people do by the console: it goes through the server of the locks, and no replica is called. */
 export class Steering {

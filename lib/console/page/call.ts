@@ -10,6 +10,7 @@ function reasonOf(status: number): string {
   if (status === 401)
     return 'You are not signed in, or your session has expired. Sign in and reload this page.';
   if (status === 403) return 'You do not have access to this console.';
+  if (status === 429) return 'The console is busy. Try again in a moment.';
   if (status === 404) return 'The console was not found at this address.';
   return `The console returned an error (${status}).`;
 }
@@ -49,10 +50,12 @@ export function readLocks(pattern: string, after: string | undefined): Promise<L
 /** Always says what became of it. A step without an answer may have been done. */
 export async function act(action: ConsoleAction): Promise<ConsoleAnswer> {
   let response: Response;
+  // a failure here shows in the response to the action
+  const csrfHeaders = await read<Record<string, string>>('csrf').catch(() => ({}));
   try {
     response = await fetch('act', {
       method: 'POST',
-      headers: { 'content-type': 'application/json', 'x-interlock-console': '1' },
+      headers: { ...csrfHeaders, 'content-type': 'application/json', 'x-interlock-console': '1' },
       body: JSON.stringify(action),
       signal: AbortSignal.timeout(STEP_LIMIT_MS),
     });
@@ -66,7 +69,10 @@ export async function act(action: ConsoleAction): Promise<ConsoleAnswer> {
   if (typeof answer?.says === 'string')
     return { done: response.ok && answer.done === true, says: answer.says };
   if (response.status === 401 || response.status === 403)
-    return { done: false, says: 'You do not have permission to do this.' };
+    return {
+      done: false,
+      says: 'You do not have permission to do this. If the application uses CSRF middleware, set the console option csrfToken.',
+    };
   return {
     done: false,
     says: `The console returned an error (${response.status}). Check the current state before retrying.`,

@@ -84,6 +84,7 @@ export class Stage implements AsyncDisposable {
     response.setHeader('content-security-policy', POLICY);
     if (this.refuse !== undefined) response.writeHead(this.refuse).end();
     else if (route === 'state') json(response, this.state);
+    else if (route === 'csrf') json(response, {});
     else if (route === 'events') this.listen(response);
     else if (route === 'locks') json(response, this.pageOf(searchParams));
     else if (route === 'runs')

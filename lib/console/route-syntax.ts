@@ -1,0 +1,22 @@
+import * as nestCommon from '@nestjs/common';
+
+/** Named wildcards came with Nest 11.0.0, as did this class. Nest exports no version number. */
+const HAS_NAMED_WILDCARDS = 'IntrinsicException' in nestCommon;
+
+export type RouteParams = Readonly<Record<string, string | readonly string[] | undefined>>;
+
+/** The handler paths that match a controller's path and everything below it. */
+export function handlerPaths(platform: string): string[] {
+  return ['', HAS_NAMED_WILDCARDS && platform !== 'fastify' ? '*part' : '*'];
+}
+
+/** The text that the wildcard matched on Express 5, Fastify or Express 4. */
+export function wildcardOf(params: RouteParams): string | undefined {
+  const part = params['part'] ?? params['*'] ?? params['0'];
+  return typeof part === 'object' ? part.join('/') : part;
+}
+
+/** The middleware paths that match `base` and everything below it. */
+export function middlewarePaths(base: string): string[] {
+  return HAS_NAMED_WILDCARDS ? [`${base}{/*path}`] : [base, `${base}/:path*`];
+}

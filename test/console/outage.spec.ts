@@ -1,0 +1,56 @@
+import { expect, it } from '@jest/globals';
+import { LockModule, LockService } from 'nestjs-interlock';
+import type { ConsoleState } from 'nestjs-interlock/console';
+import { redis } from 'nestjs-interlock/redis';
+import { Ledger } from '../../lib/jobs/records/ledger.js';
+import { runnerOf } from '../../lib/locks/runner-of.js';
+import { systemClock, type Clock } from '../../lib/seam/clock.js';
+import { consoleApp } from '../support/console-app.js';
+import { closeLater } from '../support/http-app.js';
+import { RedisServer } from '../support/redis-server.js';
+import { until } from '../support/until.js';
+
+const HOUR_MS = 3_600_000;
+
+it('marks the console data as stale during an outage, and infers no missed or dead runs from it', async () => {
+  const server = await RedisServer.start();
+  closeLater({ close: () => server.stop() });
+  let skippedMs = 0;
+  const clock: Clock = {
+    now: () => systemClock.now() + skippedMs,
+    setTimer: (...args) => systemClock.setTimer(...args),
+  };
+  const imports = [LockModule.forRoot({ backend: redis(server.url), clock })];
+  const { app, ask } = await consoleApp('Express', { open: true }, { imports });
+  const read = async () => (await (await ask('/state')).json()) as ConsoleState;
+
+  const ledger = new Ledger(runnerOf(app.get(LockService)).server);
+  const [job, replica, tickMs] = ['Reports.hourly', 'web-1~0123456789', Date.now()];
+  const nextMs = tickMs + HOUR_MS;
+  await ledger.tell({ type: 'alive', replica, jobs: [job] }, []);
+  await ledger.add(job, {
+    type: 'plan',
+    plan: { job, pattern: '0 * * * *', isOncePerTick: true },
+    nextMs: tickMs,
+  });
+  await ledger.add(job, {
+    type: 'begin',
+    order: { id: `${job}@now`, tickMs, cause: 'cron', attempt: 1 },
+    replica,
+    nextMs,
+  });
+  const before = await read();
+  const healthy = { missed: [], replicas: [{ isAlive: true }], jobs: [{ runs: [{ outcome: 'running' }] }] };
+  expect(before).toMatchObject(healthy);
+
+  await server.kill();
+  skippedMs = 2 * HOUR_MS;
+  await until(async () => (await read()).atMs > nextMs, 'a snapshot taken during the outage');
+  const during = await read();
+  expect(during).toMatchObject({ ...healthy, stale: {} });
+  expect(during.stale?.sinceMs ?? 0).toBeLessThan(nextMs);
+
+  await server.restart();
+  skippedMs += 5_000;
+  await until(async () => (await read()).stale === undefined, 'fresh data');
+});
