@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { runInThisContext } from 'node:vm';
 import { EtcdFailure } from '../../lib/backends/etcd/client/etcd-failure.js';
 import { etcd } from '../../lib/backends/etcd/index.js';
 import { Lease } from '../../lib/backends/etcd/lease.js';
@@ -36,8 +37,14 @@ it('handles a failed extension while another renewal of the batch is in flight',
   intercept('KV/Range', () => failWith('etcdserver: request timed out'));
   jest.spyOn(Lease.prototype, 'cover').mockImplementation(() => nextTurn());
   const extended = { ...one, claim: { ...one.claim, ttlMs: 8_000 } };
-  // Jest fails a test during which a rejection goes unhandled.
-  expect(await backend.renew([extended, two])).toEqual(['unknown', 'renewed']);
+  // Jest gives each test file a copy of `process`, which receives no events.
+  const realProcess = runInThisContext('process') as NodeJS.Process;
+  const onUnhandled = jest.fn();
+  realProcess.on('unhandledRejection', onUnhandled);
+  const outcomes = await backend.renew([extended, two]).catch(String);
+  realProcess.off('unhandledRejection', onUnhandled);
+  expect(onUnhandled.mock.calls.length).toBe(0);
+  expect(outcomes).toEqual(['unknown', 'renewed']);
 });
 
 it('removes a claim that etcd applied before it reported NOSPACE', async () => {
