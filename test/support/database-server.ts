@@ -1,4 +1,4 @@
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { execFile } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -64,6 +64,23 @@ export abstract class DatabaseServer implements AsyncDisposable {
   /** Comes back on the same port, with what was committed. */
   async restart(): Promise<void> {
     await this.kill();
+    await this.boot();
+  }
+
+  /** Copies the data directory, as a disk snapshot does. Returns a function that restarts from the copy, once. */
+  async backUp(): Promise<() => Promise<void>> {
+    const backup = join(this.folder, 'backup');
+    await this.freeze();
+    await run('cp', ['-Rp', join(this.folder, 'data'), backup]).finally(() => this.thaw());
+    return () => this.replaceData((data) => rename(backup, data));
+  }
+
+  /** Restarts with the data directory that `create` puts in place of the present one. */
+  async replaceData(create: (path: string) => Promise<unknown>): Promise<void> {
+    const data = join(this.folder, 'data');
+    await this.kill();
+    await rm(data, { recursive: true });
+    await create(data);
     await this.boot();
   }
 

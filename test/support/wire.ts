@@ -44,6 +44,8 @@ export class Wire implements AsyncDisposable {
   unheard = 0;
   /** How many passed. */
   commands = 0;
+  /** Called with the server's bytes before they are forwarded. */
+  onReply: ((chunk: Buffer) => void) | undefined;
   /** @internal */
   readonly traps = new Set<Trap>();
   private readonly lines = new Set<Line>();
@@ -201,7 +203,10 @@ export abstract class Line {
     this.requests = new Way(wire, server);
     this.replies = new Way(wire, client);
     client.on('data', (chunk: Buffer) => this.onRequest(chunk));
-    server.on('data', (chunk: Buffer) => this.onReply(chunk));
+    server.on('data', (chunk: Buffer) => {
+      wire.onReply?.(chunk);
+      this.onReply(chunk);
+    });
     for (const socket of [client, server]) {
       socket.setNoDelay(true);
       socket.on('error', () => undefined);

@@ -38,7 +38,8 @@ export type Command =
   | { readonly do: 'burst'; readonly key: string; readonly calls: number; readonly waitMs: number }
   | { readonly do: 'leap'; readonly ms: number }
   | { readonly do: 'inspect'; readonly key: string }
-  | { readonly do: 'count' | 'close' | 'forget' };
+  | { readonly do: 'extend'; readonly id: string; readonly ttlMs: number }
+  | { readonly do: 'health' | 'count' | 'close' | 'forget' };
 
 /** What many calls at once came to. */
 export interface Burst {
@@ -303,6 +304,10 @@ async function carryOut(command: Command): Promise<unknown> {
       return undefined;
     case 'inspect':
       return contestant.inspect?.(command.key);
+    case 'extend':
+      return held(command.id).lock.extend?.(command.ttlMs);
+    case 'health':
+      return contestant.health?.();
     case 'count':
       return count();
     case 'forget':

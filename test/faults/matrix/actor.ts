@@ -1,5 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
+import type { LockHealth } from '../../../lib/core/health.js';
 import { until } from '../../support/until.js';
 import type { Command, Line } from './actor-app.js';
 import type { ActorPlan, KeyState } from './contestant.js';
@@ -120,6 +121,11 @@ export class Actor {
   /** Undefined where that cannot be asked, or was not answered. */
   async inspect(key: string): Promise<KeyState | undefined> {
     return ((await this.ask({ do: 'inspect', key })) as KeyState | null) ?? undefined;
+  }
+
+  /** Undefined for a library without a health check. */
+  async health(): Promise<LockHealth | undefined> {
+    return ((await this.ask({ do: 'health' })) as LockHealth | null) ?? undefined;
   }
 
   /** What came of some work under a lock. */

@@ -1,3 +1,5 @@
+import { bystanderPaused } from './cells/bystander-faults.js';
+import { backupRestored, serversWiped } from './cells/data-loss-faults.js';
 import {
   leaderMoved,
   majorityLost,
@@ -72,6 +74,9 @@ const PLAYS: Readonly<Record<number, Play>> = {
   30: leaderMoved,
   31: pastForgotten,
   32: passerGone,
+  33: bystanderPaused,
+  34: serversWiped,
+  35: backupRestored,
 };
 
 /** Where the servers agree among themselves, other things can be told of them. */

@@ -32,8 +32,8 @@ export class Company {
   }
 
   /** One more, for a single play. */
-  async extra(road?: Road): Promise<Actor> {
-    const actor = await this.start(road);
+  async extra(road?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
+    const actor = await this.start(road, settings);
     this.extras.add(actor);
     return actor;
   }
@@ -55,7 +55,7 @@ export class Company {
     await Promise.all(started.map((actor) => actor.kill()));
   }
 
-  private async start(given?: Road): Promise<Actor> {
+  private async start(given?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
     const road = given ?? (await this.world.road());
     const { kind } = this.world;
     const plan: ActorPlan = {
@@ -65,6 +65,7 @@ export class Company {
       backend: { kind, target: road.target },
       ...(road.careful !== undefined && { careful: { kind, target: road.careful } }),
       resourcePort: this.resourcePort,
+      ...settings,
     };
     return Actor.start(this.program, plan, road);
   }

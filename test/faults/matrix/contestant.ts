@@ -1,3 +1,5 @@
+import type { LockHealth } from '../../../lib/core/health.js';
+
 /** A lock that somebody holds, whoever made the library. */
 export interface HeldLock {
   /** Undefined where the library has none. */
@@ -5,6 +7,7 @@ export interface HeldLock {
   /** Whether its holder may still believe in it: what the library says when it is asked. */
   isHeld(): boolean;
   onLost(told: (reason: string) => void): void;
+  extend?(ttlMs: number): Promise<unknown>;
   /** False when it was lost before. */
   release(): Promise<boolean>;
 }
@@ -34,6 +37,7 @@ export interface Contestant {
   guard?<T>(wish: Omit<Wish, 'signal'>, body: () => Promise<T>): Promise<T>;
   /** Undefined where that cannot be asked. */
   inspect?(key: string): Promise<KeyState>;
+  health?(): Promise<LockHealth>;
   /** What it counts of itself. */
   gauges(): Readonly<Record<string, number>>;
   close(): Promise<void>;
@@ -57,6 +61,8 @@ export interface ActorPlan {
   /** What a second lock service of the same application, `careful`, is made with. */
   readonly careful?: { readonly kind: string; readonly target?: unknown };
   readonly resourcePort: number;
+  /** The module's default TTL. */
+  readonly ttlMs?: number;
 }
 
 export const CALL_TIMEOUT_MS = 300;

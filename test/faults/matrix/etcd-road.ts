@@ -44,6 +44,10 @@ export class EtcdRoad implements Road {
     for (const wire of this.wires) wire.silent('replies');
   }
 
+  watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
+    for (const wire of this.wires) wire.onReply = listener;
+  }
+
   slow(by: { latencyMs: number; jitterMs: number; sliceBytes: number }): void {
     for (const wire of this.wires) Object.assign(wire, by);
   }

@@ -18,6 +18,7 @@ export class EtcdWorld implements World, Servers {
   readonly isPolled = false;
   /** Leases are whole seconds, longer than the locks in them by an election, and looked at every half a second. */
   readonly lateMs = 2_000;
+  readonly countsFences = true;
   readonly servers = this;
   readonly connections = 4;
   /** One for each length of lease that the cells have, and those of the client. */
@@ -56,6 +57,15 @@ export class EtcdWorld implements World, Servers {
   /** The entries of one key, or of all. */
   async wipe(key: string, nth: number): Promise<void> {
     await this.server.ctl('del', '--prefix', nth % 2 === 0 ? FOLDER : `${FOLDER}${PREFIX}:${key}/`);
+  }
+
+  erase(): Promise<void> {
+    return this.server.restartEmpty();
+  }
+
+  async backUp(): Promise<() => Promise<void>> {
+    await this.server.saveSnapshot();
+    return () => this.server.restoreSnapshot();
   }
 
   /** It has no word for that; they are as broken when the way to it is. */

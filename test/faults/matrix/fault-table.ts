@@ -8,6 +8,7 @@ export const INVARIANTS = {
   I6: 'recovered within X after healing',
   I7: 'no unhandled rejection',
   I8: 'every call settles by its deadline + 250 ms, tells the truth, masks nothing',
+  I9: 'health is not up while acquisitions keep failing, and returns to up afterwards',
 } as const;
 
 export type Invariant = keyof typeof INVARIANTS;
@@ -40,15 +41,15 @@ export const FAULTS: readonly Fault[] = [
   fault(3, 'event loop blocked past the ttl', ALL, 'I1 I3 I6 I7'),
   fault(4, 'waiter killed, or aborting at the instant of the grant', ALL, 'I4 I5 I6 I8'),
   fault(5, 'holder cut off, silently', ALL_BUT_M, 'I1 I2 I3 I6'),
-  fault(6, 'server frozen for three ttl', 'RLZPYE', 'I3 I6 I7 I8'),
-  fault(7, 'server killed, durable restart', ALL_BUT_M, 'I1 I2 I3 I4 I6'),
+  fault(6, 'server frozen for three ttl', 'RLZPYE', 'I3 I6 I7 I8 I9'),
+  fault(7, 'server killed, durable restart', ALL_BUT_M, 'I1 I2 I3 I4 I6 I9'),
   fault(8, 'state wiped', ALL_BUT_M, 'I1 I3 I6'),
   fault(9, 'reply lost: of claim, renewal, release', ALL_BUT_M, 'I4 I5 I6 I8'),
   fault(10, 'connection cut', ALL_BUT_M, 'I3 I6 I7'),
   fault(11, 'notifications dead', 'RSCLZPE', 'I4 I6'),
   fault(12, 'slow or sliced bytes', ALL_BUT_M, 'I1 I2 I8'),
   fault(13, 'busy server', 'RSCLPYE', 'I3 I6 I7 I8'),
-  fault(14, 'the server refuses', ALL_BUT_M, 'I6 I7 I8'),
+  fault(14, 'the server refuses', ALL_BUT_M, 'I6 I7 I8 I9'),
   fault(15, 'eviction', 'R', 'I1 I3'),
   fault(16, 'fail-over, clean and losing a write', 'S', 'I1 I6'),
   fault(17, 'cluster fail-over, slot move, CLUSTERDOWN', 'C', 'I1 I3 I6 I7 I8'),
@@ -71,6 +72,9 @@ export const FAULTS: readonly Fault[] = [
     'RSCPY',
     'I1 I2 I3 I6 I8',
   ),
+  fault(33, 'a bystander pauses between read and write', ALL_BUT_M, 'I1 I2 I7'),
+  fault(34, 'servers wiped, with their schema and sessions', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
+  fault(35, 'servers restored from a backup', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
 ];
 
 /** 26, the soak, is no cell: it is all of these, again and again. */

@@ -61,6 +61,11 @@ export class History {
     return [...this.holdings.values()];
   }
 
+  /** The warnings that a fencing token of this run went backwards. */
+  get regressionWarnings(): string[] {
+    return this.warnings.filter((text) => text.includes('went backwards') && text.includes(this.stem));
+  }
+
   take(actor: string, line: Line): void {
     if (line.log === 'unhandled') return void this.unhandled.push(`${actor}: ${line.text}`);
     if (line.log === 'warning') return void this.warnings.push(line.text);

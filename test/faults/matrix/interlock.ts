@@ -7,6 +7,7 @@ import {
   lockServiceToken,
   type Leadership,
   type Lease,
+  type LockHealth,
   type LockService,
 } from '../../../lib/index.js';
 import type { LockBackend } from '../../../lib/seam/lock-backend.js';
@@ -55,7 +56,12 @@ export class Interlock implements Contestant {
       ledgers.push(ledger);
       return ledger.over(await make(target as never));
     };
-    const settings = { prefix: plan.prefix, identity: plan.name, callTimeout: CALL_TIMEOUT_MS };
+    const settings = {
+      prefix: plan.prefix,
+      identity: plan.name,
+      callTimeout: CALL_TIMEOUT_MS,
+      ...(plan.ttlMs !== undefined && { ttl: plan.ttlMs }),
+    };
     const imports = [LockModule.forRoot({ ...settings, backend: await backendOf(plan.backend) })];
     if (plan.careful)
       imports.push(
@@ -98,6 +104,12 @@ export class Interlock implements Contestant {
     return { holder: snapshot?.holders[0]?.owner.split('~')[0], waiting: snapshot?.waiting ?? 0 };
   }
 
+  async health(): Promise<LockHealth> {
+    const [locks] = this.services;
+    if (!locks) throw new Error('There is no service.');
+    return locks.health({ maxAge: 0 });
+  }
+
   gauges(): Readonly<Record<string, number>> {
     const sum = { held: 0, waiting: 0, owed: 0 };
     for (const { gauges } of this.services) {
@@ -131,6 +143,10 @@ class HeldLease implements HeldLock {
 
   onLost(told: (reason: string) => void): void {
     onAbort(this.lease.signal, told);
+  }
+
+  extend(ttlMs: number): Promise<unknown> {
+    return this.lease.extend(ttlMs);
   }
 
   release(): Promise<boolean> {

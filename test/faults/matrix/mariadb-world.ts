@@ -28,6 +28,10 @@ export class MariadbWorld extends SqlWorld<Connection> {
     return new MariadbWorld(database);
   }
 
+  async erase(): Promise<void> {
+    await this.database.query('CREATE OR REPLACE DATABASE locks', 'mysql');
+  }
+
   async leftovers(stem: string): Promise<string[]> {
     const rows = await mysqlLeftovers((text) => this.database.query(text));
     return rows.filter((row) => row.includes(stem));

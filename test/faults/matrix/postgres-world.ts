@@ -42,6 +42,12 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
     return this.roadTo(this.bouncer.port);
   }
 
+  async erase(): Promise<void> {
+    const replace = `DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT ALL ON SCHEMA public TO ${USER}`;
+    // It may be chosen as the victim of a deadlock with a lock operation.
+    await this.database.query(replace).catch(() => this.database.query(replace));
+  }
+
   async leftovers(stem: string): Promise<string[]> {
     const rows = await sqlLeftovers((text) => this.database.query(text));
     return rows.filter((row) => row.includes(stem));

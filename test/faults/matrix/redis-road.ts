@@ -60,6 +60,10 @@ export class RedisRoad implements Road {
     return this.wires.reduce((sum, wire) => sum + wire.messagesHeld, 0);
   }
 
+  watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
+    for (const wire of this.wires) wire.onReply = listener;
+  }
+
   slow(by: { latencyMs: number; jitterMs: number; sliceBytes: number }): void {
     for (const wire of this.wires) Object.assign(wire, by);
   }

@@ -1,3 +1,5 @@
+import { cp, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { ClockShim } from '../../support/clock-shim.js';
@@ -65,6 +67,36 @@ export abstract class RedisWorld implements World, Servers {
   async wipe(key: string, nth: number): Promise<void> {
     if (nth % 2 === 0) await this.onPrimaries((server) => server.call('FLUSHALL'));
     else await (await this.primaryOf(key)).call('DEL', `{${PREFIX}:${key}}`);
+  }
+
+  erase(): Promise<void> {
+    return this.replaceData(async () => undefined);
+  }
+
+  async backUp(): Promise<() => Promise<void>> {
+    for (const server of this.dataNodes) {
+      const data = await dataFolderOf(server);
+      server.freeze();
+      await cp(data, `${data}.backup`, { recursive: true }).finally(() => server.thaw());
+    }
+    return () => this.replaceData((data) => rename(`${data}.backup`, data));
+  }
+
+  /** Primaries and replicas. */
+  protected get dataNodes(): readonly RedisServer[] {
+    return this.nodes;
+  }
+
+  /** Stops all nodes first, so that no replica brings the data back. */
+  private async replaceData(create: (path: string) => Promise<void>): Promise<void> {
+    const folders = await Promise.all(this.dataNodes.map(dataFolderOf));
+    await Promise.all(this.dataNodes.map((server) => server.kill()));
+    for (const folder of folders) {
+      await rm(folder, { recursive: true, force: true });
+      await create(folder);
+    }
+    await Promise.all(this.dataNodes.map((server) => server.restart()));
+    await this.heal();
   }
 
   async disconnectAll(): Promise<void> {
@@ -301,6 +333,10 @@ export class SentinelWorld extends RedisWorld {
     return this.world.nodes;
   }
 
+  protected override get dataNodes(): readonly RedisServer[] {
+    return this.world.servers;
+  }
+
   async primaries(): Promise<readonly RedisServer[]> {
     return [await this.world.primary()];
   }
@@ -414,6 +450,11 @@ export class ClusterWorld extends RedisWorld {
   stop(): Promise<void> {
     return this.world.stop();
   }
+}
+
+async function dataFolderOf(server: RedisServer): Promise<string> {
+  const reply = (await server.call('CONFIG', 'GET', 'dir')) as [name: string, value: string];
+  return join(reply[1], 'appendonlydir');
 }
 
 function natMapOf(

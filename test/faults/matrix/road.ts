@@ -16,6 +16,8 @@ export interface Road {
   deafen(): void;
   /** What is asked is carried out; its answers wait until it is mended. */
   holdReplies(): void;
+  /** Sets or removes a listener that sees response bytes before the actor does. */
+  watchReplies(listener: ((chunk: Buffer) => void) | undefined): void;
   /** Messages that come over a connection of their own wait until it is mended. */
   holdMessages?(): void;
   /** How many of them do. */
@@ -37,6 +39,7 @@ export const NO_ROAD: Road = {
   cut: impassable,
   deafen: impassable,
   holdReplies: impassable,
+  watchReplies: impassable,
   slow: impassable,
   loseReply: impassable,
   mend: () => undefined,

@@ -17,7 +17,7 @@ const START_TRIES = 3;
 /** A run that takes longer hangs. */
 const RUN_LIMIT_MS = 120_000;
 /** What is never right, whether the table names it or not. */
-const ALWAYS: readonly Invariant[] = ['I7'];
+const ALWAYS: readonly Invariant[] = ['I7', 'I9'];
 
 const ACTOR = 'test/faults/matrix/actor-app';
 
@@ -170,6 +170,7 @@ class Lane {
     await stage.goHome();
     await stage.world.heal();
     if (looksForLeaks) await stage.lookForLeaks();
+    if (cell.fault.holds.includes('I9')) await stage.expectAllHealthy();
     await judge(stage, this.resource);
     await stage.leave();
     await stage.company.dismissExtras();

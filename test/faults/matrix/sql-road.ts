@@ -42,6 +42,10 @@ export class SqlRoad implements Road {
     this.wire.silent('replies');
   }
 
+  watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
+    this.wire.onReply = listener;
+  }
+
   slow(by: { latencyMs: number; jitterMs: number; sliceBytes: number }): void {
     Object.assign(this.wire, by);
   }

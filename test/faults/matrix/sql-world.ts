@@ -20,6 +20,7 @@ export interface DatabaseServer {
   restart(): Promise<void>;
   terminate(): Promise<number>;
   wipe(): Promise<void>;
+  backUp(): Promise<() => Promise<void>>;
   stop(): Promise<void>;
 }
 
@@ -37,12 +38,14 @@ export abstract class SqlWorld<Admin extends { end(): Promise<void> }> implement
   abstract readonly isPolled: boolean;
   abstract readonly idleTimers: number;
   readonly isOneProcess = false;
+  readonly hasSchema = true;
   readonly servers = this;
   protected readonly roads: SqlRoad[] = [];
 
   protected constructor(private readonly server: DatabaseServer) {}
 
   abstract readonly denials: readonly Denial[];
+  abstract erase(): Promise<void>;
   abstract leftovers(stem: string): Promise<string[]>;
   protected abstract makeRoad(): Promise<SqlRoad>;
   /** Deletes the row of one lock. */
@@ -77,6 +80,10 @@ export abstract class SqlWorld<Admin extends { end(): Promise<void> }> implement
 
   wipe(key: string, nth: number): Promise<void> {
     return nth % 2 === 0 ? this.server.wipe() : this.forget(key);
+  }
+
+  backUp(): Promise<() => Promise<void>> {
+    return this.server.backUp();
   }
 
   async disconnectAll(): Promise<void> {

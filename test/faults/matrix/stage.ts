@@ -4,8 +4,9 @@ import { LeakJudge, type Countable } from '../judges/leaks.js';
 import { Random } from '../simulator/random.js';
 import type { Actor, Attempt } from './actor.js';
 import type { Company } from './company.js';
-import { CALL_TIMEOUT_MS } from './contestant.js';
+import { CALL_TIMEOUT_MS, type ActorPlan } from './contestant.js';
 import type { Invariant } from './fault-table.js';
+import { expectHealthy, FailureSeries } from './health-invariant.js';
 import { History } from './history.js';
 import { nowMs } from './monotonic.js';
 import { PREFIX } from './company.js';
@@ -48,6 +49,8 @@ export class Stage {
   wakeUpMs: number;
   /** That two believe to hold is counted, and is no violation. */
   mayBeDouble = false;
+  /** Fencing tokens may go backwards. */
+  mayRegress = false;
   /** Keys that are free later than their holders' ends say. */
   readonly freeFrom = new Map<string, number>();
   actors: readonly Actor[] = [];
@@ -106,8 +109,8 @@ export class Stage {
   }
 
   /** One more actor, for this run alone; on a road of its own, if none is given. */
-  async extra(road?: Road): Promise<Actor> {
-    const actor = await this.company.extra(road);
+  async extra(road?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
+    const actor = await this.company.extra(road, settings);
     this.extras.push(actor);
     for (const line of actor.opening) this.history.take(actor.name, line);
     this.listenTo(actor);
@@ -227,6 +230,7 @@ export class Stage {
   async recover(limitMs: number, actors: readonly Actor[] = this.actors, service?: string): Promise<void> {
     const fromMs = this.healedMs;
     const cycle = async (actor: Actor): Promise<void> => {
+      const series = new FailureSeries(actor, (text) => this.blame('I9', text));
       for (let nth = 0; ; nth++) {
         const key = this.key(`after-${actor.name}-${nth}`);
         const asking = { ttlMs: this.ttlMs, waitMs: 1_000, ...(service !== undefined && { service }) };
@@ -240,10 +244,30 @@ export class Stage {
         }
         if (ms > limitMs + PATIENCE_MS)
           return this.blame('I6', `${actor.name} does not recover: ${this.whyNot(attempt)}`);
+        // An earlier health check would add to the measured recovery time.
+        if (!isGranted && ms > limitMs) await series.add(this.whyNot(attempt));
         await sleep(20);
       }
     };
     await Promise.all([...new Set(actors)].filter(({ alive }) => alive).map(cycle));
+  }
+
+  /** Keeps acquiring during a fault until health reports it, or the fault turns out to be over. */
+  async expectUnhealthy(actor: Actor): Promise<void> {
+    if (!this.isOurs) return;
+    const series = new FailureSeries(actor, (text) => this.blame('I9', text));
+    while (!series.isJudged) {
+      const attempt = actor.acquire(this.key('unhealthy'), { ttlMs: this.ttlMs, waitMs: 0 });
+      if (await attempt.granted) return void (await actor.release(attempt));
+      if (!this.whyNot(attempt).startsWith('LockUnavailableError')) return;
+      await series.add(this.whyNot(attempt));
+      if (!series.isJudged) await sleep(100);
+    }
+  }
+
+  async expectAllHealthy(): Promise<void> {
+    const living = this.everybody.filter(({ alive }) => alive);
+    await Promise.all(living.map((actor) => expectHealthy(actor, (text) => this.blame('I9', text))));
   }
 
   /** Whoever still holds something gives it back. */

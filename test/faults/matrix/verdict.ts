@@ -14,9 +14,10 @@ export async function judge(stage: Stage, resource: Resource): Promise<void> {
   const { history } = stage;
   for (const holdings of byKey(history.all)) {
     await judgeWrites(stage, holdings, resource);
-    judgeFences(stage, holdings);
+    if (!stage.mayRegress) judgeFences(stage, holdings);
     judgeWakeUps(stage, holdings);
   }
+  if (!stage.mayRegress) for (const text of history.regressionWarnings) stage.blame('I1', text);
   judgeBeliefs(stage);
   for (const holding of history.all) judgeLoss(stage, holding);
   judgeCalls(stage);

@@ -31,6 +31,10 @@ export interface Servers {
   crash(key: string, downMs: number): Promise<void>;
   /** Forgets the lock, or all of them. */
   wipe(key: string, nth: number): Promise<void>;
+  /** Loses everything: restarts without data, or drops all tables and routines. */
+  erase(): Promise<void>;
+  /** Takes a backup, and returns a function that restarts the servers from it. */
+  backUp(): Promise<() => Promise<void>>;
   /** Breaks the connections of all clients, from its side. */
   disconnectAll(): Promise<void>;
   /** Answers nobody for so long; resolves when that is over. */
@@ -75,6 +79,12 @@ export interface World {
   readonly isPolled: boolean;
   /** By how much a key may be free later than the ttl of a dead holder says. Default 0. */
   readonly lateMs?: number;
+  /** True if the backend creates tables and routines. */
+  readonly hasSchema?: boolean;
+  /** True if fencing tokens come from a counter alone, so that data loss sets them back. */
+  readonly countsFences?: boolean;
+  /** A TTL too long for a session, at which clients remove expired locks themselves. */
+  readonly sessionlessTtlMs?: number;
   /** So many an actor may have, some of them made when they are first needed. */
   readonly connections: number;
   /** How many timers these have while nothing is asked, at most. */

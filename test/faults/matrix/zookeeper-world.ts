@@ -1,3 +1,4 @@
+import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { remove, type Request } from '../../../lib/backends/zookeeper/client/requests.js';
 import { zookeeperLeftovers } from '../../support/zookeeper-leftovers.js';
@@ -24,6 +25,8 @@ export class ZookeeperWorld implements World, Servers {
    * longer, and ends at one.
    */
   readonly lateMs = 650;
+  readonly countsFences = true;
+  readonly sessionlessTtlMs = 61_000;
   readonly servers = this;
   /** A session for each length of lease that the cells have. */
   readonly connections = 10;
@@ -66,6 +69,14 @@ export class ZookeeperWorld implements World, Servers {
     const paths = await visitor.paths(nth % 2 === 0 ? FOLDER : `${FOLDER}/${PREFIX}:${key}`);
     // children first
     for (const path of paths.reverse()) await visitor.call(remove(path)).catch(() => undefined);
+  }
+
+  erase(): Promise<void> {
+    return this.server.replaceData(mkdir);
+  }
+
+  backUp(): Promise<() => Promise<void>> {
+    return this.server.backUp();
   }
 
   /** It has no word for that; they are as broken when the way to it is. */

@@ -27,6 +27,7 @@ export const serverFrozen: Play = {
       const came = result === undefined ? 'did not come back for 10 s' : `came to ${JSON.stringify(result)}`;
       stage.blame('I8', `guarded work that was done ${came}`);
     }
+    await stage.expectUnhealthy(visitor);
     await sleep(Math.max(0, endMs - nowMs()));
     if (await holder.with('check', lock))
       stage.blame('I3', 'the holder is told that it holds after three ttl');
@@ -128,6 +129,7 @@ export const serverRefuses: Play = {
         if (error) await refusedInTime(stage, visitor, error, name);
         else await servedAllTheSame(stage, visitor, name);
         if (releases && (await holder.release(lock)) !== true) stage.blame('I8', `${name}: not released`);
+        if (error) await stage.expectUnhealthy(visitor);
       } finally {
         await end();
       }
