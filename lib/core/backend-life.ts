@@ -36,7 +36,7 @@ class Contact implements BackendContext {
 
 /** Starts a backend on first use and stops it once. A start that completes too late is stopped again. */
 export class BackendLife {
-  /** @internal Reported by the features that share this backend. */
+  /** Reported by the features that share this backend. */
   readonly problems = new HealthProblems();
   private starting: Promise<void> | undefined;
   private stopping: Promise<void> | undefined;

@@ -2,8 +2,10 @@ import type { LockBackend, NodeHealth } from '../seam/lock-backend.js';
 import type { Clock } from '../seam/clock.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
+import { settledWithin } from './bounded.js';
 import { refuseUnknown } from './options.js';
 import { outcomeOf } from './outcome.js';
+import type { RequestMonitor } from './request-monitor.js';
 
 /** Health check options. */
 export interface HealthOptions {
@@ -17,7 +19,10 @@ export interface HealthOptions {
 
 /** The state of the locks of one service. */
 export interface LockHealth {
-  /** `up`: healthy. `degraded`: locks work, but a server is down. `down`: locks fail or the state is unknown. */
+  /**
+   * `up`: healthy. `degraded`: a server is down, or some requests or a feature keep failing. `down`: locks fail or
+   * the state is unknown.
+   */
   readonly status: 'up' | 'degraded' | 'down';
   /** The name of the backend. */
   readonly backend: string;
@@ -48,6 +53,7 @@ interface Question {
 export interface HealthHost {
   readonly clock: Clock;
   readonly backend: LockBackend;
+  readonly requests: RequestMonitor;
   /** Why there is nothing to be asked; undefined when it runs. */
   obstacle(): string | undefined;
   /** The problems that features have reported. */
@@ -67,6 +73,8 @@ const SHARE_OF_SERVERS = 0.85;
 /** Asks the servers of one service how they are, once for all who ask at about the same time. */
 export class Health {
   private readonly latest = new Map<Probe, Question>();
+  private probing: Promise<void> | undefined;
+  private probedAtMs = -Infinity;
 
   constructor(private readonly host: HealthHost) {}
 
@@ -76,6 +84,21 @@ export class Health {
    * @throws LockConfigurationError when an option is wrong
    */
   async check(options: HealthOptions = {}): Promise<LockHealth> {
+    const { clock, requests } = this.host;
+    const { timeoutMs, maxAgeMs } = termsOf(options);
+    const endMs = clock.now() + timeoutMs * SHARE_OF_SERVERS;
+    const servers = await this.checkServers(options);
+    if (servers.status === 'down') return withProblems(servers, this.host.problems());
+    // A slow probe continues in the background and decides a later check.
+    const probing = requests.trouble && this.probe(maxAgeMs);
+    if (probing) await settledWithin(clock, Math.max(0, endMs - clock.now()), probing);
+    const { trouble } = requests;
+    const health = withProblems(servers, [...(trouble ? [trouble.reason] : []), ...this.host.problems()]);
+    return trouble?.isDown ? { ...health, status: 'down' } : health;
+  }
+
+  /** Like {@link check}, but ignores recent requests and features. */
+  async checkServers(options: HealthOptions): Promise<LockHealth> {
     const terms = termsOf(options);
     const obstacle = this.host.obstacle();
     if (obstacle !== undefined) return this.down(obstacle, 0);
@@ -84,8 +107,23 @@ export class Health {
     const { answer } = this.questionFor(terms, startMs);
     // whoever joins may have less time than whoever asked
     const outcome = await outcomeOf(clock, terms.timeoutMs, () => answer);
-    if (outcome.ok) return withProblems(outcome.value, this.host.problems());
+    if (outcome.ok) return outcome.value;
     return this.down(unanswered(terms.timeoutMs), clock.now() - startMs);
+  }
+
+  /** Acquires a private key, one at a time and at most once per `maxAgeMs`. Never rejects. */
+  private probe(maxAgeMs: number): Promise<void> | undefined {
+    const { clock, requests } = this.host;
+    if (this.probing || clock.now() - this.probedAtMs < maxAgeMs) return this.probing;
+    this.probedAtMs = clock.now();
+    this.probing = this.host
+      .tryLock()
+      .then(
+        () => requests.probeSucceeded(),
+        () => requests.sawOutage('probe'),
+      )
+      .finally(() => (this.probing = undefined));
+    return this.probing;
   }
 
   private questionFor(terms: Terms, nowMs: number): Question {
@@ -93,7 +131,10 @@ export class Health {
     if (latest && (!latest.isAnswered || nowMs - latest.askedAtMs < terms.maxAgeMs)) return latest;
     const question: Question = { askedAtMs: nowMs, answer: this.ask(terms, nowMs), isAnswered: false };
     this.latest.set(terms.probe, question);
-    void question.answer.then(() => (question.isAnswered = true));
+    void question.answer.then(({ status }) => {
+      question.isAnswered = true;
+      if (status === 'down') this.host.requests.sawOutage('servers');
+    });
     return question;
   }
 

@@ -76,12 +76,13 @@ export class Locks {
     );
     this.events.origin = this.about;
     this.nodes = new NodeWatch(this.events, new RootClock(this.settings.clock), () =>
-      this.health({ maxAge: 0 }),
+      this.healthChecks.checkServers({ maxAge: 0 }),
     );
     this.healthChecks = new Health({
       clock: this.settings.clock,
       backend,
       obstacle: () => this.life.obstacle,
+      requests: this.acquirer.requests,
       problems: () => this.life.problems.describe(),
       tryLock: () => this.tryLock(),
       seen: (found) => this.nodes.see(found),
@@ -247,8 +248,8 @@ export class Locks {
   }
 
   /**
-   * Checks the health of the lock servers. Resolves within its timeout and never rejects for a server
-   * failure.
+   * Checks the lock servers and whether this process's recent requests succeed. Resolves within its timeout
+   * and never rejects for a server failure.
    *
    * @throws LockConfigurationError if an option is invalid
    */
@@ -377,9 +378,10 @@ export class Locks {
    * the server grants locks.
    */
   private async tryLock(): Promise<void> {
-    const { identity } = this.settings;
-    const terms = { ...this.usualTerms, ttlMs: PROBE_TTL_MS, waitMs: 0, reentrant: false, pattern: 'health' };
-    const result = await this.obtain(`health:${identity}`, terms);
+    // A backend may reject a TTL above the default one.
+    const ttlMs = Math.min(PROBE_TTL_MS, this.settings.ttlMs);
+    const terms = { ...this.usualTerms, ttlMs, waitMs: 0, reentrant: false, pattern: 'health' };
+    const result = await this.obtain(this.acquirer.requests.probeKey, terms);
     if (result instanceof HeldLease) await result.release();
     else if (result.verdict.kind !== 'busy') throw errorOf(result);
   }

@@ -26,7 +26,7 @@ function fixture(fence: BackendTraits['fence'] = 'strict') {
     grant,
     async grantInTurn(...grants: [string, bigint][]) {
       for (const [key, token] of grants) {
-        await rig.clock.advance('2s');
+        await rig.clock.advance(2_000);
         await grant(key, token);
       }
     },

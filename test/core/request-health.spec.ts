@@ -47,14 +47,14 @@ describe('health of a service whose server responds to pings', () => {
     const rig = fixture({ plan: failing(/./, 'hang'), callTimeout: '2s' });
     await rig.traffic('a');
     expect((await rig.health()).status).toBe('degraded');
-    await rig.clock.advance('2s');
+    await rig.clock.advance(2_000);
     expect((await rig.health()).status).toBe('down');
   });
 
   it('stays up, without a probe, after many failures in one moment', async () => {
     const rig = fixture({ plan: failing() });
     for (let n = 0; n < 20; n++) await rig.attempt(`key-${n}`);
-    await rig.clock.advance('2s');
+    await rig.clock.advance(2_000);
     expect((await rig.health()).status).toBe('up');
     expect(count(rig.backend, 'claim')).toBe(20);
   });
@@ -70,9 +70,9 @@ describe('health of a service whose server responds to pings', () => {
     const rig = fixture({ plan: failing(/broken/) });
     await rig.traffic('broken');
     expect((await rig.health()).status).toBe('degraded');
-    await rig.clock.advance('5s');
+    await rig.clock.advance(5_000);
     expect((await rig.health()).status).toBe('degraded');
-    await rig.clock.advance('6s');
+    await rig.clock.advance(6_000);
     expect((await rig.health()).status).toBe('up');
   });
 
@@ -91,7 +91,7 @@ describe('health of a service whose server responds to pings', () => {
     await rig.traffic('a');
     rig.backend.plan = failing(/health/);
     expect((await rig.health()).status).toBe('down');
-    await rig.clock.advance('61s');
+    await rig.clock.advance(61_000);
     expect((await rig.health()).status).toBe('degraded');
     await rig.attempt('a');
     expect((await rig.health()).status).toBe('up');
@@ -100,13 +100,13 @@ describe('health of a service whose server responds to pings', () => {
   it('is degraded while only renewals fail', async () => {
     const rig = fixture({ plan: { call: 1, method: 'renew', fault: 'before', onward: true } });
     await rig.locks.acquire('a', { ttl: '12s' });
-    await rig.clock.advance('8s');
+    await rig.clock.advance(8_000);
     expect(await rig.health()).toMatchObject({
       status: 'degraded',
       error: expect.stringContaining('attempts to renew a lock failed'),
     });
     rig.backend.plan = [];
-    await rig.clock.advance('2s');
+    await rig.clock.advance(2_000);
     expect((await rig.health()).status).toBe('up');
   });
 });

@@ -6,6 +6,7 @@ import type { LockEvents } from '../events.js';
 import type { Gates } from '../gates.js';
 import { ttlMsOf, type Terms } from '../options.js';
 import { outcomeOf, type Calls } from '../outcome.js';
+import type { RequestMonitor } from '../request-monitor.js';
 import { RootClock } from '../root-clock.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { Line } from '../waiting/line.js';
@@ -37,6 +38,7 @@ export class HeldLocks implements LeaseHost {
     calls: Calls,
     gates: Gates,
     private readonly service: object,
+    requests: RequestMonitor,
   ) {
     const { clock, callTimeoutMs } = settings;
     const rootClock = new RootClock(clock);
@@ -49,6 +51,7 @@ export class HeldLocks implements LeaseHost {
       callTimeoutMs,
       (hold) => this.onLost(hold),
       (event) => events.alert(event),
+      requests,
     );
     this.succession = new Succession(backend, clock, calls);
     const { keeper, cleanups, succession } = this;

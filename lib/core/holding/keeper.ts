@@ -12,6 +12,7 @@ import type { LossReason } from '../../seam/errors.js';
 import type { LockEvent } from '../events.js';
 import { deadlineOf, subjectOf, type Hold } from './hold.js';
 import type { Calls } from '../outcome.js';
+import { RENEWALS, type RequestMonitor } from '../request-monitor.js';
 
 /** No renewal is repeated faster than this, however tiny the ttl. */
 const SHORTEST_PAUSE_MS = 10;
@@ -48,6 +49,7 @@ export class Keeper {
     private readonly callTimeoutMs: number,
     private readonly onLost: (hold: Hold, reason: LossReason) => void,
     private readonly tell: (event: LockEvent) => void,
+    private readonly requests?: RequestMonitor,
   ) {}
 
   get size(): number {
@@ -209,6 +211,12 @@ export class Keeper {
     const outcome = await this.calls.outcome(call, this.timeoutMs(batch));
     waits = false;
     const answers = outcome.ok ? outcome.value : [];
+    if (answers.some((answer) => answer !== 'unknown')) this.requests?.succeeded(RENEWALS);
+    else
+      this.requests?.failed(
+        RENEWALS,
+        outcome.ok ? 'the lock server did not confirm them' : outcome.error.message,
+      );
     batch.forEach((hold, index) => {
       hold.renewal = undefined;
       this.settle(hold, grants[index] ?? hold.grant, answers[index] ?? 'unknown', sentAtMs);

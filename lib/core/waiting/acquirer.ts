@@ -2,6 +2,7 @@ import type { Claim, LockBackend } from '../../seam/lock-backend.js';
 import type { NamedKey } from '../../seam/key.js';
 import { censusOf, type Census } from '../census.js';
 import type { LockEvents } from '../events.js';
+import { FenceMonitor } from '../fence-monitor.js';
 import { Gates } from '../gates.js';
 import type { HandlePart } from '../holding/handle.js';
 import { HeldLocks } from '../holding/held-locks.js';
@@ -12,6 +13,7 @@ import type { Terms } from '../options.js';
 import { Calls } from '../outcome.js';
 import { OwnerIds } from '../owner.js';
 import { eventOf, replyOf, type Refusal, type Reply } from '../refusal.js';
+import { RequestMonitor } from '../request-monitor.js';
 import { RootClock } from '../root-clock.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { Arena, Asker, Entrant } from './arena.js';
@@ -27,6 +29,7 @@ const ROLLBACK_MS = 40;
 export class Acquirer {
   /** What came of it. */
   readonly held: HeldLocks;
+  readonly requests: RequestMonitor;
   private readonly lines: Lines;
   private readonly owners: OwnerIds;
   private readonly calls: Calls;
@@ -50,7 +53,8 @@ export class Acquirer {
     this.gates = new Gates(clock, backend, this.calls, (waiting, room) =>
       events.alert({ type: 'congested', waiting, room }),
     );
-    this.held = new HeldLocks(backend, settings, events, this.calls, this.gates, service);
+    this.requests = new RequestMonitor(clock, `health:${identity}`);
+    this.held = new HeldLocks(backend, settings, events, this.calls, this.gates, service, this.requests);
     const { cleanups } = this.held;
     this.arena = {
       clock,
@@ -60,6 +64,11 @@ export class Acquirer {
       callTimeoutMs,
       contenders: new LinkedList(),
       heartbeat: new Heartbeat(new RootClock(clock), backend, this.calls),
+      requests: this.requests,
+      fences:
+        backend.traits.fence === 'none'
+          ? undefined
+          : new FenceMonitor((error) => events.alert({ type: 'backend-error', error })),
       claimOf: (key, terms, queue, sinceMs) =>
         claimOf(key, this.owners.next(terms.identity), terms, queue, sinceMs),
       abandon: (name, claim) => cleanups.owe(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),

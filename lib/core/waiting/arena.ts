@@ -1,11 +1,13 @@
 import type { Claim, LockBackend, LockMode } from '../../seam/lock-backend.js';
 import type { Clock } from '../../seam/clock.js';
+import type { FenceMonitor } from '../fence-monitor.js';
 import type { Gates } from '../gates.js';
 import type { Hold } from '../holding/hold.js';
 import type { Link, LinkedList } from '../linked-list.js';
 import type { Terms } from '../options.js';
 import type { Calls } from '../outcome.js';
 import type { Refusal } from '../refusal.js';
+import type { RequestMonitor } from '../request-monitor.js';
 import type { Heartbeat } from './heartbeat.js';
 import type { Line } from './line.js';
 import type { Verdict } from './verdict.js';
@@ -40,6 +42,9 @@ export interface Arena {
   /** All that wait for an answer. */
   readonly contenders: LinkedList<Entrant>;
   readonly heartbeat: Heartbeat;
+  readonly requests: RequestMonitor;
+  /** Absent if the backend's tokens need not increase. */
+  readonly fences: FenceMonitor | undefined;
   /** What is sent for whoever came at `sinceMs`, with an owner of its own. */
   claimOf(key: string, terms: Terms, queue: boolean, sinceMs: number): Claim;
   /** Something of that claim may be left on the server. */

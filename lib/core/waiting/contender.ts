@@ -169,6 +169,8 @@ export class Contender implements Entrant, LineMember, Call<Grant | Place>, Erra
 
   onOutcome(outcome: Outcome<Grant | Place>): void {
     this.gate.leave(outcome);
+    // Callers that abort before the call timeout must not hide an unresponsive server.
+    if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
     this.hear(outcome);
   }
 
@@ -233,15 +235,19 @@ export class Contender implements Entrant, LineMember, Call<Grant | Place>, Erra
     const nowMs = this.arena.clock.now();
     if (grant.sentAtMs > nowMs + CLOCK_GRAIN_MS) return this.onFailure(OTHER_CLOCK);
     if (nowMs < deadlineOf(grant.sentAtMs, ttlMs)) {
+      this.arena.requests.succeeded(this.gate, this.name);
       this.conclude({ kind: 'granted', grant, uncertain: this.uncertain });
+      this.arena.fences?.granted(this.name, grant, this.startMs, nowMs);
       return;
     }
     this.uncertain = true;
     const error = new Error(`it was granted, but the response took longer than the ttl of ${ttlMs} ms`);
+    this.recordFailure(error);
     this.conclude({ kind: 'unavailable', certainty: 'denied', error });
   }
 
   private onPlace(place: Place): void {
+    this.arena.requests.succeeded(this.gate, this.name);
     if (this.waitMs === 0) return this.conclude({ kind: 'busy', busy: place.busy });
     const isFirst = !this.answered;
     this.answered = true;
@@ -303,7 +309,12 @@ export class Contender implements Entrant, LineMember, Call<Grant | Place>, Erra
     if (this.line.join(this)) this.attempt();
   }
 
+  private recordFailure({ message }: Error): void {
+    this.arena.requests.failed(this.gate, message, this.name);
+  }
+
   private onFailure(failure: Failure): void {
+    this.recordFailure(failure.error);
     this.failure = failure;
     if (failure.certainty === 'unknown') this.uncertain = true;
     const isOver = this.arena.clock.now() >= this.deadlineMs;
