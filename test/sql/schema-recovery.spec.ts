@@ -31,7 +31,7 @@ const DATABASES: readonly Database[] = [
     name: 'MariaDB',
     start: () => MariadbServer.start(),
     backend: mysql,
-    dropAll: 'CREATE OR REPLACE DATABASE locks',
+    dropAll: 'SET STATEMENT foreign_key_checks = 0 FOR CREATE OR REPLACE DATABASE locks',
   },
 ];
 

@@ -121,7 +121,7 @@ export class MysqlSession implements SqlSession {
     const pool = 'pool' in target ? target.pool : await connecting(target)();
     const session = new MysqlSession(pool, connect, context, settings);
     try {
-      await session.check();
+      await session.checkSchema(settings.create);
     } catch (error) {
       await session.close();
       if (error instanceof BackendError) throw error;
@@ -274,7 +274,7 @@ export class MysqlSession implements SqlSession {
   }
 
   /** All of it over one connection. */
-  private async check(): Promise<void> {
+  async checkSchema(create: boolean): Promise<void> {
     const coming = this.pool.getConnection();
     const connection = await within(this.clock, START_LIMIT_MS, coming).catch((error: unknown) => {
       // it may come after all, when it is of no use to anybody here
@@ -286,7 +286,7 @@ export class MysqlSession implements SqlSession {
     });
     try {
       const query: MysqlConnection['query'] = (given) => connection.query({ ...given, ...this.desk.reading });
-      const check = checkDatabase({ query }, this.server, this.settings);
+      const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
       const database = await within(this.clock, START_LIMIT_MS, check);
       // others who have such a connection on loan may leave it in another database
       if (!this.connect) this.names = namesIn(database, this.settings.names.name);

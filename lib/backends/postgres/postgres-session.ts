@@ -146,6 +146,13 @@ export class PostgresSession implements SqlSession {
     }
   }
 
+  async checkSchema(create: boolean): Promise<void> {
+    const settings = { ...this.settings, create };
+    await this.connections.using((connection) =>
+      within(this.clock, START_LIMIT_MS, checkDatabase(connection, this.server, settings)),
+    );
+  }
+
   async close(): Promise<void> {
     this.isClosed = true;
     this.hints.forgetAll();

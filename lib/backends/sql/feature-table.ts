@@ -1,5 +1,6 @@
 import { BackendError } from '../../seam/backend-error.js';
 import type { SqlLink } from '../../seam/server-link.js';
+import type { RecoveringLink } from './schema-recovery.js';
 
 /** A table of a feature beside the locks. */
 export interface FeatureTable {
@@ -48,11 +49,18 @@ export async function provideTable(link: SqlLink, table: FeatureTable): Promise<
 }
 
 /**
- * Makes what is missing, where that is allowed.
+ * Creates the object if it is missing, now and after it has been dropped, where that is allowed.
  *
  * @throws BackendError that says what to do
  */
-export async function provide(link: SqlLink, { what, definition, look }: Provided): Promise<void> {
+export function provide(link: RecoveringLink, provided: Provided): Promise<void> {
+  if (!link.maintain) return createIfMissing(link, provided);
+  return link.maintain(provided.what, (create) =>
+    create ? createIfMissing(link, provided) : provided.look(),
+  );
+}
+
+async function createIfMissing(link: SqlLink, { what, definition, look }: Provided): Promise<void> {
   try {
     await look();
   } catch (error) {

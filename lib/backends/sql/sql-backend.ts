@@ -17,8 +17,9 @@ import type {
 } from '../../seam/lock-backend.js';
 import { WaitingPlace } from '../waiting-place.js';
 import { Poller } from './poller.js';
+import { SchemaRecovery } from './schema-recovery.js';
 import { keyOf, letterOf, readClaim, readSight, readSnapshot } from './sql-reply.js';
-import type { OpenSqlSession, SqlSession, SqlValue } from './sql-session.js';
+import type { OpenSqlSession, SqlSession, SqlValue, SqlVerb } from './sql-session.js';
 import { Sweeper } from './sweeper.js';
 
 /** So many leases or places are kept in one statement. */
@@ -57,6 +58,8 @@ export class SqlBackend implements LockBackend {
   private sweeper: Sweeper | undefined;
   /** Where nobody tells this process of its turns. */
   private poller: Poller | undefined;
+  /** Absent with `create: false`. */
+  private recovery: SchemaRecovery | undefined;
   private readonly releases = new PendingReleases();
 
   constructor(
@@ -81,6 +84,8 @@ export class SqlBackend implements LockBackend {
       this.opening ??= this.open(this.users.asOne(context));
       this.session = await this.opening;
       this.sweeper ??= new Sweeper(this.session);
+      if (this.session.link.creates)
+        this.recovery ??= new SchemaRecovery(this.session, this.users.asOne(context));
       if (this.session.channel === '') this.poller ??= new Poller(this.session);
     } catch (error) {
       this.opening = undefined;
@@ -186,7 +191,7 @@ export class SqlBackend implements LockBackend {
   }
 
   link(): SqlSession['link'] {
-    return this.opened.link;
+    return this.recovery?.link ?? this.opened.link;
   }
 
   async stop(): Promise<void> {
@@ -196,6 +201,8 @@ export class SqlBackend implements LockBackend {
     this.opening = undefined;
     this.session = undefined;
     this.sweeper = undefined;
+    this.recovery?.close();
+    this.recovery = undefined;
     this.poller?.close();
     this.poller = undefined;
     await session?.close();
@@ -256,7 +263,7 @@ export class SqlBackend implements LockBackend {
   }
 
   private async sendRelease({ key, owner, mode }: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
-    const [reply] = await this.opened.step('release', key, [key, owner, lingerMs]);
+    const [reply] = await this.send('release', key, [key, owner, lingerMs]);
     // after a reader there are mostly others inside still
     if (mode === 'exclusive') this.poller?.freed(key);
     return reply === '1' ? 'released' : 'gone';
@@ -264,7 +271,7 @@ export class SqlBackend implements LockBackend {
 
   /** Release and claim in one step, on behalf of both; what the claim was answered. */
   private async passOn(release: PendingRelease, claim: Claim): Promise<string> {
-    const reply = this.opened.step('pass', claim.key, [release.owner, ...this.termsOf(claim)]);
+    const reply = this.send('pass', claim.key, [release.owner, ...this.termsOf(claim)]);
     release.pass(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
     const [both = ''] = await reply;
     return both.slice(2);
@@ -292,13 +299,14 @@ export class SqlBackend implements LockBackend {
     });
   }
 
-  private step(
-    verb: Parameters<SqlSession['step']>[0],
-    what: string,
-    given: readonly SqlValue[],
-  ): Promise<readonly string[]> {
+  private step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
     this.releases.flush();
-    return this.opened.step(verb, what, given);
+    return this.send(verb, what, given);
+  }
+
+  private send(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+    const rows = this.opened.step(verb, what, given);
+    return this.recovery?.watch(rows) ?? rows;
   }
 
   private get opened(): SqlSession {

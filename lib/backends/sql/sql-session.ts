@@ -63,6 +63,8 @@ export interface SqlSession {
   readonly sleep?: Sleep | undefined;
   /** For features beside the locks. */
   readonly link: SqlLink<'postgres'> | SqlLink<'mysql'>;
+  /** Repeats the startup check. Missing tables and routines are created, or else are `SQL_TABLES_MISSING`. */
+  checkSchema(create: boolean): Promise<void>;
   /** Never rejects. */
   health(limitMs: number): Promise<readonly NodeHealth[]>;
   /** Closes what it opened. */

@@ -29,7 +29,8 @@ export class MariadbWorld extends SqlWorld<Connection> {
   }
 
   async erase(): Promise<void> {
-    await this.database.query('CREATE OR REPLACE DATABASE locks', 'mysql');
+    await this.database.query('DROP DATABASE locks', 'mysql');
+    await this.database.query('CREATE DATABASE locks', 'mysql');
   }
 
   async leftovers(stem: string): Promise<string[]> {

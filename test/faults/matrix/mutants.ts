@@ -194,6 +194,55 @@ export const MUTANTS: readonly Mutant[] = [
       { file: 'core/holding/hold.ts', find: "this.state = 'lost';", replace: 'if (reason) return true;' },
     ],
   },
+  {
+    name: 'health ignores failing requests',
+    cells: ['14R', '14P'],
+    patches: [
+      { file: 'core/request-monitor.ts', find: 'MIN_FAILURES = 3', replace: 'MIN_FAILURES = Infinity' },
+    ],
+  },
+  {
+    name: 'health never recovers',
+    cells: ['14R'],
+    patches: [
+      { file: 'core/request-monitor.ts', find: 'this.series.size === 0 ||', replace: 'true ||' },
+      { file: 'core/health.ts', find: 'requests.probeSucceeded()', replace: 'undefined' },
+    ],
+  },
+  {
+    name: 'a reader removes a lock that looks expired',
+    cells: ['33R', '33P'],
+    patches: [
+      {
+        file: 'core/server-locks.ts',
+        find: '() => this.backend.inspect(canonical)',
+        replace: `async () => {
+          const sentAtMs = performance.now();
+          const found = await this.backend.inspect(canonical);
+          if (performance.now() - sentAtMs > found?.holders[0]?.expiresInMs) await this.backend.evict(canonical);
+          return found;
+        }`,
+      },
+    ],
+  },
+  {
+    name: 'a dropped schema is not recreated',
+    cells: ['34P', '34Y'],
+    patches: [
+      { file: 'backends/sql/schema-recovery.ts', find: 'statement.catch(this.onError);', replace: '' },
+    ],
+  },
+  {
+    name: 'a missing lock counts as renewed',
+    cells: ['35R', '34R'],
+    patches: [
+      {
+        file: 'core/holding/keeper.ts',
+        find: "if (answer === 'gone') return this.lose(hold, 'gone');",
+        replace: "if (answer === 'gone') answer = 'renewed';",
+      },
+    ],
+  },
 ];
 
 export function patchesOf(name: string): readonly Patch[] {
