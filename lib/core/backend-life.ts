@@ -91,8 +91,12 @@ export class BackendLife {
     const { backend, host } = this;
     const { clock, startTimeoutMs } = this.settings;
     let awaited = true;
+    let previous: Error | undefined;
     const start = async (): Promise<void> => {
-      await this.reach(clock.now() + startTimeoutMs);
+      await this.reach(clock.now() + startTimeoutMs, (error) => (previous = error)).finally(
+        // Only a timeout, which comes before this, lacks a cause of its own.
+        () => (previous = undefined),
+      );
       if (this.stopping) await backend.stop();
       else if (awaited) this.running = true;
       // its stop could close what the other one opened
@@ -106,12 +110,13 @@ export class BackendLife {
     this.starting = undefined;
     const cause = outcome.error;
     if (cause instanceof LockError) throw cause;
-    const message = `The lock backend "${backend.traits.name}" did not start: ${cause.message}`;
+    const detail = previous ? `. The previous attempt failed: ${previous.message}` : '';
+    const message = `The lock backend "${backend.traits.name}" did not start: ${cause.message}${detail}`;
     throw new LockUnavailableError(message, { cause });
   }
 
   /** Retries the connection, because the server may be starting as part of the same deployment. */
-  private async reach(untilMs: number): Promise<void> {
+  private async reach(untilMs: number, onRetry: (error: Error) => void): Promise<void> {
     const { backend, contact } = this;
     const { clock } = this.settings;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
@@ -120,6 +125,7 @@ export class BackendLife {
       } catch (error) {
         const isAway = error instanceof BackendError && error.certainty === 'unknown';
         if (!isAway || this.stopping || clock.now() + pauseMs >= untilMs) throw error;
+        onRetry(error);
         if (pauseMs === FIRST_PAUSE_MS) contact.report(error);
         await new Promise<void>((resolve) => {
           clock.setTimer(resolve, pauseMs);
