@@ -20,6 +20,11 @@ interface Granted extends LockSubject {
   readonly fence: bigint;
 }
 
+interface MessageSubject {
+  readonly queue: string;
+  readonly id: string;
+}
+
 /** An event of one lock service. */
 export type LockEvent =
   /** The server queued the caller. Emitted for each waiter when it is first in the local wait queue. */
@@ -98,6 +103,38 @@ export type LockEvent =
       /** Why it ran: `cron`, `manual`, `retry`, `misfire` or `after`. */
       readonly cause: string;
     }
+  /** The server accepted a push. In a transaction, it may still be rolled back. */
+  | ({ readonly type: 'message-pushed'; readonly duplicate: boolean } & MessageSubject)
+  /** A `@Consumes` handler ended. `interrupted`: it outlasted `shutdownTimeout`. */
+  | ({
+      readonly type: 'message-handled';
+      readonly site: string;
+      readonly deliveries: number;
+      readonly outcome: 'completed' | 'failed' | 'timed-out' | 'skipped' | 'interrupted';
+      readonly durationMs: number;
+      /** The value that the handler threw, if any. */
+      readonly error: unknown;
+    } & MessageSubject)
+  /** A message was dead-lettered. Emitted by the process whose request moved it. */
+  | ({
+      readonly type: 'message-dead';
+      readonly reason: string;
+      readonly deliveries: number;
+      readonly error?: string;
+    } & MessageSubject)
+  /** A consumer lost its hold on an unsettled message. `site` is undefined outside `@Consumes`. */
+  | ({
+      readonly type: 'message-lost';
+      readonly site: string | undefined;
+      readonly reason: LossReason;
+      readonly error: Error;
+    } & MessageSubject)
+  /** A message has been held for many times its visibility timeout. Emitted once per delivery. */
+  | ({
+      readonly type: 'message-held-long';
+      readonly site: string | undefined;
+      readonly heldMs: number;
+    } & MessageSubject)
   /** An admin action was performed in the console. */
   | {
       readonly type: 'steered';

@@ -8,7 +8,10 @@ import { methodOf, scheduleOfMethod } from '../locks/schedule.js';
 import { guardedMethod } from '../locks/guarded-method.js';
 import { lateObservable, returnsObservable } from '../locks/late-observable.js';
 import { leadersOf, requestLeaders } from './leader-property.js';
+import type { LeaderService } from './leader.service.js';
+import { leaderServiceToken } from './leader.tokens.js';
 import { wrapMethod } from '../locks/method-wrapper.js';
+import { missing } from '../locks/service-property.js';
 import { siteOf } from '../locks/site.js';
 import { invoke } from '../locks/invoke.js';
 
@@ -21,7 +24,7 @@ export interface LeaderOnlyOptions {
   /**
    * The behaviour of a call on a follower. `skip` resolves with undefined without running the method. `throw`
    * rejects with a `NotLeaderError` that names the leader. Default `skip`; `throw` on handlers. Use `throw` with a
-   * third-party queue, where a skipped job would count as done; `@Consumes` returns a skipped message to its queue.
+   * third-party queue, where a skipped job would count as done; `@Consumes` receives only on the leader.
    */
   readonly onFollower?: OnFollower;
   /** The `name` of the lock service to use. Default: the unnamed service. */
@@ -55,7 +58,17 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     if (onFollower !== undefined) checkOnFollower(onFollower, site);
     checkGroup(group);
     requestLeaders(target, locks);
-    recordGuard(target, { kind: 'leader-only', property, subject: group, locks });
+    recordGuard(target, {
+      kind: 'leader-only',
+      property,
+      subject: group,
+      locks,
+      eligibility: (findService) => {
+        const leaders = findService(leaderServiceToken(locks)) as LeaderService | undefined;
+        if (!leaders) throw missing(target, locks, site);
+        return leaders.runner.eligibility(group);
+      },
+    });
     const observable = returnsObservable(method, target, property);
 
     const wrapper = wrapMethod(method, (self, args) => {

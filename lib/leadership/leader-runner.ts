@@ -1,4 +1,5 @@
 import { from, switchMap, type Observable } from 'rxjs';
+import type { Eligibility } from '../locks/guard-record.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { ScheduledCall } from '../locks/schedule.js';
 import { LockConfigurationError, NotLeaderError, show, type LeaderInfo } from '../seam/errors.js';
@@ -70,6 +71,23 @@ export class LeaderRunner {
     // who has resigned stands back for some time, which has to pass
     await guards.windDown(async () => void (await elections.join(group).whenElected(elections.over)));
     return elections.term(group);
+  }
+
+  /** Holds while this replica leads the group. */
+  eligibility(group: string): Eligibility {
+    const { elections, guards } = this;
+    return {
+      isRefused: () => {
+        const { candidate } = elections.join(group);
+        return !guards.grantsAll && !candidate?.isUndecided && !candidate?.term;
+      },
+      wait: async (cancel) => {
+        // where everything is granted, each call obtains its own term
+        if (guards.grantsAll) return cancel;
+        cancel.throwIfAborted();
+        return (await elections.join(group).whenElected(cancel)).signal;
+      },
+    };
   }
 
   /** An error that says who leads instead, as far as that is known. */

@@ -2,6 +2,14 @@ import type { GuardOptions } from '../core/options.js';
 
 const RECORDS = Symbol.for('nestjs-interlock.guards');
 
+/** A condition, such as leadership, under which this instance may run a guarded method. */
+export interface Eligibility {
+  /** Whether a call is known to be refused now. */
+  isRefused(): boolean;
+  /** Resolves once the condition holds, with a signal that aborts at its end. Rejects if `cancel` aborts first. */
+  wait(cancel: AbortSignal): Promise<AbortSignal>;
+}
+
 /** What a decorator of ours left on a method. */
 export interface GuardRecord {
   /** The kind of decorator. */
@@ -17,6 +25,12 @@ export interface GuardRecord {
   readonly lock?: GuardOptions;
   /** True when nobody else does a run that has come past it, so that a lock below waits for its turn. */
   readonly claimsRuns?: true;
+  /**
+   * Lets a feature avoid receiving work that the guard would refuse.
+   *
+   * @throws LockConfigurationError if the guard's service is missing
+   */
+  readonly eligibility?: (findService: (token: symbol) => unknown) => Eligibility;
 }
 
 /** Notes what guards a method, for the inventory at the start. */

@@ -15,8 +15,10 @@ import type { Keys } from '../seam/key.js';
 import type { BackendTraits, LockBackend } from '../seam/lock-backend.js';
 import { withLimit } from './at-most.js';
 import { BackgroundWork } from './background-work.js';
+import { FeatureLifecycle } from './feature-lifecycle.js';
 import type { GuardedCall } from './guarded-call.js';
 import { pass, type Reading } from './pass.js';
+import type { QueueTelemetry } from './queue-telemetry.js';
 import { whileRead } from './returned-stream.js';
 import type { ScheduledCall } from './schedule.js';
 import { findRequestScope } from '../core/request-scope.js';
@@ -26,7 +28,7 @@ export interface GuardHost {
   readonly settings: ResolvedSettings;
   readonly backend: Pick<LockBackend, 'traits' | 'link'>;
   readonly life: Pick<BackendLife, 'start' | 'ask'>;
-  readonly events: { alert(event: LockEvent): void };
+  readonly events: { readonly observed?: boolean; alert(event: LockEvent): void };
   readonly log: { warn(message: string, cause?: unknown): void };
   terms(options: GuardOptions): Terms;
   request(keys: Keys, terms: Terms): Promise<Reply>;
@@ -60,6 +62,8 @@ export class GuardRunner {
   random: () => number = Math.random;
   /** Work whose end the application waits for before it closes anything. */
   readonly work: BackgroundWork;
+  readonly features: FeatureLifecycle;
+  readonly queueTelemetry: QueueTelemetry = { tracer: undefined, samplers: new Set() };
   readonly clock: Clock;
   readonly identity: string;
   /** Replaces the service's clock for queues, signals and latches; pass-through locks freeze only their own time. */
@@ -70,6 +74,12 @@ export class GuardRunner {
     this.clock = clock;
     this.identity = identity;
     this.work = new BackgroundWork(clock, shutdownTimeoutMs);
+    this.features = new FeatureLifecycle(clock, (message) => this.warn(message));
+  }
+
+  /** False without event subscribers, so that callers can skip building events that are not logged. */
+  get isObserved(): boolean {
+    return this.host.events.observed === true;
   }
 
   get traits(): BackendTraits {
@@ -218,8 +228,13 @@ export class GuardRunner {
     return undefined;
   }
 
-  /** What elections and jobs come to, and what people do about them. */
-  announce(event: Extract<LockEvent, { type: 'elected' | 'deposed' | 'job-failed' | 'steered' }>): void {
+  /** Logs and emits the event of a feature. */
+  announce(
+    event: Extract<
+      LockEvent,
+      { type: 'elected' | 'deposed' | 'job-failed' | 'steered' | `message-${string}` }
+    >,
+  ): void {
     this.host.events.alert(event);
   }
 

@@ -5,6 +5,7 @@ import type { EventLog, LockEvent } from '../core/events.js';
 import { Crowds } from './crowds.js';
 import { linesTo, type LogLines } from './log-lines.js';
 import { Losses } from './losses.js';
+import { MessageLog } from './message-log.js';
 import { Outage } from './outage.js';
 
 /** A lock server that is down may fail every few milliseconds, and says the same each time. */
@@ -20,6 +21,7 @@ export class LockLog implements EventLog {
   private readonly outage: Outage;
   private readonly losses: Losses;
   private readonly crowds: Crowds;
+  private readonly messages: MessageLog;
   /** Keys of which it was said that something may be left behind. */
   private readonly owed = new Set<string>();
   /** What was said, and when; the latest last. */
@@ -33,6 +35,7 @@ export class LockLog implements EventLog {
     this.outage = new Outage(clock, this.logger);
     this.losses = new Losses(clock, this.logger);
     this.crowds = new Crowds(clock, this.logger);
+    this.messages = new MessageLog(clock, this.logger);
   }
 
   write(event: LockEvent): void {
@@ -85,6 +88,12 @@ export class LockLog implements EventLog {
         );
       case 'steered':
         return this.logger.log(`Console user ${quote(event.by)} performed ${event.action}: ${event.says}`);
+      case 'message-dead':
+      case 'message-lost':
+      case 'message-held-long':
+        return this.messages.add(event);
+      case 'message-pushed':
+      case 'message-handled':
       case 'waiting':
       case 'acquired':
       case 'reentered':
@@ -110,6 +119,7 @@ export class LockLog implements EventLog {
   close(): void {
     this.losses.close();
     this.crowds.close();
+    this.messages.close();
   }
 
   listenerThrew(error: unknown): void {

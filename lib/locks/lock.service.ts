@@ -65,6 +65,13 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   async onApplicationShutdown(): Promise<void> {
     if (!this[RUNNER].closesLast) await this.stop();
   }
+
+  /** @internal Closes the features first, because they need the connection to return their messages. */
+  override stop(): Promise<void> {
+    const { closers } = this[RUNNER].features;
+    if (closers.size === 0) return super.stop();
+    return Promise.all([...closers].map((close) => close())).then(() => super.stop());
+  }
 }
 
 /** Why there are probably other processes that take the same locks. */

@@ -1,18 +1,23 @@
+import { ContextIdFactory, ModuleRef } from '@nestjs/core';
 import { LockConfigurationError, show } from '../seam/errors.js';
-import type { NestProviders } from './nest-providers.js';
+import { guardsOf, type Eligibility } from './guard-record.js';
+import type { NestProvider, NestProviders } from './nest-providers.js';
+import { serviceOf } from './service-property.js';
 import { siteOf } from './site.js';
 import { RequestScope } from '../core/request-scope.js';
 import { invoke } from './invoke.js';
 
-/** Where a decorator of a feature has marked a method. */
-export interface MarkedSite<T> {
-  /** For people: `Mails.send`. */
+/** A method of a provider that a decorator of a feature has marked. */
+export interface MarkedMethod<T> {
+  /** For messages: `Mails.send`. */
   readonly site: string;
   readonly note: T;
-}
-
-/** A method of a provider that a decorator of a feature has marked. */
-export interface MarkedMethod<T> extends MarkedSite<T> {
+  /**
+   * The conditions of its guards.
+   *
+   * @throws LockConfigurationError if the service of such a guard is missing
+   */
+  readonly eligibility: () => readonly Eligibility[];
   /** Runs the method to completion in a request scope. Resolves with the reason if one of its guards skipped it. */
   readonly call: (...args: unknown[]) => Promise<string | undefined>;
 }
@@ -48,29 +53,30 @@ export function markMethod<T>(
   };
 }
 
-/** All of them, once for each instance that Nest keeps; a method that was overridden without the decorator has none. */
+/**
+ * Lists the marked methods of each provider, except those overridden without the decorator. A request-scoped or
+ * transient provider is instantiated for each call, with the first argument as its `REQUEST`.
+ */
 export function* markedMethods<T>(feature: symbol, providers: NestProviders): Iterable<MarkedMethod<T>> {
   const seen = new Set<unknown>();
-  for (const { prototype, instance, isStatic } of providers) {
-    if (!prototype || !isStatic || typeof instance !== 'object' || instance === null || seen.has(instance))
-      continue;
-    seen.add(instance);
+  for (const provider of providers) {
+    const { prototype, instance, isStatic } = provider;
+    const identity = isStatic ? instance : prototype;
+    if (!prototype || typeof identity !== 'object' || identity === null || seen.has(identity)) continue;
+    seen.add(identity);
     const found = new Set<string | symbol>();
     for (let level: object | null = prototype; level && level !== Object.prototype;) {
-      for (const { decorator, property, note } of marksOf<T>(feature, level)) {
+      for (const mark of marksOf<T>(feature, level)) {
+        const { property, note } = mark;
         if (found.has(property)) continue;
-        const site = siteOf(level, property);
-        const call = async (...args: unknown[]): Promise<string | undefined> => {
-          let skipped: string | undefined;
-          const scope = new RequestScope();
-          scope.onSkip = (skippedSite, why) => {
-            if (skippedSite === site) skipped = why;
-          };
-          const method = Reflect.get(instance, property) as () => unknown;
-          await scope.run(() => invoke({ decorator, site, lazy: 'consume' }, method, instance, args));
-          return skipped;
+        const guards = guardsOf(prototype).filter((guard) => guard.property === property);
+        const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
+        yield {
+          site: siteOf(prototype, property),
+          note,
+          call: callerOf(provider, mark, siteOf(level, property)),
+          eligibility: () => guards.flatMap((guard) => guard.eligibility?.(findService) ?? []),
         };
-        yield { site: siteOf(prototype, property), note, call };
       }
       for (const property of Reflect.ownKeys(level)) found.add(property);
       level = Object.getPrototypeOf(level) as object | null;
@@ -78,18 +84,31 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
   }
 }
 
-/** Where marked methods are that nobody can call by themselves: Nest makes their instances anew, as for each request. */
-export function fleetingMethods<T>(feature: symbol, providers: NestProviders): readonly MarkedSite<T>[] {
-  const found = new Map<string, MarkedSite<T>>();
-  for (const { prototype, isStatic } of providers) {
-    if (!prototype || isStatic) continue;
-    for (let level: object | null = prototype; level; level = Reflect.getPrototypeOf(level))
-      for (const { property, note } of marksOf<T>(feature, level)) {
-        const site = siteOf(prototype, property);
-        found.set(site, { site, note });
-      }
-  }
-  return [...found.values()];
+function callerOf(
+  provider: NestProvider,
+  { decorator, property }: Mark<unknown>,
+  site: string,
+): MarkedMethod<unknown>['call'] {
+  return async (...args) => {
+    let skipped: string | undefined;
+    const scope = new RequestScope();
+    scope.onSkip = (skippedSite, why) => {
+      if (skippedSite === site) skipped = why;
+    };
+    const callOn = (self: object): unknown =>
+      invoke({ decorator, site, lazy: 'consume' }, Reflect.get(self, property) as () => unknown, self, args);
+    await scope.run(() =>
+      provider.isStatic ? callOn(provider.instance as object) : instantiate(provider, args[0]).then(callOn),
+    );
+    return skipped;
+  };
+}
+
+function instantiate({ module, token }: NestProvider, request: unknown): Promise<object> {
+  const moduleRef = module.getProviderByKey<ModuleRef>(ModuleRef).instance;
+  const contextId = ContextIdFactory.create();
+  moduleRef.registerRequestByContextId(request, contextId);
+  return moduleRef.resolve<object>(token, contextId, { strict: true });
 }
 
 function marksOf<T>(feature: symbol, target: object): readonly Mark<T>[] {

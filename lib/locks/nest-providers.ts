@@ -1,3 +1,4 @@
+import type { InjectionToken } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { isFired, SCHEDULE_OPTIONS, type Schedule } from './schedule.js';
 
@@ -12,6 +13,7 @@ export interface NestProvider {
   readonly instance: unknown;
   /** Whether there is one instance, for as long as the application runs. */
   readonly isStatic: boolean;
+  readonly token: InjectionToken;
 }
 
 /** Everything that an application is made of. */
@@ -24,6 +26,7 @@ export class NestProviders {
         const { metatype, inject, instance } = wrapper as Made;
         yield {
           module,
+          token: wrapper.token,
           prototype: prototypeOf({ metatype, inject, instance }),
           instance,
           isStatic: wrapper.isDependencyTreeStatic() && !wrapper.isTransient,
@@ -34,6 +37,13 @@ export class NestProviders {
 
   *instances(): Iterable<unknown> {
     for (const { instance } of this) yield instance;
+  }
+
+  /** The instance of the first provider with that token, in any module. */
+  get(token: symbol): unknown {
+    for (const { providers } of this.modules.values())
+      if (providers.has(token)) return providers.get(token)?.instance;
+    return undefined;
   }
 
   *tokens(): Iterable<unknown> {

@@ -1,7 +1,16 @@
-import { Inject, Module, type OnModuleDestroy } from '@nestjs/common';
+import {
+  Inject,
+  Module,
+  type OnApplicationBootstrap,
+  type OnModuleDestroy,
+  type OnModuleInit,
+} from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LeaderService } from '../leadership/leader.service.js';
+import { RUNNER, type GuardRunner } from '../locks/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
+import { NestProviders } from '../locks/nest-providers.js';
+import { unservedHandlers } from '../locks/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { LastModule, placeAt } from './last.module.js';
@@ -12,17 +21,39 @@ const BEFORE_ALL = -1;
 /**
  * Ends the jobs, leaderships and shards of an application before anything that they use is closed. The lock services
  * cannot do so themselves: their modules are global, and those are the first to start and the last to close.
+ * This module is also the last to bootstrap, so it starts the message and signal handlers.
  */
 @Module({ imports: [LastModule] })
-export class DrainModule implements OnModuleDestroy {
+export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
   /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     placeAt(BEFORE_ALL, DrainModule, modules);
   }
 
+  onModuleInit(): void {
+    for (const { features } of this.runners()) features.beginBootstrap();
+  }
+
+  onApplicationBootstrap(): void {
+    const runners = this.runners();
+    for (const problem of new Set(unservedHandlers(new NestProviders(this.modules)))) {
+      runners[0]?.warn(problem);
+      // a misspelled name does not identify the intended service
+      for (const { server } of runners) server.problems.report(problem, problem);
+    }
+    for (const { features } of runners) features.endBootstrap();
+  }
+
   /** Nest calls these services again in their turn; they end once. */
   async onModuleDestroy(): Promise<void> {
     await Promise.all([...this.services()].map((service) => service.onModuleDestroy()));
+    // in case a bootstrap hook failed
+    for (const { features } of this.runners()) features.endBootstrap();
+  }
+
+  private runners(): readonly GuardRunner[] {
+    // a test double may inherit from LockService without having a runner
+    return [...this.services()].flatMap((service) => (RUNNER in service ? [service[RUNNER]] : []));
   }
 
   private *services(): Iterable<LockService | LeaderService | ShardService | JobService> {

@@ -3,8 +3,11 @@ import { LockConfigurationError, show } from '../seam/errors.js';
 import { VERSION } from '../seam/version.js';
 import { refuseUnknown } from '../core/options.js';
 import type { LockService } from '../locks/lock.service.js';
+import { runnerOf } from '../locks/runner-of.js';
 import { labelsOf, LockMetrics } from './lock-metrics.js';
 import { LockSpans } from './lock-spans.js';
+import { QueueMetrics } from './queue-metrics.js';
+import { QueueSpans } from './queue-spans.js';
 
 /** Options for lock metrics and traces. */
 export interface LockTelemetryOptions {
@@ -20,6 +23,8 @@ export interface LockTelemetryOptions {
   readonly keys?: boolean;
   /** Reports server availability at each metrics collection, using `LockService.health()`. Default true. */
   readonly nodes?: boolean;
+  /** Reads the depth and oldest age of the queues that this process uses at each metrics collection. Default true. */
+  readonly queues?: boolean;
 }
 
 const SCOPE = 'nestjs-interlock';
@@ -30,12 +35,13 @@ const NAMES: ReadonlySet<string> = new Set([
   'spans',
   'keys',
   'nodes',
+  'queues',
 ]);
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
   refuseUnknown('option of telemetry', options, NAMES);
-  for (const name of ['metrics', 'spans', 'keys', 'nodes'] as const) {
+  for (const name of ['metrics', 'spans', 'keys', 'nodes', 'queues'] as const) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === 'boolean') continue;
     throw new LockConfigurationError(`${name} is ${show(value)}; use true or false.`);
@@ -57,6 +63,7 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
     spans: wantsSpans = true,
     keys = false,
     nodes = true,
+    queues = true,
   } = checkTelemetryOptions(options);
   const about = locks.about;
   const measured = wantsMetrics
@@ -66,6 +73,12 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
     ? new LockSpans(tracerProvider.getTracer(SCOPE, VERSION), labelsOf(about), keys)
     : undefined;
   const stopTracing = spans && locks.trace(spans);
+  const { queueTelemetry } = runnerOf(locks);
+  const samplers = queues ? queueTelemetry.samplers : undefined;
+  const queueMetrics =
+    measured && new QueueMetrics(meterProvider.getMeter(SCOPE, VERSION), labelsOf(about), samplers);
+  const queueSpans = spans && new QueueSpans(tracerProvider.getTracer(SCOPE, VERSION), labelsOf(about));
+  if (queueSpans) queueTelemetry.tracer = queueSpans;
   let isOver = false;
   const stop = (): void => {
     if (isOver) return;
@@ -74,10 +87,13 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
     stopTracing?.();
     measured?.stop();
     spans?.stop();
+    queueMetrics?.stop();
+    if (queueTelemetry.tracer === queueSpans) queueTelemetry.tracer = undefined;
   };
   const listening = locks.events$.subscribe({
     next: (event) => {
       measured?.count(event);
+      queueMetrics?.count(event);
       spans?.notice(event);
     },
   });

@@ -4,7 +4,7 @@ import type { LockService } from '../locks/lock.service.js';
 import { serverAttributes } from './server-attributes.js';
 
 /** In seconds: from a hand-off on the same machine to a job of an hour. */
-const BUCKETS = [
+export const BUCKETS = [
   0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600,
 ];
 
@@ -120,6 +120,13 @@ export class LockMetrics {
       case 'deposed':
         this.leads.set(event.group, event.type === 'elected');
         return;
+      case 'message-pushed':
+      case 'message-handled':
+      case 'message-dead':
+        // counted by QueueMetrics
+        return;
+      case 'message-lost':
+      case 'message-held-long':
       case 'steered':
       case 'waiting':
       case 'held-long':

@@ -1,110 +1,154 @@
-import type { GuardRunner } from '../locks/guard-runner.js';
-import { fleetingMethods, markedMethods, type MarkedMethod } from '../locks/marked-method.js';
-import type { NestProviders } from '../locks/nest-providers.js';
+import { EitherSignal, onceAborted } from '../core/abort.js';
 import { pause } from '../core/bounded.js';
+import type { GuardRunner } from '../locks/guard-runner.js';
+import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
+import type { NestProviders } from '../locks/nest-providers.js';
+import type { Clock } from '../seam/clock.js';
 import type { Duration } from '../seam/duration.js';
-import { errorMessage, quote } from '../seam/errors.js';
+import { errorMessage } from '../seam/errors.js';
+import { AttemptIsolation } from './attempt-isolation.js';
 import { CONSUMERS, type Consumer } from './consumes.decorator.js';
+import { HandlerRunner } from './handler-runner.js';
 import type { Message } from './message.js';
 
-/** Before a message that failed is tried again: at first, and at most. */
-const FIRST_DELAY_MS = 1_000;
-const LONGEST_DELAY_MS = 3_600_000;
-/** After the server did not say whether there is a message. */
+/** After an error or a skipped message. */
 const PAUSE_MS = 1_000;
 
-/** Where messages come from. */
-interface Source {
+interface MessageSource {
   take(
     queue: string,
     options: { readonly wait: number; readonly signal: AbortSignal; readonly visibility?: Duration },
   ): Promise<Message | null>;
+  /** Waits, for a limited time, until pending requests are confirmed. */
+  flush(): Promise<void>;
 }
 
-/** The methods of an application that consume queues. */
+/** Receives messages for the `@Consumes` methods of an application. */
 export class Consumers {
   private isStarted = false;
+  private readonly clock: Clock;
+  private readonly handlers: HandlerRunner;
+  private readonly isolation: AttemptIsolation;
 
+  /** @param closed aborts when the queue service has closed */
   constructor(
-    private readonly queues: Source,
+    private readonly queues: MessageSource,
     private readonly runner: GuardRunner,
+    private readonly closed: AbortSignal,
     private readonly providers: NestProviders | undefined,
     private readonly name: string | undefined,
-  ) {}
+  ) {
+    const { clock } = runner.server.settings;
+    // the time limit of a hung handler must not keep the process alive after shutdown
+    this.clock = { now: () => clock.now(), setTimer: (callback, ms) => clock.setTimer(callback, ms, true) };
+    this.handlers = new HandlerRunner(runner, this.clock);
+    this.isolation = new AttemptIsolation(this.clock);
+  }
 
   start(): void {
     if (!this.providers || this.isStarted) return;
     this.isStarted = true;
-    for (const method of markedMethods<Consumer>(CONSUMERS, this.providers)) {
-      if (method.note.locks !== this.name) continue;
-      for (let nth = 0; nth < method.note.concurrency; nth++) void this.consume(method);
+    const { work, features } = this.runner;
+    const all = [...markedMethods<Consumer>(CONSUMERS, this.providers)];
+    const methods = all.filter(({ note }) => note.locks === this.name);
+    if (methods.length === 0) return;
+    const stopped = new EitherSignal([work.closing, this.closed]).signal;
+    onceAborted(work.over, () => this.handlers.interrupt());
+    features.afterBootstrap(() => {
+      for (const method of methods) this.startSlots(method, stopped);
+    });
+  }
+
+  private startSlots(method: MarkedMethod<Consumer>, stopped: AbortSignal): void {
+    try {
+      // fails if a guard has no service, which would dead-letter every message
+      method.eligibility();
+    } catch (error) {
+      const problem = `${method.site} cannot consume the queue ${method.note.queue}: ${errorMessage(error)}`;
+      this.runner.warn(problem);
+      return this.runner.server.problems.report(problem, problem);
     }
-    for (const { site, note } of fleetingMethods<Consumer>(CONSUMERS, this.providers)) {
-      if (note.locks !== this.name) continue;
+    for (let slot = 0; slot < method.note.concurrency; slot++) void this.runSlot(method, stopped);
+  }
+
+  /** Consumes whenever this instance is eligible and no attempt is isolated. */
+  private async runSlot(method: MarkedMethod<Consumer>, stopped: AbortSignal): Promise<void> {
+    while (!stopped.aborted) {
+      let suspended: EitherSignal | undefined;
+      try {
+        const terms = await Promise.all(method.eligibility().map((guard) => guard.wait(stopped)));
+        await this.isolation.ended;
+        suspended = new EitherSignal([stopped, this.isolation.signal, ...terms]);
+        await this.consume(method, suspended.signal, [stopped, ...terms]);
+      } catch (error) {
+        if (stopped.aborted || error === suspended?.signal.reason) continue;
+        const { site, note } = method;
+        this.runner.warn(`${site} cannot consume the queue ${note.queue}: ${errorMessage(error)}`, error);
+        await pause(this.clock, PAUSE_MS, stopped);
+      } finally {
+        suspended?.end();
+      }
+    }
+  }
+
+  /**
+   * Handles one message after another until `suspended` aborts.
+   *
+   * @param limits the causes of `suspended` other than an isolation
+   */
+  private async consume(
+    method: MarkedMethod<Consumer>,
+    suspended: AbortSignal,
+    limits: readonly AbortSignal[],
+  ): Promise<void> {
+    while (!suspended.aborted) {
+      const message = await this.receive(method, Infinity, suspended);
+      if (!message) continue;
+      if (suspended.aborted || message.isLost) message.handBack();
+      else if (message.needsIsolation) await this.isolate(method, message, limits);
+      else if ((await this.handlers.run(method, message)) === 'skipped') await this.pauseAfterSkip(suspended);
+    }
+  }
+
+  private async isolate(
+    method: MarkedMethod<Consumer>,
+    suspect: Message,
+    limits: readonly AbortSignal[],
+  ): Promise<void> {
+    const { handlers, queues } = this;
+    const limit = new EitherSignal(limits);
+    const { signal } = limit;
+    // A running handler could crash during the wait. The message keeps its position, so it is normally next.
+    if (!handlers.isIdle) suspect.handBack();
+    const drain = (): Promise<void> => handlers.drain().then(() => queues.flush());
+    const attempt = async (): Promise<void> => {
+      const message = suspect.ended ? await this.receive(method, 0, signal) : suspect;
+      if (!message) return;
+      if (signal.aborted || message.isLost) return message.handBack();
       this.runner.warn(
-        `${site} receives no messages because its provider is request-scoped or transient. Put @Consumes on a singleton provider.`,
+        `${method.site} handles message ${message.id} of queue ${message.queue} alone, because a last attempt follows a crash or visibility timeout. The other consumers of this process wait.`,
       );
-    }
+      if ((await handlers.run(method, message)) === 'skipped') await this.pauseAfterSkip(signal);
+      // the next handler must not crash before this result is stored
+      await queues.flush();
+    };
+    await this.isolation.run(drain, attempt).finally(() => limit.end());
   }
 
-  /** One message after another, until the application closes. */
-  private async consume(method: MarkedMethod<Consumer>): Promise<void> {
-    const { work } = this.runner;
-    const { clock } = this.runner.server.settings;
-    const { queue, visibility } = method.note;
-    const { closing } = work;
-    const options = { wait: Infinity, signal: closing, ...(visibility !== undefined && { visibility }) };
-    while (!closing.aborted) {
-      try {
-        const message = await this.queues.take(queue, options);
-        // one whose time was over before it came is somebody else's
-        if (!message || message.signal.aborted) continue;
-        if (closing.aborted) message.handBack();
-        else await this.handle(method, message);
-      } catch (error) {
-        if (closing.aborted) return;
-        this.runner.warn(`${method.site} cannot consume the queue ${queue}: ${errorMessage(error)}`, error);
-        await pause(clock, PAUSE_MS, closing);
-      }
-    }
-  }
-
-  /** Resolves when the method has; the end of the application waits until the server knows of it too. */
-  private async handle({ site, call }: MarkedMethod<Consumer>, message: Message): Promise<void> {
-    const { work } = this.runner;
-    let isSkipped = false;
-    let finish = (): void => undefined;
-    const worked = new Promise<void>((resolve) => {
-      finish = resolve;
-    });
-    void work.run(async () => {
-      let ended: Promise<boolean> | undefined;
-      try {
-        isSkipped = (await call(message)) !== undefined;
-        if (isSkipped && !message.ended) message.handBack();
-        if (!message.ended) ended = message.ack();
-      } catch (error) {
-        this.tell(site, message, error);
-        if (!message.ended) ended = message.nack({ delay: this.delayMs(message) });
-      }
-      // what follows asks for the next message, in the same step
-      finish();
-      await ended?.catch((error: unknown) => this.tell(site, message, error));
-    });
-    await worked;
-    // lets an instance that can run the handler receive the message
-    if (isSkipped) await pause(this.runner.server.settings.clock, this.runner.spread(PAUSE_MS), work.closing);
-  }
-
-  /** Twice as long each time, and another one for each message. */
-  private delayMs({ deliveries }: Message): number {
-    const longestMs = Math.min(FIRST_DELAY_MS * 2 ** (deliveries - 1), LONGEST_DELAY_MS);
-    return Math.round(this.runner.spread(longestMs));
-  }
-
-  private tell(site: string, { queue, id, deliveries }: Message, error: unknown): void {
-    this.runner.warn(
-      `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(errorMessage(error))}`,
+  private receive(
+    { note }: MarkedMethod<Consumer>,
+    wait: number,
+    signal: AbortSignal,
+  ): Promise<Message | null> {
+    const { queue, visibility } = note;
+    return this.queues.take(
+      queue,
+      visibility === undefined ? { wait, signal } : { wait, signal, visibility },
     );
+  }
+
+  /** Lets an instance that can run the handler receive a skipped message. */
+  private pauseAfterSkip(signal: AbortSignal): Promise<void> {
+    return pause(this.clock, this.runner.spread(PAUSE_MS), signal);
   }
 }

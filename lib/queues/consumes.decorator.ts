@@ -1,9 +1,11 @@
 import { refuseUnknown } from '../core/options.js';
 import { markMethod } from '../locks/marked-method.js';
 import { checkName } from '../locks/lock.tokens.js';
+import { requireModule } from '../locks/unserved-handlers.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { checkQueue } from './queue-name.js';
 import { countOf, VISIBILITY } from './queue-settings.js';
+import { queueServiceToken } from './queue.tokens.js';
 
 /** The options of `@Consumes`. */
 export interface ConsumesOptions {
@@ -14,6 +16,11 @@ export interface ConsumesOptions {
    * queue's, '30s'.
    */
   readonly visibility?: Duration;
+  /**
+   * Time limit of one attempt. When it expires, `message.signal` aborts, the attempt counts as failed and the next
+   * message is received, even if the handler is still running. Default: none.
+   */
+  readonly timeout?: Duration;
   /** The `name` of the lock service to use. Default: the unnamed service. */
   readonly locks?: string;
 }
@@ -23,16 +30,19 @@ export interface Consumer {
   readonly queue: string;
   readonly concurrency: number;
   readonly visibility: Duration | undefined;
+  readonly timeoutMs: number | undefined;
   readonly locks: string | undefined;
 }
 
 /** `Symbol.for`: this package may be loaded twice. */
 export const CONSUMERS: unique symbol = Symbol.for('nestjs-interlock.consumers');
-const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'visibility', 'locks']);
+const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'visibility', 'timeout', 'locks']);
 const MOST_AT_ONCE = 1_000;
+const TIMEOUT = { minMs: 1, maxMs: 30 * 86_400_000 };
+const MODULE = { decorator: '@Consumes', module: 'QueueModule', token: queueServiceToken };
 
 /**
- * Calls a provider method with each `Message` of a queue, starting at bootstrap. Returning acknowledges the
+ * Calls a provider method with each `Message` of a queue, starting after bootstrap. Returning acknowledges the
  * message. Throwing redelivers it after a delay, or moves it to the dead-letter queue after its last
  * delivery. Shutdown stops receiving and lets running handlers finish.
  *
@@ -41,16 +51,21 @@ const MOST_AT_ONCE = 1_000;
  * async send({ data, signal }: Message<Mail>) {}
  */
 export function Consumes(queue: string, options: ConsumesOptions = {}): MethodDecorator {
-  return markMethod<Consumer>(CONSUMERS, '@Consumes', (site) => {
+  const mark = markMethod<Consumer>(CONSUMERS, '@Consumes', (site) => {
     refuseUnknown(`option of @Consumes on ${site}`, options, OPTIONS);
-    const { concurrency = 1, visibility, locks } = options;
+    const { concurrency = 1, visibility, timeout, locks } = options;
     if (visibility !== undefined) durationMs('visibility', visibility, VISIBILITY);
     if (locks !== undefined) checkName(locks);
     return {
       queue: checkQueue(queue),
       concurrency: countOf('concurrency', concurrency, MOST_AT_ONCE),
       visibility,
+      timeoutMs: timeout === undefined ? undefined : durationMs('timeout', timeout, TIMEOUT),
       locks,
     };
   });
+  return (target, property, descriptor) => {
+    mark(target, property, descriptor);
+    requireModule({ ...MODULE, locks: options.locks })(target, property, descriptor);
+  };
 }

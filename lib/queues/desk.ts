@@ -1,10 +1,11 @@
 import { nextTick } from '../backends/turns.js';
 import { forgetAbort, onceAborted } from '../core/abort.js';
 import { LinkedList, type Link } from '../core/linked-list.js';
-import type { Outcome } from '../core/outcome.js';
+import type { Failure, Outcome } from '../core/outcome.js';
 import type { Timer } from '../seam/clock.js';
 import { unavailable } from './push-line.js';
-import type { ResolvedQueue } from './queue-settings.js';
+import type { QueueReporter } from './queue-reporter.js';
+import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';
 import type { Delivery, Ending, QueueStore, Served } from './queue-store.js';
 import { Sender, type Office } from './sender.js';
 import { Standing } from './standing.js';
@@ -16,6 +17,8 @@ const PAUSE_MS = 250;
 /** So much goes with one step: a script holds up everybody on the server. */
 const MOST_ENDINGS = 200;
 const MOST_TAKEN = 100;
+/** Bounded, because a settlement that the server always refuses would fail every receive sent with it. */
+const MAX_RETRY_MS = 300_000;
 
 /** What somebody wants from a queue. */
 export interface Order {
@@ -36,6 +39,9 @@ export interface Handed {
 
 interface Slip {
   readonly ending: Ending;
+  /** Whether to resend it after a failed request, because it has no caller that could. */
+  readonly isRetried: boolean;
+  firstFailureMs?: number;
   settle(outcome: Outcome<Served>, counted: boolean | undefined): void;
 }
 
@@ -94,6 +100,9 @@ class Taker implements Link<Taker> {
 export class Desk {
   private readonly sender: Sender;
   private slips: Slip[] = [];
+  /** Failed settlements. They precede the next receive, which would otherwise redeliver their messages. */
+  private readonly retries: Slip[] = [];
+  private readonly flushListeners: (() => void)[] = [];
   private readonly takers = new LinkedList<Taker>();
   private isBusy = false;
   /** Each reason to ask for all who wait begins another one. */
@@ -106,13 +115,12 @@ export class Desk {
   /** Why the last step came to nothing. */
   private trouble: Outcome<unknown> | undefined;
 
-  /** @param tellStuck hears of dead letters for which there is no room */
   constructor(
     private readonly store: QueueStore,
     private readonly queue: ResolvedQueue,
     private readonly office: Office,
     name: string,
-    private readonly tellStuck: (count: number) => void,
+    private readonly reporter: QueueReporter,
   ) {
     this.sender = new Sender(office, name);
   }
@@ -137,13 +145,13 @@ export class Desk {
   }
 
   /** @throws LockUnavailableError when the server did not say whether it counts */
-  end(ending: Ending): Promise<boolean> {
+  end(ending: Ending, isRetried: boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const settle = (outcome: Outcome<Served>, counted: boolean | undefined): void => {
         if (counted !== undefined) resolve(counted);
         else reject(unavailable(`${ending.how} a message of the queue ${this.queue.name}`, outcome));
       };
-      this.slips.push({ ending, settle });
+      this.slips.push({ ending, isRetried, settle });
       this.begin();
     });
   }
@@ -173,6 +181,7 @@ export class Desk {
 
   /** Somebody does not wait any more. Others had better not be kept waiting by what the server would tell us. */
   private readonly leave = (): void => {
+    if (this.takers.size === 0) this.reporter.clear();
     if (this.takers.size > 0 || !this.standing.wish || this.office.closed.aborted) return;
     this.isWoken = true;
     this.begin();
@@ -180,14 +189,30 @@ export class Desk {
 
   /** Nothing happens here, and the server has nothing more to tell of who has waited here. */
   get isIdle(): boolean {
-    const isQuiet = !this.isBusy && this.takers.size === 0;
+    const isQuiet = !this.isBusy && this.takers.size === 0 && this.retries.length === 0;
     return isQuiet && this.office.clock.now() - this.servedAtMs > 2 * LOOK_MS;
   }
 
-  /** After the office. */
+  /** Resolves when the server has all settlements and cancellations; undefined if nothing is pending. */
+  flush(): Promise<void> | undefined {
+    if (!this.isBusy && this.retries.length === 0) return undefined;
+    return new Promise((resolve) => void this.flushListeners.push(resolve));
+  }
+
+  /** Rejects pending receives. */
+  cancel(reason: Error): void {
+    if (this.takers.size === 0) return;
+    for (const taker of this.takers.toArray()) taker.fail(reason);
+    this.leave();
+  }
+
+  /** Rejects everything that is pending. Call after the context's `closed` signal has aborted. */
   close(): void {
+    const error = this.office.closed.reason as Error;
     this.timer?.clear();
-    for (const taker of this.takers.toArray()) taker.fail(this.office.closed.reason as Error);
+    this.cancel(error);
+    for (const { settle } of this.retries.splice(0))
+      settle({ ok: false, certainty: 'unknown', error }, undefined);
   }
 
   private begin(): void {
@@ -198,16 +223,22 @@ export class Desk {
 
   /** Behind all that runs in this turn, which may want more. */
   private readonly work = (): void => {
-    this.isBusy = this.slips.length > 0 || this.isWoken || this.nextTakers().length > 0;
+    const hasUpdates = this.slips.length > 0 || this.isWoken;
+    if (!hasUpdates && this.retries.length === 0)
+      while (this.flushListeners.length > 0) this.flushListeners.pop()?.();
+    this.isBusy = hasUpdates || this.nextTakers().length > 0;
     if (this.isBusy) void this.office.root.runInAsyncScope(this.serve, this);
   };
 
   private async serve(): Promise<void> {
     const { store, queue, office, standing } = this;
+    if (this.retries.length > 0) this.slips = [...this.retries.splice(0), ...this.slips];
     const slips = this.slips.slice(0, MOST_ENDINGS);
     this.slips = this.slips.slice(MOST_ENDINGS);
     this.isWoken = false;
-    const takers = this.nextTakers();
+    const overflow = this.slips.length;
+    const hasMoreRetries = this.slips[0]?.firstFailureMs !== undefined;
+    const takers = hasMoreRetries ? [] : this.nextTakers();
     for (const taker of takers) taker.round = this.round;
     const visibilityMs = takers[0]?.order.visibilityMs ?? queue.visibilityMs;
     const wanted = takers.reduce((sum, { order }) => sum + order.most, 0);
@@ -217,6 +248,7 @@ export class Desk {
     const service = {
       endings: slips.map(({ ending }) => ending),
       take: Math.min(wanted, MOST_TAKEN),
+      maxBytes: MAX_RESPONSE_BYTES,
       visibilityMs,
       waits,
       lookMs: LOOK_MS,
@@ -229,19 +261,36 @@ export class Desk {
     standing.begin(sentAtMs, waits ? { visibilityMs, byHand } : undefined);
     const outcome = await this.sender.send((mark) => store.serve(mark, queue, service));
     this.servedAtMs = office.clock.now();
-    slips.forEach(({ settle }, nth) => settle(outcome, outcome.ok ? outcome.value.ended[nth] : undefined));
     this.trouble = outcome.ok ? undefined : outcome;
     if (outcome.ok) {
+      slips.forEach(({ settle }, nth) => settle(outcome, outcome.value.ended[nth]));
       if (leaves) standing.wish = undefined;
       const taken = standing.end(sentAtMs, outcome.value);
       this.handOut({ ...outcome.value, taken }, sentAtMs, visibilityMs);
       if (takers.length > 0) this.lookLater(outcome.value, service.take, takers);
-    } else this.regret(outcome, takers);
+      this.reporter.served(outcome.value);
+    } else {
+      this.failSettlements(slips, outcome);
+      // these have waited as long as those that were sent
+      this.failSettlements(this.slips.splice(0, overflow), { ...outcome, certainty: 'denied' });
+      this.regret(outcome, takers);
+    }
     nextTick(this.work);
   }
 
+  private failSettlements(slips: readonly Slip[], failure: Failure): void {
+    const { clock, closed } = this.office;
+    const nowMs = clock.now();
+    for (const slip of slips) {
+      slip.firstFailureMs ??= nowMs;
+      if (slip.isRetried && !closed.aborted && nowMs - slip.firstFailureMs < MAX_RETRY_MS)
+        this.retries.push(slip);
+      else slip.settle(failure, undefined);
+    }
+  }
+
   /** What nobody waits for any more goes back, as if it had not been taken. */
-  private handOut({ taken, stuck }: Served, sentAtMs: number, visibilityMs: number): void {
+  private handOut({ taken }: Served, sentAtMs: number, visibilityMs: number): void {
     let from = 0;
     for (const taker of this.takers.toArray()) {
       if (from === taken.length) break;
@@ -251,31 +300,33 @@ export class Desk {
       taker.give(part.map((delivery) => ({ delivery, sentAtMs })));
     }
     for (const { id, fence } of taken.slice(from)) this.handBack(id, fence);
-    if (stuck > 0) this.tellStuck(stuck);
   }
 
   /** Nobody has begun with it. */
   handBack(id: string, fence: string): void {
     const settle = (): void => undefined;
-    this.slips.push({ ending: { how: 'return', id, fence, delayMs: 0, reason: '' }, settle });
+    this.slips.push({
+      ending: { how: 'return', id, fence, delayMs: 0, reason: '' },
+      isRetried: true,
+      settle,
+    });
     this.begin();
   }
 
-  private lookLater({ taken, nextMs }: Served, wanted: number, asked: readonly Taker[]): void {
-    if (taken.length < wanted) {
-      for (const taker of asked) {
-        taker.wasAnswered = true;
-        if (taker.isImpatient) taker.give([]);
-      }
+  private lookLater({ taken, nextMs, more }: Served, wanted: number, asked: readonly Taker[]): void {
+    this.reporter.clear();
+    if (more || taken.length >= wanted) return void this.round++;
+    for (const taker of asked) {
+      taker.wasAnswered = true;
+      if (taker.isImpatient) taker.give([]);
     }
-    // there may be more
-    if (taken.length === wanted) this.round++;
-    else this.askIn(Math.min(nextMs, LOOK_MS));
+    this.askIn(Math.min(nextMs, LOOK_MS));
   }
 
   private askIn(delayMs: number): void {
     this.timer?.clear();
-    this.timer = this.takers.size > 0 ? this.office.clock.setTimer(this.ask, delayMs, true) : undefined;
+    const isNeeded = this.takers.size > 0 || this.retries.length > 0;
+    this.timer = isNeeded ? this.office.clock.setTimer(this.ask, delayMs, true) : undefined;
   }
 
   /** Those who are to be asked for, and want it for the same time as the first of them. */
@@ -284,9 +335,13 @@ export class Desk {
     return due.filter(({ order }) => order.visibilityMs === due[0]?.order.visibilityMs);
   }
 
-  private regret(outcome: Outcome<unknown>, takers: readonly Taker[]): void {
+  private regret(outcome: Failure, takers: readonly Taker[]): void {
     for (const taker of takers) if (taker.isImpatient) taker.fail(this.whyNot(outcome));
-    if (!this.office.closed.aborted) this.askIn(PAUSE_MS);
+    if (this.office.closed.aborted) return;
+    // a limited wait reports the failure to its caller
+    if (this.takers.toArray().some(({ order }) => order.waitMs === Infinity))
+      this.reporter.receiveFailed(outcome);
+    this.askIn(PAUSE_MS);
   }
 
   /** Its wait is over. */

@@ -1,5 +1,7 @@
+import type { LockEvent } from '../core/events.js';
 import { Hold } from '../core/holding/hold.js';
 import { Keeper } from '../core/holding/keeper.js';
+import type { GuardRunner } from '../locks/guard-runner.js';
 import { BackendError } from '../seam/backend-error.js';
 import { LockLostError, type LossReason } from '../seam/errors.js';
 import type { Grant, RenewOutcome } from '../seam/lock-backend.js';
@@ -15,6 +17,27 @@ const LOST: Readonly<Record<LossReason, string>> = {
 
 /** A message in the hands of this process: a lease, as that of a lock. */
 export class MessageHold extends Hold {
+  /** The `@Consumes` method that handles it. */
+  site: string | undefined;
+  private interruption: AbortController | undefined;
+
+  override get signal(): AbortSignal {
+    return this.abortController().signal;
+  }
+
+  /** Aborts the signal while the message stays hidden from other consumers. */
+  interrupt(reason: Error = this.lossBy('shutdown')): void {
+    this.abortController().abort(reason);
+  }
+
+  private abortController(): AbortController {
+    if (this.interruption) return this.interruption;
+    const controller = new AbortController();
+    if (this.loss) controller.abort(this.loss);
+    else this.onLoss(() => controller.abort(this.loss));
+    return (this.interruption = controller);
+  }
+
   protected override lossBy(reason: LossReason): LockLostError {
     const { name: key, grant } = this;
     return new LockLostError(
@@ -31,6 +54,7 @@ export class MessageKeeper {
   constructor(
     private readonly office: Office,
     store: QueueStore,
+    private readonly runner: Pick<GuardRunner, 'announce'>,
   ) {
     const { clock, calls } = office;
     const backend = {
@@ -44,8 +68,14 @@ export class MessageKeeper {
       inspect: (): Promise<never> =>
         Promise.reject(new BackendError('Messages cannot be inspected.', 'denied')),
     };
-    const ignore = (): void => undefined;
-    this.keeper = new Keeper(clock, backend, calls, calls.limitMs, ignore, ignore);
+    this.keeper = new Keeper(
+      clock,
+      backend,
+      calls,
+      calls.limitMs,
+      (hold, reason) => this.reportLoss(hold as MessageHold, reason),
+      (event) => this.reportLongHold(event),
+    );
   }
 
   get size(): number {
@@ -82,9 +112,39 @@ export class MessageKeeper {
     this.keeper.doubt((hold) => hold.renews);
   }
 
-  /** Those who work on messages are told to stop; the messages come back when their time is over. */
-  close(): void {
-    for (const hold of this.keeper.all) this.keeper.lose(hold, 'shutdown');
+  /** Aborts the signals of all unsettled messages, and passes each to `handBack` first. */
+  close(handBack: (queue: string, id: string, fence: string) => void): void {
+    for (const hold of this.keeper.all) {
+      handBack(hold.name, hold.grant.claim.owner, String(hold.grant.fence));
+      this.keeper.lose(hold, 'shutdown');
+    }
     this.keeper.stop();
+  }
+
+  private reportLoss({ name, grant, site, loss }: MessageHold, reason: LossReason): void {
+    if (!loss) return;
+    this.runner.announce({
+      type: 'message-lost',
+      queue: name,
+      id: grant.claim.owner,
+      site,
+      reason,
+      error: loss,
+    });
+  }
+
+  private reportLongHold(event: LockEvent): void {
+    if (event.type !== 'held-long') return;
+    const { key: queue, fence, heldMs } = event;
+    const holds = this.keeper.all as readonly MessageHold[];
+    const hold = holds.find(({ name, grant }) => name === queue && grant.fence === fence);
+    if (!hold) return;
+    this.runner.announce({
+      type: 'message-held-long',
+      queue,
+      id: hold.grant.claim.owner,
+      site: hold.site,
+      heldMs,
+    });
   }
 }

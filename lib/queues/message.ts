@@ -1,5 +1,5 @@
 import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, LockUnavailableError, show } from '../seam/errors.js';
+import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../seam/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import type { Desk, Handed } from './desk.js';
 import type { MessageHold, MessageKeeper } from './message-keeper.js';
@@ -7,13 +7,15 @@ import { keyOf } from './push-options.js';
 import { VISIBILITY } from './queue-settings.js';
 import type { Death, Ending } from './queue-store.js';
 
-const NACK: ReadonlySet<string> = new Set(['delay']);
+const NACK: ReadonlySet<string> = new Set(['delay', 'error']);
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };
 const LONGEST_REASON = 200;
+const MAX_ERROR_LENGTH = 1_000;
 
 /** Where a message came from. */
 export interface Origin {
   readonly queue: string;
+  readonly maxDeliveries: number;
   readonly desk: Desk;
   readonly keeper: MessageKeeper;
 }
@@ -35,6 +37,14 @@ export class Message<T = unknown> implements AsyncDisposable {
   readonly fence: bigint;
   /** Why and when the message was dead-lettered; undefined unless it is a dead letter. */
   readonly death: Death | undefined;
+  /** @internal */
+  readonly hold: MessageHold;
+  /** @internal The trace context of its push. */
+  readonly metadata: string | undefined;
+  /** @internal Whether this is the last attempt and the previous one may have crashed its process. */
+  readonly needsIsolation: boolean;
+  /** @internal */
+  isSignalUsed = false;
   private end: { readonly how: Ending['how']; readonly done: Promise<boolean> } | undefined;
 
   /** @internal */
@@ -42,7 +52,7 @@ export class Message<T = unknown> implements AsyncDisposable {
     private readonly origin: Origin,
     { delivery }: Handed,
     data: unknown,
-    private readonly hold: MessageHold,
+    hold: MessageHold,
   ) {
     this.id = delivery.id;
     this.queue = origin.queue;
@@ -51,15 +61,25 @@ export class Message<T = unknown> implements AsyncDisposable {
     this.deliveries = delivery.deliveries;
     this.fence = hold.grant.fence;
     this.death = delivery.death;
+    this.hold = hold;
+    this.metadata = delivery.metadata;
+    this.needsIsolation = delivery.afterTimeout === true && delivery.deliveries >= origin.maxDeliveries;
   }
 
   /**
-   * Aborts with a `LockLostError` when this consumer loses the message. `ack`, `nack` and `reject` never abort
-   * it.
+   * Aborts with a `LockLostError` when this consumer loses the message or outlasts `shutdownTimeout`, and with a
+   * `LockError` at the handler's `timeout`. `ack`, `nack` and `reject` never abort it.
    */
   get signal(): AbortSignal {
     this.origin.keeper.notice(this.hold);
+    this.isSignalUsed = true;
     return this.hold.signal;
+  }
+
+  /** @internal Cheaper than creating the signal. */
+  get isLost(): boolean {
+    this.origin.keeper.notice(this.hold);
+    return this.hold.state === 'lost';
   }
 
   /** Whether the message has been settled with `ack`, `nack` or `reject`. */
@@ -79,15 +99,15 @@ export class Message<T = unknown> implements AsyncDisposable {
 
   /**
    * Reports a failure. The message returns to its original position after `delay` (default 0), or moves to the
-   * dead-letter queue if this was its last allowed delivery.
+   * dead-letter queue if this was its last allowed delivery. The message of `error` is then kept as `death.error`.
    *
    * @returns false if the message has been redelivered; the newer delivery decides its outcome
    * @throws LockUnavailableError if the server did not confirm; the message is redelivered after its visibility
    *   timeout at the latest
    */
-  async nack(options: { readonly delay?: Duration } = {}): Promise<boolean> {
+  async nack(options: { readonly delay?: Duration; readonly error?: unknown } = {}): Promise<boolean> {
     refuseUnknown('option of nack', options, NACK);
-    return this.finish('nack', durationMs('delay', options.delay ?? 0, DELAY));
+    return this.finish('nack', durationMs('delay', options.delay ?? 0, DELAY), '', options.error);
   }
 
   /**
@@ -103,7 +123,7 @@ export class Message<T = unknown> implements AsyncDisposable {
       throw new LockConfigurationError(
         `The reason passed to reject is ${show(reason)}; pass a string or omit it.`,
       );
-    return this.finish('bury', 0, Buffer.from(reason.slice(0, LONGEST_REASON)).toString());
+    return this.finish('bury', 0, truncate(reason, LONGEST_REASON));
   }
 
   /**
@@ -135,11 +155,26 @@ export class Message<T = unknown> implements AsyncDisposable {
     this.origin.desk.handBack(this.id, String(this.fence));
   }
 
-  private finish(how: Ending['how'], delayMs = 0, reason = ''): Promise<boolean> {
+  /** @internal Like `ack` and `nack`, but keeps retrying through an outage. */
+  settle(how: 'ack' | 'nack', delayMs = 0, error?: unknown): Promise<boolean> {
+    return this.finish(how, delayMs, '', error, true);
+  }
+
+  private finish(
+    how: Ending['how'],
+    delayMs = 0,
+    reason = '',
+    error?: unknown,
+    isRetried = false,
+  ): Promise<boolean> {
     const { origin, hold, id, fence, end } = this;
     if (end) return end.how === how ? end.done : end.done.then(() => false);
     origin.keeper.release(hold);
-    const done = origin.desk.end({ how, id, fence: String(fence), delayMs, reason });
+    const ending = { how, id, fence: String(fence), delayMs, reason };
+    const done = origin.desk.end(
+      error === undefined ? ending : { ...ending, error: describe(error) },
+      isRetried,
+    );
     this.end = { how, done };
     // whoever was not told may ask again
     done.catch(() => {
@@ -147,4 +182,15 @@ export class Message<T = unknown> implements AsyncDisposable {
     });
     return done;
   }
+}
+
+function describe(error: unknown): string {
+  // errors from another realm, and those of some clients, are not instances of Error
+  const text = (error as Partial<Error> | null)?.message ?? error;
+  return truncate(typeof text === 'string' ? text : errorMessage(text), MAX_ERROR_LENGTH);
+}
+
+/** Also replaces lone surrogates, which cannot be sent. */
+function truncate(text: string, length: number): string {
+  return Buffer.from(text.slice(0, length)).toString();
 }

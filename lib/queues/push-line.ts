@@ -1,26 +1,34 @@
 import { nextTick } from '../backends/turns.js';
-import type { Outcome } from '../core/outcome.js';
-import { LockUnavailableError } from '../seam/errors.js';
+import type { Failure, Outcome } from '../core/outcome.js';
+import { LockConfigurationError, LockUnavailableError } from '../seam/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { Arrival, Arrived, QueueStore } from './queue-store.js';
+import type { Arrival, Arrived, QueueStore, QueueTransaction } from './queue-store.js';
 import { Sender, type Office } from './sender.js';
 
-/** So much goes with one step, unless one push alone is more: a script holds up everybody on the server. */
-const MOST_MESSAGES = 50;
-const MOST_CHARACTERS = 200_000;
+/** The limits of one request, unless a single message or atomic batch exceeds them: a script blocks the server. */
+const MAX_MESSAGES = 50;
+const MAX_BYTES = 200_000;
+/** A batch that cannot be split gets one `callTimeout` for each of these. */
+const BYTES_PER_TIMEOUT = 4_000_000;
 
-type Answer = readonly Arrived[] | 'full';
+type PushResult = readonly Arrived[] | 'full';
 
-interface Parcel {
-  readonly batch: readonly Arrival[];
-  resolve(answer: Answer): void;
+/** One call of `push` or `pushAll`. */
+interface PendingPush {
+  readonly arrivals: readonly Arrival[];
+  /** The results of the messages confirmed so far. */
+  readonly results: Arrived[];
+  /** Undefined if it was sent immediately. */
+  readonly queuedAtMs: number | undefined;
+  resolve(result: PushResult): void;
   reject(error: Error): void;
 }
 
-/** What a process pushes to one queue: while a step is under way, all further pushes gather for the next one. */
+/** Sends the pushes to one queue in order, one request at a time. Pushes made meanwhile share the next request. */
 export class PushLine {
   private readonly sender: Sender;
-  private parcels: Parcel[] = [];
+  private pending: PendingPush[] = [];
+  private readonly idleListeners: (() => void)[] = [];
   private isBusy = false;
 
   constructor(
@@ -32,52 +40,118 @@ export class PushLine {
     this.sender = new Sender(office, name);
   }
 
-  /** @throws LockUnavailableError when it is not known to have been added */
-  push(batch: readonly Arrival[]): Promise<Answer> {
+  /**
+   * Atomic if the queue has a `maxLength`. Otherwise a failure leaves a prefix of the messages in the queue.
+   *
+   * @param arrivals not empty
+   * @throws LockUnavailableError if the server did not confirm all of them
+   */
+  push(arrivals: readonly Arrival[]): Promise<PushResult> {
     return new Promise((resolve, reject) => {
-      this.parcels.push({ batch, resolve, reject });
-      if (this.isBusy) return;
-      // at once: what else comes in this turn gathers for the next step
-      this.work();
+      const queuedAtMs = this.isBusy ? this.office.clock.now() : undefined;
+      this.pending.push({ arrivals, results: [], queuedAtMs, resolve, reject });
+      if (!this.isBusy) this.work();
     });
+  }
+
+  /** Runs on the caller's connection, so it is neither batched nor retried and has no deadline of its own. */
+  async pushInTransaction(transaction: QueueTransaction, arrivals: readonly Arrival[]): Promise<PushResult> {
+    const { store, queue } = this;
+    if (!store.pushInTransaction)
+      throw new LockConfigurationError(
+        `Could not push to the queue ${queue.name} in a transaction: its backend is not PostgreSQL or MySQL. Store the queues in the database of the transaction, or push after the commit.`,
+      );
+    await store.pushInTransaction(transaction, queue, arrivals);
+    return arrivals.map(({ id }) => ({ id, duplicate: false }));
   }
 
   get isIdle(): boolean {
     return !this.isBusy;
   }
 
+  /** Resolves when no push is pending; undefined if none is now. */
+  flush(): Promise<void> | undefined {
+    return this.isBusy ? new Promise((resolve) => void this.idleListeners.push(resolve)) : undefined;
+  }
+
   private readonly work = (): void => {
-    const parcels = this.next();
-    this.isBusy = parcels.length > 0;
-    if (this.isBusy) void this.office.root.runInAsyncScope(this.send, this, parcels);
+    this.isBusy = this.pending.length > 0;
+    if (this.isBusy) void this.office.root.runInAsyncScope(this.send, this);
+    else while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
   };
 
-  private async send(parcels: readonly Parcel[]): Promise<void> {
-    const batches = parcels.map(({ batch }) => batch);
-    const outcome = await this.sender.send((mark) => this.store.push(mark, this.queue, batches));
-    parcels.forEach((parcel, nth) => this.settle(parcel, outcome, nth));
-    // behind all that this sets off, which may push more
+  private async send(): Promise<void> {
+    const { batches, bytes } = this.nextRequest();
+    const limitMs = this.office.calls.limitMs * Math.ceil(bytes / BYTES_PER_TIMEOUT);
+    const outcome = await this.sender.send((mark) => this.store.push(mark, this.queue, batches), limitMs);
+    const sent = this.pending.splice(0, batches.length);
+    sent.forEach((push, nth) => this.settle(push, outcome, nth));
+    if (!outcome.ok) this.failQueued(sent, outcome);
+    // after the callers' continuations, which may push more
     nextTick(this.work);
   }
 
-  private settle({ resolve, reject }: Parcel, outcome: Outcome<readonly Answer[]>, nth: number): void {
-    const answer = outcome.ok ? outcome.value[nth] : undefined;
-    if (answer) return resolve(answer);
-    reject(unavailable(`push to the queue ${this.queue.name}`, outcome));
+  private settle(push: PendingPush, outcome: Outcome<readonly PushResult[]>, nth: number): void {
+    const { arrivals, results } = push;
+    const result = outcome.ok ? outcome.value[nth] : undefined;
+    if (!result?.length) {
+      const rest = results.length === 0 ? '' : ` after the first ${results.length} messages`;
+      return push.reject(unavailable(`push to the queue ${this.queue.name}${rest}`, outcome));
+    }
+    if (result === 'full' || result.length === arrivals.length) return push.resolve(result);
+    if (results.push(...result) < arrivals.length) this.pending.unshift(push);
+    else push.resolve(results);
   }
 
-  private next(): readonly Parcel[] {
-    let [messages, characters, count] = [0, 0, 0];
-    for (const { batch } of this.parcels) {
-      messages += batch.length;
-      for (const { data } of batch) characters += data.length;
-      if (count > 0 && (messages > MOST_MESSAGES || characters > MOST_CHARACTERS)) break;
-      count++;
-    }
-    const parcels = this.parcels.slice(0, count);
-    this.parcels = this.parcels.slice(count);
-    return parcels;
+  /**
+   * Rejects the pushes that would overtake a failed one of their key, and those that have waited too long for
+   * a request of their own to end by their deadline.
+   */
+  private failQueued(failed: readonly PendingPush[], { error }: Failure): void {
+    const { clock, calls } = this.office;
+    const overdueMs = clock.now() - calls.limitMs;
+    const keys = new Set(failed.flatMap(keysOf));
+    const unsent = { ok: false, certainty: 'denied', error } as const;
+    this.pending = this.pending.filter((push) => {
+      const own = keysOf(push);
+      if ((push.queuedAtMs ?? Infinity) > overdueMs && !own.some((key) => keys.has(key))) return true;
+      for (const key of own) keys.add(key);
+      push.reject(unavailable(`push to the queue ${this.queue.name}`, unsent));
+      return false;
+    });
   }
+
+  /** One batch for each of the first pending pushes. Only the last can be partial. */
+  private nextRequest(): { readonly batches: readonly (readonly Arrival[])[]; readonly bytes: number } {
+    const isAtomic = this.queue.maxLength < Infinity;
+    const batches: Arrival[][] = [];
+    let count = 0;
+    let bytes = 0;
+    for (const { arrivals, results } of this.pending) {
+      const batch: Arrival[] = [];
+      for (let at = results.length, next = arrivals[at]; next; next = arrivals[++at]) {
+        const size = sizeOf(next);
+        const isRequired = isAtomic ? batches.length === 0 : count === 0;
+        if (!isRequired && (count >= MAX_MESSAGES || bytes + size > MAX_BYTES)) {
+          if (!isAtomic && batch.length > 0) batches.push(batch);
+          return { batches, bytes };
+        }
+        batch.push(next);
+        count++;
+        bytes += size;
+      }
+      batches.push(batch);
+    }
+    return { batches, bytes };
+  }
+}
+
+function sizeOf({ data, key, metadata = '' }: Arrival): number {
+  return Buffer.byteLength(data) + key.length + 4 * metadata.length;
+}
+
+function keysOf({ arrivals }: PendingPush): string[] {
+  return arrivals.map(({ key }) => key).filter((key) => key !== '');
 }
 
 /** @param what as in "push to the queue mail" */

@@ -2,10 +2,19 @@ import { refuseUnknown } from '../core/options.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { Arrival } from './queue-store.js';
+import type { Arrival, QueueTransaction } from './queue-store.js';
+
+/** Options of `QueueService.pushAll`. */
+export interface PushAllOptions {
+  /**
+   * A connection with an open transaction on the queues' PostgreSQL or MySQL database. Messages are delivered if and
+   * only if it commits. `maxLength` does not apply, and `dedupe` is applied after the commit. Default: none.
+   */
+  readonly transaction?: QueueTransaction;
+}
 
 /** Options of `QueueService.push`. */
-export interface PushOptions {
+export interface PushOptions extends PushAllOptions {
   /**
    * Ordering key: messages with the same key are delivered in order, one at a time. Up to 200 characters;
    * default: none.
@@ -25,7 +34,7 @@ export interface PushOptions {
 }
 
 /** One message of a `pushAll` batch. */
-export interface PushedMessage extends PushOptions {
+export interface PushedMessage extends Omit<PushOptions, 'transaction'> {
   readonly data: unknown;
 }
 
@@ -48,7 +57,7 @@ const PRIORITIES: ReadonlyMap<unknown, -1 | 0 | 1> = new Map([
   ['normal', 0],
   ['low', 1],
 ]);
-const OPTIONS: ReadonlySet<string> = new Set(['key', 'delay', 'priority', 'ttl', 'dedupe']);
+const OPTIONS: ReadonlySet<string> = new Set(['key', 'delay', 'priority', 'ttl', 'dedupe', 'transaction']);
 const DEDUPE: ReadonlySet<string> = new Set(['id', 'ttl']);
 
 /** @throws LockConfigurationError when that is no list of messages */
@@ -58,6 +67,10 @@ export function listOf(messages: unknown): readonly PushedMessage[] {
       `The messages are ${show(messages)}; expected an array such as [{ data: 1 }].`,
     );
   return Array.from(messages, (message: unknown) => {
+    if ((message as PushOptions | undefined)?.transaction !== undefined)
+      throw new LockConfigurationError(
+        'One of the messages has its own transaction; pass it once, as in pushAll(queue, messages, { transaction }).',
+      );
     if (typeof message === 'object' && message !== null && 'data' in message) return message;
     throw new LockConfigurationError(
       `One of the messages is ${show(message)}; put its payload in a data property, as in [{ data: 1 }].`,

@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { flag, refuseUnknown } from '../core/options.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { LockConfigurationError, show } from '../seam/errors.js';
 import { checkQueue, isDead } from './queue-name.js';
@@ -27,6 +27,11 @@ export interface QueueOptions {
   readonly maxDead?: number;
   /** How long a message is retained after it is dead-lettered. Default '14d'. */
   readonly keepDead?: Duration;
+  /**
+   * Refuses a payload with any property that JSON does not preserve, such as a `Set`, instead of warning once.
+   * Default false.
+   */
+  readonly strictPayloads?: boolean;
 }
 
 /** Settings for all queues of an application. */
@@ -38,12 +43,15 @@ export interface QueueSettings extends QueueOptions {
 /** The rules of a queue, for its store and for those who take from it. */
 export interface ResolvedQueue extends QueueRules {
   readonly visibilityMs: number;
+  readonly strictPayloads: boolean;
 }
 
 /** What holds for more queues than that is found out anew. */
 const MOST_KNOWN = 1_000;
 const DAY_MS = 86_400_000;
 export const VISIBILITY = { minMs: 20, maxMs: DAY_MS };
+/** Keeps a response well within `callTimeout` on a slow link. A larger message is sent alone. */
+export const MAX_RESPONSE_BYTES = 500_000;
 const KEEP_DEAD = { minMs: 1_000, maxMs: 3_650 * DAY_MS, endless: true };
 const OPTIONS: ReadonlySet<string> = new Set([
   'order',
@@ -52,6 +60,7 @@ const OPTIONS: ReadonlySet<string> = new Set([
   'visibility',
   'maxDead',
   'keepDead',
+  'strictPayloads',
 ]);
 const SETTINGS: ReadonlySet<string> = new Set([...OPTIONS, 'queues']);
 
@@ -109,6 +118,7 @@ function resolve(name: string, options: QueueOptions): ResolvedQueue {
     maxDead: countOf('maxDead', maxDead),
     keepDeadMs: durationMs('keepDead', keepDead, KEEP_DEAD),
     visibilityMs: durationMs('visibility', visibility, VISIBILITY),
+    strictPayloads: flag('strictPayloads', options.strictPayloads, false),
   };
 }
 

@@ -14,17 +14,27 @@ import { StandsFor } from '../locks/class-tokens.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../locks/nest-providers.js';
+import { PayloadChecker } from '../locks/payload-checker.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { durationMs, type Duration } from '../seam/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../seam/errors.js';
 import { Consumers } from './consumers.js';
+import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
 import type { Handed } from './desk.js';
 import type { Message } from './message.js';
-import { arrivalOf, listOf, type Pushed, type PushedMessage, type PushOptions } from './push-options.js';
+import { unavailable } from './push-line.js';
+import {
+  arrivalOf,
+  listOf,
+  type PushAllOptions,
+  type Pushed,
+  type PushedMessage,
+  type PushOptions,
+} from './push-options.js';
 import { QueueFullError } from './queue-errors.js';
 import { isDead } from './queue-name.js';
-import { countOf, QueuePlan, VISIBILITY, type QueueSettings } from './queue-settings.js';
-import type { QueueCounts } from './queue-store.js';
+import { countOf, QueuePlan, VISIBILITY, type QueueSettings, type ResolvedQueue } from './queue-settings.js';
+import type { Arrival, QueueCounts, QueueTransaction } from './queue-store.js';
 import { queueServiceToken } from './queue.tokens.js';
 import type { Office } from './sender.js';
 import { Workshop } from './workshop.js';
@@ -54,14 +64,13 @@ export interface RedriveOptions {
   readonly max?: number;
 }
 
+const PUSH_ALL: ReadonlySet<string> = new Set(['transaction']);
 const POP: ReadonlySet<string> = new Set(['wait', 'signal']);
 const TAKE: ReadonlySet<string> = new Set([...POP, 'visibility', 'renew']);
 const TAKE_MANY: ReadonlySet<string> = new Set(['max', ...TAKE]);
 const REDRIVE: ReadonlySet<string> = new Set(['max']);
 const WAIT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 const MOST_AT_ONCE = 1_000;
-/** So many of a longer batch are added in one step. */
-const PART = 50;
 const MOST_TAKEN = 100;
 /** What is done to very many messages is done to so many at a time, and the server is left to others most of the time. */
 const SLICE = 100;
@@ -77,7 +86,11 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   private readonly runner: GuardRunner;
   private readonly plan: QueuePlan;
   private readonly nonce = randomBytes(9).toString('base64url');
+  private readonly payloads = new PayloadChecker((message) => this.runner.warn(message));
+  /** Aborts when receiving stops. Pending requests are still sent until `closed` aborts. */
   private readonly closing = new AbortController();
+  private readonly closed = new AbortController();
+  private closure: Promise<void> | undefined;
   private readonly office: Office;
   private readonly consumers: Consumers;
   private workshop: Workshop | undefined;
@@ -85,15 +98,20 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   private pushed = 0;
 
   /** @internal */
-  constructor(locks: LockService, settings?: QueueSettings, providers?: NestProviders, name?: string) {
+  constructor(
+    locks: LockService,
+    settings?: QueueSettings,
+    private readonly providers?: NestProviders,
+    name?: string,
+  ) {
     this.runner = runnerOf(locks);
     this.plan = new QueuePlan(settings);
     const { clock, callTimeoutMs } = this.runner.server.settings;
     const rootClock = new RootClock(clock);
     const root = new AsyncResource('nestjs-interlock.queues');
     const calls = new Calls(rootClock, callTimeoutMs);
-    this.office = { clock: rootClock, calls, closed: this.closing.signal, root };
-    this.consumers = new Consumers(this, this.runner, providers, name);
+    this.office = { clock: rootClock, calls, closed: this.closed.signal, root };
+    this.consumers = new Consumers(this, this.runner, this.closing.signal, providers, name);
   }
 
   /**
@@ -102,40 +120,33 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * @param data any JSON value
    * @throws QueueFullError if the queue has reached its `maxLength`
    * @throws LockUnavailableError if the server did not confirm; with `dedupe`, retrying is safe
-   * @throws LockConfigurationError if an argument is invalid
+   * @throws LockConfigurationError if an argument is invalid, or JSON would drop the whole payload
+   * @throws the driver's error if a push in a `transaction` fails; roll the transaction back
    */
   async push(queue: string, data: unknown, options?: PushOptions): Promise<Pushed> {
     const rules = this.plan.of(queue);
-    const arrival = arrivalOf(this.nextId(), data, options, rules);
-    const workshop = this.workshop ?? (await this.start());
-    const arrived = await workshop.of(rules).pushes.push([arrival]);
-    const [one] = arrived === 'full' ? [] : arrived;
-    if (one) return one;
-    throw new QueueFullError(queue, rules.maxLength);
+    const pushed = await this.send(rules, [this.prepare(rules, data, options)], options?.transaction);
+    return pushed[0] as Pushed;
   }
 
   /**
    * Adds several messages in order. If the queue has a `maxLength`, the batch is atomic and limited to 1,000
    * messages.
    *
-   * @throws the same errors as {@link push}; if the server did not confirm, some messages may have been added
+   * @throws the same errors as {@link push}; if the server did not confirm, the first messages may have been added
    */
-  async pushAll(queue: string, messages: readonly PushedMessage[]): Promise<readonly Pushed[]> {
+  async pushAll(
+    queue: string,
+    messages: readonly PushedMessage[],
+    options: PushAllOptions = {},
+  ): Promise<readonly Pushed[]> {
     const rules = this.plan.of(queue);
-    const arrivals = listOf(messages).map(({ data, ...options }) =>
-      arrivalOf(this.nextId(), data, options, rules),
-    );
-    const size = rules.maxLength === Infinity ? PART : Math.max(1, arrivals.length);
-    if (size !== PART) countOf('The number of messages for a queue with a maxLength', size, MOST_AT_ONCE);
-    const { pushes } = (this.workshop ?? (await this.start())).of(rules);
-    const parts: Promise<readonly Pushed[] | 'full'>[] = [];
-    for (let at = 0; at < arrivals.length; at += size) parts.push(pushes.push(arrivals.slice(at, at + size)));
-    const pushed: Pushed[] = [];
-    for (const part of await Promise.all(parts)) {
-      if (part === 'full') throw new QueueFullError(queue, rules.maxLength);
-      pushed.push(...part);
-    }
-    return pushed;
+    refuseUnknown('option of pushAll', options, PUSH_ALL);
+    const arrivals = listOf(messages).map(({ data, ...rest }) => this.prepare(rules, data, rest));
+    if (arrivals.length === 0) return [];
+    if (rules.maxLength < Infinity)
+      countOf('The number of messages for a queue with a maxLength', arrivals.length, MOST_AT_ONCE);
+    return this.send(rules, arrivals, options.transaction);
   }
 
   /**
@@ -223,15 +234,50 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    */
   async redrive(queue: string, options: RedriveOptions = {}): Promise<number> {
     refuseUnknown('option of redrive', options, REDRIVE);
-    if (isDead(queue))
-      throw new LockConfigurationError(
-        `${queue} is a dead-letter queue; pass the name of its source queue to redrive.`,
-      );
+    const rules = this.sourceQueue(queue, 'redrive');
     const { dead } = await this.inspect(queue);
-    const rules = this.plan.of(queue);
     return this.inSlices(Math.min(countOf('max', options.max), dead), (most) =>
       this.ask(`redrive the queue ${queue}`, queue, ({ store }) => store.redrive(rules, most)),
     );
+  }
+
+  /**
+   * Reads a page of the queue's dead letters, oldest first, without receiving them.
+   *
+   * @param queue the source queue: 'mail', not 'mail:dead'
+   */
+  async listDead<T = unknown>(queue: string, options: ListDeadOptions = {}): Promise<DeadLetterPage<T>> {
+    this.sourceQueue(queue, 'listDead');
+    const query = queryOf(options);
+    const what = `list the dead letters of the queue ${queue}`;
+    return pageOf(await this.ask(what, queue, ({ store }) => store.listDead(queue, query)));
+  }
+
+  /**
+   * Moves one dead letter to the end of its queue and resets its delivery count.
+   *
+   * @returns false if there is no such dead letter, or a consumer of the dead-letter queue holds it
+   * @throws QueueFullError if the queue has reached its `maxLength`; the dead letter is kept
+   */
+  async retryDead(queue: string, id: string): Promise<boolean> {
+    const rules = this.sourceQueue(queue, 'retryDead');
+    checkId(id);
+    const what = `retry a dead letter of the queue ${queue}`;
+    const outcome = await this.ask(what, queue, ({ store }) => store.retryDead(rules, id));
+    if (outcome === 'full') throw new QueueFullError(queue, rules.maxLength);
+    return outcome === 'retried';
+  }
+
+  /**
+   * Deletes one dead letter of the queue.
+   *
+   * @returns false if there is no such dead letter, or a consumer of the dead-letter queue holds it
+   */
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    this.sourceQueue(queue, 'deleteDead');
+    checkId(id);
+    const what = `delete a dead letter of the queue ${queue}`;
+    return this.ask(what, queue, ({ store }) => store.deleteDead(queue, id));
   }
 
   /**
@@ -258,19 +304,64 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     this.consumers.start();
   }
 
-  /** Closes the queues. By this point, consumers have finished or their grace period has expired. */
+  /**
+   * Returns unsettled messages and closes the queues; `LockService.stop()` waits for it. While an application shuts
+   * down, the queues stay open as long as the locks do, so that other shutdown hooks can push.
+   */
   onApplicationShutdown(): void {
-    if (this.closing.signal.aborted) return;
-    this.closing.abort(
-      new LockUnavailableError('the queues are closed because the application has shut down'),
-    );
-    this.workshop?.close();
-    this.office.calls.stop();
+    if (!this.providers || !this.runner.work.closing.aborted) void this.close();
+  }
+
+  /** @internal Waits up to `callTimeout` for pending pushes and settlements. */
+  async flush(): Promise<void> {
+    await this.workshop?.flush();
   }
 
   /** The number of messages that this process has received and not yet settled. */
   get held(): number {
     return this.workshop?.keeper.size ?? 0;
+  }
+
+  private prepare(rules: ResolvedQueue, data: unknown, options: PushOptions | undefined): Arrival {
+    const arrival = arrivalOf(this.nextId(), data, options, rules);
+    this.payloads.check(`a message for the queue ${rules.name}`, data, arrival.data, rules.strictPayloads);
+    return arrival;
+  }
+
+  private send(
+    rules: ResolvedQueue,
+    arrivals: readonly Arrival[],
+    transaction: QueueTransaction | undefined,
+  ): Promise<readonly Pushed[]> {
+    const { tracer } = this.runner.queueTelemetry;
+    if (!tracer) return this.enqueue(rules, arrivals, transaction);
+    return tracer.sending(rules.name, arrivals.length, (metadata) =>
+      this.enqueue(rules, metadata ? arrivals.map((one) => ({ ...one, metadata })) : arrivals, transaction),
+    );
+  }
+
+  private async enqueue(
+    rules: ResolvedQueue,
+    arrivals: readonly Arrival[],
+    transaction: QueueTransaction | undefined,
+  ): Promise<readonly Pushed[]> {
+    const workshop = this.workshop ?? (await this.start());
+    const { pushes } = workshop.of(rules);
+    const pushed = await (transaction === undefined
+      ? pushes.push(arrivals)
+      : pushes.pushInTransaction(transaction, arrivals));
+    if (pushed === 'full') throw new QueueFullError(rules.name, rules.maxLength);
+    if (this.runner.isObserved)
+      for (const one of pushed) this.runner.announce({ type: 'message-pushed', queue: rules.name, ...one });
+    return pushed;
+  }
+
+  private sourceQueue(queue: string, method: string): ResolvedQueue {
+    const rules = this.plan.of(queue);
+    if (!isDead(queue)) return rules;
+    throw new LockConfigurationError(
+      `${queue} is a dead-letter queue; pass the name of its source queue to ${method}.`,
+    );
   }
 
   private async takeSome<T>(
@@ -287,6 +378,13 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     if (signal !== undefined && !(signal instanceof AbortSignal))
       throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
     const workshop = this.workshop ?? (await this.start());
+    const { signal: closing } = this.closing;
+    if (closing.aborted)
+      throw unavailable(`take from the queue ${queue}`, {
+        ok: false,
+        certainty: 'denied',
+        error: closing.reason as Error,
+      });
     const counter = workshop.of(rules);
     const handed = await counter.desk.take({ most, visibilityMs, waitMs, signal, renew });
     return handed.map((one: Handed) => counter.messageOf<T>(one, visibilityMs, renew));
@@ -318,7 +416,13 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     const open = async (): Promise<Workshop> => {
       this.closing.signal.throwIfAborted();
       const { runner, office, nonce } = this;
-      return (this.workshop = await Workshop.open(runner, office, nonce));
+      const workshop = await Workshop.open(runner, office, nonce);
+      if (this.closure) workshop.close();
+      else {
+        runner.features.closers.add(this.close);
+        runner.queueTelemetry.samplers.add(workshop.sample);
+      }
+      return (this.workshop = workshop);
     };
     this.starting ??= open().catch((error: unknown) => {
       this.starting = undefined;
@@ -326,4 +430,27 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     });
     return this.starting;
   }
+
+  private readonly close = (): Promise<void> => (this.closure ??= this.closeNow());
+
+  private async closeNow(): Promise<void> {
+    const { workshop, runner } = this;
+    const reason = new LockUnavailableError('the queues are closed because the application has shut down');
+    this.closing.abort(reason);
+    workshop?.stopReceiving(reason, this.plan);
+    const flushed = workshop?.flush();
+    if (flushed) await flushed;
+    this.closed.abort(reason);
+    workshop?.close();
+    this.office.calls.stop();
+    runner.features.closers.delete(this.close);
+    if (workshop) runner.queueTelemetry.samplers.delete(workshop.sample);
+  }
+}
+
+function checkId(id: unknown): void {
+  if (typeof id !== 'string')
+    throw new LockConfigurationError(
+      `id is ${show(id)}; expected the id of a message, as listDead returns it.`,
+    );
 }

@@ -29,11 +29,14 @@ export class Sender {
     private readonly name: string,
   ) {}
 
-  async send<T>(step: (mark: StepMark) => Promise<T>): Promise<Outcome<T>> {
+  /** @param limitMs the time limit of one attempt */
+  async send<T>(
+    step: (mark: StepMark) => Promise<T>,
+    limitMs = this.office.calls.limitMs,
+  ): Promise<Outcome<T>> {
     const { clock, calls, closed } = this.office;
     if (closed.aborted) return { ok: false, certainty: 'denied', error: closed.reason as Error };
     const mark = { sender: this.name, number: ++this.steps };
-    const { limitMs } = calls;
     let nowMs = clock.now();
     const untilMs = nowMs + 2 * limitMs;
     let isUnknown = false;

@@ -1,5 +1,6 @@
-import { pause } from '../core/bounded.js';
+import { pause, settledWithin } from '../core/bounded.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
+import type { QueueSample } from '../locks/queue-telemetry.js';
 import { BackendError } from '../seam/backend-error.js';
 import type { ServerLink } from '../seam/server-link.js';
 import { Desk, type Handed } from './desk.js';
@@ -7,7 +8,8 @@ import { MemoryQueues } from './memory/memory-queues.js';
 import { Message } from './message.js';
 import { MessageKeeper } from './message-keeper.js';
 import { PushLine } from './push-line.js';
-import type { ResolvedQueue } from './queue-settings.js';
+import { QueueReporter } from './queue-reporter.js';
+import type { QueuePlan, ResolvedQueue } from './queue-settings.js';
 import type { QueueEar, QueueStore } from './queue-store.js';
 import { RedisQueues } from './redis/redis-queues.js';
 import type { Office } from './sender.js';
@@ -17,6 +19,8 @@ const PAUSE_MS = 100;
 
 /** So many queues are known here before those at which nothing happens are forgotten. */
 const MOST_KNOWN = 1_000;
+/** Each costs one request per metrics collection. */
+const MAX_SAMPLED = 100;
 
 /** Servers that queues can be kept on. */
 export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
@@ -41,7 +45,7 @@ export class Counter {
     readonly pushes: PushLine,
     readonly desk: Desk,
     private readonly keeper: MessageKeeper,
-    private readonly queue: string,
+    private readonly queue: ResolvedQueue,
   ) {}
 
   get isIdle(): boolean {
@@ -49,11 +53,12 @@ export class Counter {
   }
 
   messageOf<T>(handed: Handed, visibilityMs: number, renews: boolean): Message<T> {
-    const { queue, desk, keeper } = this;
+    const { desk, keeper } = this;
+    const { name: queue, maxDeliveries } = this.queue;
     // first: what cannot be read must not be kept from its way to the dead letters
     const data: unknown = JSON.parse(handed.delivery.data);
     const hold = keeper.hold(queue, handed, visibilityMs, renews);
-    return new Message<T>({ queue, desk, keeper }, handed, data, hold);
+    return new Message<T>({ queue, maxDeliveries, desk, keeper }, handed, data, hold);
   }
 }
 
@@ -69,7 +74,7 @@ export class Workshop {
     make: (ear: QueueEar) => QueueStore,
     private readonly office: Office,
     private readonly nonce: string,
-    private readonly warn: (message: string) => void,
+    private readonly runner: GuardRunner,
   ) {
     this.store = make({
       wake: (queue) => this.counters.get(queue)?.desk.ask(),
@@ -79,16 +84,16 @@ export class Workshop {
         this.keeper.doubt();
       },
     });
-    this.keeper = new MessageKeeper(office, this.store);
+    this.keeper = new MessageKeeper(office, this.store, runner);
   }
 
   /** @throws LockConfigurationError when the server of the locks has no queues */
   static async open(runner: GuardRunner, office: Office, nonce: string): Promise<Workshop> {
     const { server } = runner;
     const link = await server.link('Queues', KINDS);
-    const warn = (message: string): void => runner.warn(message);
-    const workshop = new Workshop((ear) => storeOn(link, server.settings.prefix, ear), office, nonce, warn);
+    const workshop = new Workshop((ear) => storeOn(link, server.settings.prefix, ear), office, nonce, runner);
     await workshop.prepare(server.settings.startTimeoutMs);
+    if (workshop.store.warning) runner.warn(workshop.store.warning);
     return workshop;
   }
 
@@ -116,15 +121,37 @@ export class Workshop {
       // the server may remember the steps of one that was forgotten here
       const sender = `${this.nonce}${(++this.opened).toString(36)}`;
       const pushes = new PushLine(store, queue, office, `${sender}p`);
-      const desk = new Desk(store, queue, office, `${sender}s`, (count) => this.tellStuck(queue, count));
-      counter = new Counter(pushes, desk, keeper, name);
+      const desk = new Desk(store, queue, office, `${sender}s`, new QueueReporter(this.runner, queue));
+      counter = new Counter(pushes, desk, keeper, queue);
       this.counters.set(name, counter);
     }
     return counter;
   }
 
+  /** Reads the counts of the queues that this process has pushed to or received from. */
+  readonly sample = async (): Promise<readonly QueueSample[]> => {
+    const samples = [...this.counters.keys()].slice(0, MAX_SAMPLED).map(async (queue) => {
+      const outcome = await this.office.calls.outcome(() => this.store.count(queue));
+      return outcome.ok ? [{ queue, ...outcome.value }] : [];
+    });
+    return (await Promise.all(samples)).flat();
+  };
+
+  /** Waits up to `callTimeout` for pending pushes and settlements; undefined if there are none. */
+  flush(): Promise<unknown> | undefined {
+    const { clock, calls } = this.office;
+    const all = [...this.counters.values()].flatMap(({ pushes, desk }) => [pushes.flush(), desk.flush()]);
+    const pending = all.filter((flushed) => flushed !== undefined);
+    return pending.length === 0 ? undefined : settledWithin(clock, calls.limitMs, Promise.all(pending));
+  }
+
+  /** Rejects pending receives and returns unsettled messages, without counting their deliveries. */
+  stopReceiving(reason: Error, plan: QueuePlan): void {
+    for (const { desk } of this.counters.values()) desk.cancel(reason);
+    this.keeper.close((queue, id, fence) => this.of(plan.of(queue)).desk.handBack(id, fence));
+  }
+
   close(): void {
-    this.keeper.close();
     for (const { desk } of this.counters.values()) desk.close();
     this.store.close();
   }
@@ -132,11 +159,5 @@ export class Workshop {
   private forgetIdle(): void {
     for (const [name, counter] of this.counters) if (counter.isIdle) this.counters.delete(name);
     this.forgetsAt = Math.max(MOST_KNOWN, 2 * this.counters.size);
-  }
-
-  private tellStuck({ name, maxDead }: ResolvedQueue, count: number): void {
-    this.warn(
-      `${count} messages of the queue ${name} cannot be dead-lettered because its dead-letter queue is full (maxDead is ${maxDead}). They stay in the queue and are not delivered. Redrive or purge the dead letters.`,
-    );
   }
 }

@@ -2,8 +2,10 @@ import { refuseUnknown } from '../core/options.js';
 import { markMethod } from '../locks/marked-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { siteOf } from '../locks/site.js';
+import { requireModule } from '../locks/unserved-handlers.js';
 import { LockConfigurationError, quote } from '../seam/errors.js';
 import { checkPattern, PLACE } from './signal-name.js';
+import { signalServiceToken } from './signal.tokens.js';
 
 /** By which the marked methods are found. */
 export const ON_SIGNAL = Symbol.for('nestjs-interlock.on-signal');
@@ -36,10 +38,12 @@ export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDec
     refuseUnknown(`option of @OnSignal on ${siteOf(target, property)}`, options, OPTIONS);
     const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) => noteOf(name, options, site, descriptor.value));
     mark(target, property, descriptor);
+    requireModule({ ...MODULE, locks: options.locks })(target, property, descriptor);
   };
 }
 
 const OPTIONS: ReadonlySet<string> = new Set(['locks']);
+const MODULE = { decorator: '@OnSignal', module: 'SignalModule', token: signalServiceToken };
 
 function noteOf(name: unknown, { locks }: OnSignalOptions, site: string, method: unknown): OnSignalNote {
   const parts = typeof name === 'string' ? name.split('.') : [];

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { GuardRunner } from '../locks/guard-runner.js';
-import { fleetingMethods, markedMethods, type MarkedMethod } from '../locks/marked-method.js';
+import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
 import type { NestProviders } from '../locks/nest-providers.js';
 import { errorMessage, quote } from '../seam/errors.js';
 import type { Waiting } from './crowd.js';
@@ -14,6 +14,8 @@ import { onceAborted } from '../core/abort.js';
 
 /** A remembered signal comes once more when the server had forgotten that this method waits. */
 const MOST_HEARD = 1_000;
+/** Per method, for signals that arrive during bootstrap. */
+const MAX_BUFFERED = 1_000;
 
 /** The methods of providers that want signals. */
 export class SignalMethods {
@@ -28,18 +30,15 @@ export class SignalMethods {
     private readonly guards: GuardRunner,
   ) {}
 
-  /** Resolves when the server knows the subscriptions, so that a signal sent right after bootstrap is received. */
+  /** Resolves when the server knows the subscriptions. Signals are buffered until bootstrap has finished. */
   async start(): Promise<void> {
     const methods = [...markedMethods<OnSignalNote>(ON_SIGNAL, this.providers)];
     this.listeners = methods
       .filter(({ note }) => note.locks === this.locks)
       .map((method) => new SignalMethod(method, this.guards, this.root));
-    for (const listener of this.listeners) this.exchange.join(listener);
-    for (const { site, note } of fleetingMethods<OnSignalNote>(ON_SIGNAL, this.providers)) {
-      if (note.locks !== this.locks) continue;
-      this.guards.warn(
-        `${site} receives no signals because its provider is request-scoped or transient. Put @OnSignal on a singleton provider.`,
-      );
+    for (const listener of this.listeners) {
+      this.guards.features.afterBootstrap(() => listener.start());
+      this.exchange.join(listener);
     }
     if (this.listeners.length === 0) return;
     // shutdown would not wait for a handler that starts after draining has begun
@@ -62,6 +61,10 @@ class SignalMethod implements Waiting {
     this.markAttempted = resolve;
   });
   private readonly heard = new Set<string>();
+  /** Undefined once the method has started. */
+  private buffered: Letter[] | undefined = [];
+  private dropped = 0;
+  private hasProblem = false;
 
   constructor(
     private readonly method: MarkedMethod<OnSignalNote>,
@@ -73,25 +76,63 @@ class SignalMethod implements Waiting {
     return this.method.note.pattern;
   }
 
+  start(): void {
+    const { buffered = [], guards, method } = this;
+    this.buffered = undefined;
+    if (guards.work.closing.aborted) this.dropped += buffered.length;
+    else for (const letter of buffered) this.dispatch(letter);
+    if (this.dropped === 0) return;
+    guards.warn(
+      `${method.site} missed ${this.dropped} signals: bootstrap failed, or more than ${MAX_BUFFERED} arrived during it. Use a queue for messages that must not be lost.`,
+    );
+  }
+
   hear(letter: Letter): boolean {
     if (this.heard.has(letter.id)) return false;
+    // a declined unicast goes to another subscriber, such as the leader
+    if (letter.isForOne && this.isRefused()) return false;
+    if (this.buffered?.length === MAX_BUFFERED) {
+      this.dropped++;
+      return false;
+    }
     this.heard.add(letter.id);
     if (this.heard.size > MOST_HEARD) this.heard.delete(this.heard.values().next().value ?? '');
-    this.root.runInAsyncScope(() => void this.guards.work.run(() => this.call(letter)));
+    if (this.buffered) this.buffered.push(letter);
+    else this.dispatch(letter);
     return true;
   }
 
   looked(): void {
     this.markAttempted();
+    if (this.hasProblem) this.guards.server.problems.clear(`signal ${this.method.site}`);
+    this.hasProblem = false;
   }
 
-  unanswered(): void {
+  unanswered(error: Error): void {
+    const { guards, method } = this;
     this.markAttempted();
+    const problem = `${method.site} cannot subscribe to signals and keeps retrying: ${error.message}`;
+    if (!this.hasProblem) guards.warn(problem, error);
+    this.hasProblem = true;
+    guards.server.problems.report(`signal ${method.site}`, problem);
   }
 
   fail(error: Error): void {
     this.markAttempted();
     this.guards.warn(`${this.method.site} may have missed signals: ${error.message}`, error);
+  }
+
+  private isRefused(): boolean {
+    try {
+      return this.method.eligibility().some((guard) => guard.isRefused());
+    } catch {
+      // the call fails for the same reason, and is logged
+      return false;
+    }
+  }
+
+  private dispatch(letter: Letter): void {
+    this.root.runInAsyncScope(() => void this.guards.work.run(() => this.call(letter)));
   }
 
   private async call(letter: Letter): Promise<void> {

@@ -10,6 +10,7 @@ import { StandsFor } from '../locks/class-tokens.js';
 import { RUNNER, type GuardRunner } from '../locks/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../locks/nest-providers.js';
+import { PayloadChecker } from '../locks/payload-checker.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { durationMs, type Duration, type DurationLimits } from '../seam/duration.js';
 import { LockKeyError, LockTimeoutError, show } from '../seam/errors.js';
@@ -57,6 +58,7 @@ export class SignalService
 {
   private readonly guards: GuardRunner;
   private readonly exchange: Exchange;
+  private readonly payloads = new PayloadChecker((message) => this.guards.warn(message));
   private methods: SignalMethods | undefined;
 
   /** `SignalModule` creates the service. Construct it directly only in tests. */
@@ -125,7 +127,7 @@ export class SignalService
     refuseUnknown('option of broadcast', options, BROADCAST_OPTIONS);
     const rememberMs = durationMs('remember', options.remember ?? 0, REMEMBER);
     const checked = checkName(name);
-    return this.exchange.toAll({ name: checked, data: dataText(checked, data), rememberMs });
+    return this.exchange.toAll({ name: checked, data: this.serialize(checked, data), rememberMs });
   }
 
   /**
@@ -138,7 +140,7 @@ export class SignalService
    */
   async unicast(name: string, data: unknown = null): Promise<boolean> {
     const checked = checkName(name);
-    return this.exchange.toOne({ name: checked, data: dataText(checked, data), rememberMs: 0 });
+    return this.exchange.toOne({ name: checked, data: this.serialize(checked, data), rememberMs: 0 });
   }
 
   /** @throws LockConfigurationError if the lock backend does not support signals */
@@ -165,6 +167,13 @@ export class SignalService
   /** Cancels all waits and removes this process's subscriptions from the server. */
   stop(): Promise<void> {
     return this.exchange.close();
+  }
+
+  private serialize(name: string, data: unknown): string {
+    const json = dataText(name, data);
+    // without the name, which often contains an id and would repeat the warning
+    this.payloads.check('a signal', data, json);
+    return json;
   }
 
   private terms(options: SignalWaitOptions): WaitTerms {

@@ -1,0 +1,46 @@
+import type { Clock, Timer } from '../seam/clock.js';
+
+/** A bootstrap hook may itself wait for a handler, so handlers cannot wait for it indefinitely. */
+const MAX_BOOTSTRAP_MS = 30_000;
+
+/**
+ * Starts features after the application and closes them just before the lock service. Their own Nest hooks
+ * cannot: global modules bootstrap first, and shut down in an order that depends on the imports.
+ */
+export class FeatureLifecycle {
+  /** Awaited before the lock service stops. Each must be idempotent and bounded, and must not reject. */
+  readonly closers = new Set<() => Promise<void>>();
+  private pendingStarts: (() => void)[] | undefined;
+  private timer: Timer | undefined;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly warn: (message: string) => void,
+  ) {}
+
+  /** Defers starts until {@link endBootstrap}. */
+  beginBootstrap(): void {
+    this.pendingStarts ??= [];
+  }
+
+  endBootstrap(): void {
+    const { pendingStarts = [] } = this;
+    this.timer?.clear();
+    this.pendingStarts = this.timer = undefined;
+    for (const start of pendingStarts) start();
+  }
+
+  /** Calls `start` when all bootstrap hooks have finished, or at shutdown if one failed. */
+  afterBootstrap(start: () => void): void {
+    if (!this.pendingStarts) return start();
+    this.pendingStarts.push(start);
+    this.timer ??= this.clock.setTimer(() => this.startEarly(), MAX_BOOTSTRAP_MS);
+  }
+
+  private startEarly(): void {
+    this.warn(
+      `The application's bootstrap has not finished after ${MAX_BOOTSTRAP_MS / 1_000} s, so @Consumes and @OnSignal handlers start now. Move slow setup that they need from onApplicationBootstrap to onModuleInit.`,
+    );
+    this.endBootstrap();
+  }
+}

@@ -1,0 +1,58 @@
+import type { LockEvent } from '../core/events.js';
+import type { Clock } from '../seam/clock.js';
+import { quote } from '../seam/errors.js';
+import type { LogLines } from './log-lines.js';
+import { Paced } from './paced.js';
+
+const WINDOW_MS = 5_000;
+const MAX_LINES = 10;
+const SUMMARIES = {
+  'message-dead': 'were dead-lettered',
+  'message-lost': 'were lost by their consumer',
+  'message-held-long': 'have been held for many times their visibility timeout',
+} as const;
+
+type LoggedEvent = Extract<LockEvent, { type: keyof typeof SUMMARIES }>;
+
+/** Logs problems with queue messages. Of a burst, it logs the first few and counts the rest. */
+export class MessageLog {
+  private readonly counts = new Map<LoggedEvent['type'], number>();
+  private readonly window: Paced;
+
+  constructor(
+    clock: Clock,
+    private readonly logger: LogLines,
+  ) {
+    this.window = new Paced(clock, WINDOW_MS, 0, () => this.summarize());
+  }
+
+  add(event: LoggedEvent): void {
+    const count = (this.counts.get(event.type) ?? 0) + 1;
+    this.counts.set(event.type, count);
+    if (count <= MAX_LINES) this.logger.warn(describe(event));
+    this.window.due();
+  }
+
+  close(): void {
+    this.window.tell();
+  }
+
+  private summarize(): void {
+    for (const [type, count] of this.counts)
+      if (count > MAX_LINES)
+        this.logger.warn(`${count - MAX_LINES} more messages ${SUMMARIES[type]}; each has a ${type} event.`);
+    this.counts.clear();
+  }
+}
+
+function describe(event: LoggedEvent): string {
+  const message = `message ${event.id} of queue ${event.queue}`;
+  switch (event.type) {
+    case 'message-dead':
+      return `The ${message} was dead-lettered (reason ${quote(event.reason)}, deliveries ${event.deliveries})${event.error === undefined ? '' : `: ${quote(event.error)}`}. Fix the cause, then call retryDead or redrive.`;
+    case 'message-lost':
+      return `${event.site ?? 'A consumer'} was interrupted. ${event.error.message}`;
+    case 'message-held-long':
+      return `${event.site ?? 'A consumer'} has held ${message} for ${Math.round(event.heldMs)} ms, many times its visibility timeout. ${event.site ? 'If the handler hangs, set timeout on @Consumes' : 'Settle each message with ack, nack or reject'}.`;
+  }
+}

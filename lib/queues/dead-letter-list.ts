@@ -1,0 +1,62 @@
+import { refuseUnknown } from '../core/options.js';
+import { LockConfigurationError, show } from '../seam/errors.js';
+import { keyOf } from './push-options.js';
+import { countOf, MAX_RESPONSE_BYTES } from './queue-settings.js';
+import {
+  DEAD_LETTER_CURSOR,
+  type DeadLetterQuery,
+  type Death,
+  type StoredDeadLetterPage,
+} from './queue-store.js';
+
+/** Options of `QueueService.listDead`. */
+export interface ListDeadOptions {
+  /** The maximum page size, from 1 to 100. Large payloads shorten a page. Default 20. */
+  readonly limit?: number;
+  /** The `cursor` of the previous page. Default: start with the oldest. */
+  readonly cursor?: string | undefined;
+}
+
+/** A message in a dead-letter queue. */
+export interface DeadLetter<T = unknown> {
+  /** The id that `push` returned. */
+  readonly id: string;
+  /** The payload. */
+  readonly data: T;
+  /** The ordering key that it was pushed with. */
+  readonly key: string | undefined;
+  /** Why and when it was dead-lettered. */
+  readonly death: Death;
+}
+
+/** The result of `QueueService.listDead`. */
+export interface DeadLetterPage<T = unknown> {
+  /** Oldest first. */
+  readonly messages: readonly DeadLetter<T>[];
+  /** Selects the next page; undefined on the last one. */
+  readonly cursor: string | undefined;
+}
+
+const OPTIONS: ReadonlySet<string> = new Set(['limit', 'cursor']);
+const DEFAULT_LIMIT = 20;
+const MAX_LIMIT = 100;
+
+/** @throws LockConfigurationError if an option is invalid */
+export function queryOf(options: ListDeadOptions): DeadLetterQuery {
+  refuseUnknown('option of listDead', options, OPTIONS);
+  const { limit = DEFAULT_LIMIT, cursor } = options;
+  const query = { limit: countOf('limit', limit, MAX_LIMIT), maxBytes: MAX_RESPONSE_BYTES };
+  if (cursor === undefined) return query;
+  if (typeof cursor === 'string' && DEAD_LETTER_CURSOR.test(cursor)) return { ...query, after: cursor };
+  throw new LockConfigurationError(`cursor is ${show(cursor)}; expected the cursor of the previous page.`);
+}
+
+export function pageOf<T>({ letters, next }: StoredDeadLetterPage): DeadLetterPage<T> {
+  const messages = letters.map(({ id, data, key, death }) => ({
+    id,
+    data: JSON.parse(data) as T,
+    key: keyOf(key),
+    death,
+  }));
+  return { messages, cursor: next };
+}

@@ -1,0 +1,117 @@
+import { settledWithin } from '../core/bounded.js';
+import type { LockEvent } from '../core/events.js';
+import type { GuardRunner } from '../locks/guard-runner.js';
+import type { MarkedMethod } from '../locks/marked-method.js';
+import type { Clock } from '../seam/clock.js';
+import { errorMessage, LockError, quote } from '../seam/errors.js';
+import type { Consumer } from './consumes.decorator.js';
+import type { Message } from './message.js';
+
+const FIRST_BACKOFF_MS = 1_000;
+const MAX_BACKOFF_MS = 3_600_000;
+
+type Outcome = Extract<LockEvent, { type: 'message-handled' }>['outcome'];
+
+class HandlerTimeout extends LockError {}
+
+/** Runs `@Consumes` handlers and settles each message according to the result. */
+export class HandlerRunner {
+  private readonly running = new Map<Message, Promise<Outcome>>();
+  private isInterrupted = false;
+
+  constructor(
+    private readonly runner: GuardRunner,
+    private readonly clock: Clock,
+  ) {}
+
+  get isIdle(): boolean {
+    return this.running.size === 0;
+  }
+
+  /** Resolves when the handlers that are running now have ended. */
+  async drain(): Promise<void> {
+    await Promise.all(this.running.values());
+  }
+
+  /** Aborts the signals of running handlers. Their messages stay hidden until they end or the queues close. */
+  interrupt(): void {
+    this.isInterrupted = true;
+    for (const message of this.running.keys()) message.hold.interrupt();
+  }
+
+  /**
+   * Resolves when the handler has ended, so that the next receive shares a request with the acknowledgement.
+   * Shutdown also waits for the server's confirmation.
+   */
+  run(method: MarkedMethod<Consumer>, message: Message): Promise<Outcome> {
+    const handled = new Promise<Outcome>((resolve) => {
+      void this.runner.work.run(() => this.process(method, message, resolve));
+    });
+    this.running.set(message, handled);
+    return handled;
+  }
+
+  private async process(
+    method: MarkedMethod<Consumer>,
+    message: Message,
+    onHandled: (outcome: Outcome) => void,
+  ): Promise<void> {
+    const { runner, clock } = this;
+    const { site } = method;
+    const { queue, id, deliveries } = message;
+    const { tracer } = runner.queueTelemetry;
+    const startMs = runner.isObserved ? clock.now() : undefined;
+    let outcome: Outcome;
+    let error: unknown;
+    message.hold.site = site;
+    try {
+      const skipped = await (tracer
+        ? tracer.processing(message, () => this.call(method, message))
+        : this.call(method, message));
+      outcome = skipped === undefined ? 'completed' : 'skipped';
+      // a handler that watches its signal may have returned without finishing
+      if (this.isInterrupted && message.isSignalUsed) outcome = 'interrupted';
+    } catch (thrown) {
+      error = thrown;
+      outcome = thrown instanceof HandlerTimeout ? 'timed-out' : 'failed';
+      if (this.isInterrupted) outcome = 'interrupted';
+      runner.warn(
+        `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(errorMessage(error))}`,
+      );
+    }
+    const settled = message.ended ? undefined : this.settle(message, outcome, error);
+    this.running.delete(message);
+    if (startMs !== undefined) {
+      const durationMs = clock.now() - startMs;
+      runner.announce({ type: 'message-handled', queue, id, site, deliveries, outcome, durationMs, error });
+    }
+    onHandled(outcome);
+    try {
+      await settled;
+    } catch (cause) {
+      runner.warn(
+        `${site} could not settle message ${id} of queue ${queue}, so it may be redelivered: ${errorMessage(cause)}`,
+        cause,
+      );
+    }
+  }
+
+  private call({ call, note, site }: MarkedMethod<Consumer>, message: Message): Promise<string | undefined> {
+    const { timeoutMs } = note;
+    const result = call(message);
+    if (timeoutMs === undefined) return result;
+    return settledWithin(this.clock, timeoutMs, result).then((hasSettled) => {
+      if (hasSettled) return result;
+      const error = new HandlerTimeout(`${site} exceeded its timeout of ${timeoutMs} ms.`);
+      message.hold.interrupt(error);
+      throw error;
+    });
+  }
+
+  private settle(message: Message, outcome: Outcome, error: unknown): Promise<boolean> | undefined {
+    if (outcome === 'completed') return message.settle('ack');
+    if (outcome === 'skipped' || outcome === 'interrupted') return void message.handBack();
+    const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (message.deliveries - 1), MAX_BACKOFF_MS);
+    return message.settle('nack', Math.round(this.runner.spread(backoffMs)), error);
+  }
+}

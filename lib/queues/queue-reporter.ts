@@ -1,0 +1,43 @@
+import type { Failure } from '../core/outcome.js';
+import type { GuardRunner } from '../locks/guard-runner.js';
+import { LockUnavailableError } from '../seam/errors.js';
+import type { ResolvedQueue } from './queue-settings.js';
+import type { Served } from './queue-store.js';
+
+/** Reports what no caller of a queue would see, through the log, events and health. */
+export class QueueReporter {
+  private problem: string | undefined;
+
+  constructor(
+    private readonly runner: GuardRunner,
+    private readonly queue: ResolvedQueue,
+  ) {}
+
+  served({ deadLettered, stuck }: Served): void {
+    const { name, maxDead } = this.queue;
+    for (const letter of deadLettered) this.runner.announce({ type: 'message-dead', queue: name, ...letter });
+    if (stuck === 0) return;
+    this.runner.warn(
+      `${stuck} messages of the queue ${name} cannot be dead-lettered because its dead-letter queue is full (maxDead is ${maxDead}). They stay in the queue and are not delivered. Redrive or purge the dead letters.`,
+    );
+  }
+
+  /** Receiving failed and is being retried. Logs each cause once. */
+  receiveFailed({ error, certainty }: Failure): void {
+    const { runner, queue } = this;
+    const problem = `Consumers cannot receive from the queue ${queue.name} and keep retrying: ${error.message}`;
+    if (problem === this.problem) return;
+    // an outage is logged once for all features, but a first refusal must not be mistaken for part of one
+    const isRefusal = certainty === 'denied' && this.problem === undefined;
+    runner.warn(problem, isRefusal ? undefined : new LockUnavailableError(problem));
+    runner.server.problems.report(`queue ${queue.name}`, problem);
+    this.problem = problem;
+  }
+
+  /** Receiving succeeded, or no consumer waits any more. */
+  clear(): void {
+    if (this.problem === undefined) return;
+    this.problem = undefined;
+    this.runner.server.problems.clear(`queue ${this.queue.name}`);
+  }
+}

@@ -1,0 +1,233 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { context, SpanStatusCode, trace } from '@opentelemetry/api';
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
+import { MeterProvider } from '@opentelemetry/sdk-metrics';
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+} from '@opentelemetry/sdk-trace-base';
+import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
+import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
+import { SignalService } from 'nestjs-interlock/signals';
+import { MemoryQueues } from '../../lib/queues/memory/memory-queues.js';
+import { BackendError } from '../../lib/seam/backend-error.js';
+import { Gate } from '../support/gate.js';
+import { HandlerApps } from '../support/handler-app.js';
+import { Reader } from '../support/telemetry-ledger.js';
+
+const apps = new HandlerApps();
+const range = (length: number): number[] => Array.from({ length }, (_, n) => n);
+const refusePushes = () =>
+  jest.spyOn(MemoryQueues.prototype, 'push').mockRejectedValue(new BackendError('read-only', 'denied'));
+const never = (): Promise<never> => new Gate<never>().opened;
+
+describe('batches', () => {
+  it('keep their order when a failed pushAll is retried', async () => {
+    const { queues } = await apps.start();
+    const all = range(100).map((data) => ({ data, dedupe: { id: `event-${data}` } }));
+    const push = refusePushes();
+    await expect(apps.finish(queues.pushAll('q', all))).rejects.toThrow('read-only');
+    push.mockRestore();
+    await apps.finish(queues.pushAll('q', all));
+    expect((await queues.takeMany('q', { max: 100 })).map(({ data }) => data)).toEqual(range(100));
+  });
+
+  it('do not overtake a failed push of the same key', async () => {
+    const { queues } = await apps.start();
+    const push = refusePushes();
+    const first = queues.push('q', 1, { key: 'a' }).finally(() => push.mockRestore());
+    await apps.clock.advance(1_500);
+    const later = [queues.push('q', 2, { key: 'a' }), queues.push('q', 3, { key: 'b' })];
+    const results = await apps.finish(Promise.allSettled([first, ...later]));
+    expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled']);
+  });
+
+  it('share one deadline in an outage', async () => {
+    const { queues } = await apps.start();
+    await queues.pushAll(
+      'q',
+      range(1_000).map((data) => ({ data })),
+    );
+    const held: Message[] = [];
+    while (held.length < 1_000) held.push(...(await queues.takeMany('q', { max: 100 })));
+    jest.spyOn(MemoryQueues.prototype, 'push').mockImplementation(never);
+    jest.spyOn(MemoryQueues.prototype, 'serve').mockImplementation(never);
+    const failed = { pushes: 0, acks: 0 };
+    for (const message of held) {
+      queues.push('q', 1).catch(() => failed.pushes++);
+      message.ack().catch(() => failed.acks++);
+    }
+    await apps.clock.advance(4_000);
+    expect(failed).toEqual({ pushes: 1_000, acks: 1_000 });
+  });
+
+  it('are limited by bytes in both directions', async () => {
+    const { queues } = await apps.start();
+    const push = jest.spyOn(MemoryQueues.prototype, 'push');
+    await queues.pushAll(
+      'small',
+      range(3).map(() => ({ data: '€'.repeat(60_000) })),
+    );
+    expect(push.mock.calls.map(([, , batches]) => batches.flat().length)).toEqual([1, 1, 1]);
+    await queues.pushAll(
+      'q',
+      range(4).map(() => ({ data: 'x'.repeat(900_000) })),
+    );
+    expect((await queues.takeMany('q', { max: 4 })).length).toBe(1);
+    const rest = await Promise.all(range(4).map(() => queues.take('q')));
+    expect(rest.map(Boolean)).toEqual([true, true, true, false]);
+  });
+});
+
+describe('shutdown', () => {
+  it('returns unsettled messages and sends queued pushes', async () => {
+    const [closing, { queues }] = [await apps.start(), await apps.start()];
+    await queues.push('q', 1);
+    const message = await closing.queues.take('q');
+    const push = refusePushes();
+    const pushed = closing.queues.push('late', 1).catch((error: unknown) => error);
+    push.mockRestore();
+    await apps.finish(closing.app.close());
+    expect(message?.signal.aborted).toBe(true);
+    expect(await queues.take('q')).toMatchObject({ deliveries: 1 });
+    expect(await pushed).toMatchObject({ duplicate: false });
+  });
+});
+
+describe('payloads', () => {
+  class Money {
+    readonly #cents = 5;
+    get cents(): number {
+      return this.#cents;
+    }
+  }
+
+  it.each<[string, unknown]>([
+    ['a Set', new Set([1])],
+    ['a Map', new Map([[1, 2]])],
+    ['an Error', new Error('x')],
+    ['a Promise', Promise.resolve(1)],
+    ['NaN', NaN],
+    ['an invalid Date', new Date(NaN)],
+    ['a URLSearchParams', new URLSearchParams('a=1')],
+    ['a Money', new Money()],
+  ])('refuse %s as a whole, and warn once about it in a property', async (kind, value) => {
+    const { app, queues } = await apps.start([], {
+      queues: { queues: { strict: { strictPayloads: true } } },
+    });
+    await expect(queues.push('q', value)).rejects.toThrow(kind);
+    await expect(app.get(SignalService).broadcast('s', value)).rejects.toThrow(kind);
+    const data = { items: [{ value }, { value }] };
+    await queues.pushAll('q', [{ data }, { data }]);
+    expect(apps.warnings).toEqual([expect.stringContaining(`"data.items[].value" is ${kind}`)]);
+    await expect(queues.push('strict', data)).rejects.toThrow(`"data.items[].value" is ${kind}`);
+  });
+
+  it('warn once about hidden content in a signal', async () => {
+    const { app } = await apps.start();
+    for (const id of [1, 2]) await app.get(SignalService).broadcast(`s.${id}`, { price: new Money() });
+    expect(apps.warnings).toEqual([expect.stringContaining('"data.price" is a Money')]);
+  });
+
+  it('accept dates, DTOs, toJSON and undefined properties in strict mode', async () => {
+    class Empty {}
+    const { queues } = await apps.start([], { queues: { strictPayloads: true } });
+    const set = Object.assign(new Set([1]), { toJSON: () => [1] });
+    for (const data of [{}, null, new Empty(), new Date(), set, { a: undefined }])
+      await queues.push('q', data);
+    expect(apps.warnings).toEqual([]);
+    expect(() => QueueModule.forRoot({ strictPayloads: 1 as never })).toThrow('strictPayloads is 1');
+  });
+});
+
+describe('dead letters', () => {
+  it('are reported when they expire or time out, with a bounded log', async () => {
+    const { queues, events } = await apps.start([], { queues: { maxDeliveries: 1 } });
+    await queues.pushAll('q', [{ data: 1 }, ...range(29).map((data) => ({ data, ttl: 100 }))]);
+    await queues.take('q', { visibility: 100, renew: false });
+    await apps.clock.advance(300);
+    await queues.take('q');
+    await apps.clock.advance(5_000);
+    const reasons = events.flatMap((event) => (event.type === 'message-dead' ? [event.reason] : []));
+    expect(reasons.sort()).toEqual([...range(29).map(() => 'expired'), 'timeout']);
+    expect(apps.warnings.filter((line) => line.includes('was dead-lettered'))).toHaveLength(10);
+    expect(apps.log).toContain('20 more messages were dead-lettered');
+  });
+
+  it('can be listed, retried and deleted one by one', async () => {
+    const { queues } = await apps.start([], { queues: { maxLength: 1 } });
+    const ids: string[] = [];
+    for (const data of range(3)) {
+      ids.push((await queues.push('q', data, { key: 'a b' })).id);
+      await (await queues.take('q'))?.reject('bad');
+    }
+    const { messages, cursor } = await queues.listDead('q', { limit: 2 });
+    expect(messages).toMatchObject([
+      { id: ids[0], data: 0, key: 'a b', death: { reason: 'bad' } },
+      { data: 1 },
+    ]);
+    expect(await queues.listDead('q', { cursor })).toMatchObject({
+      messages: [{ data: 2 }],
+      cursor: undefined,
+    });
+    expect(await queues.retryDead('q', ids[1]!)).toBe(true);
+    await expect(queues.retryDead('q', ids[0]!)).rejects.toThrow(QueueFullError);
+    expect(await queues.pop('q')).toMatchObject({ data: 1 });
+    expect([await queues.deleteDead('q', ids[0]!), await queues.retryDead('q', ids[0]!)]).toEqual([
+      true,
+      false,
+    ]);
+    expect(await queues.deleteDead('q', 'no such|id')).toBe(false);
+    await expect(queues.listDead('q:dead')).rejects.toThrow('source queue');
+    await expect(queues.listDead('q', { cursor: 'a b' })).rejects.toThrow('cursor is "a b"');
+  });
+});
+
+describe('telemetry', () => {
+  it('continues the trace of a push in its handler, and measures the queue', async () => {
+    let activeSpan: string | undefined;
+    @Injectable()
+    class Worker {
+      @Consumes('q') async run(): Promise<void> {
+        await apps.sleep(2_000);
+        activeSpan = trace.getActiveSpan()?.spanContext().spanId;
+        throw new TypeError('secret');
+      }
+    }
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+    const [reader, exporter] = [new Reader(), new InMemorySpanExporter()];
+    const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+    const producer = await apps.start();
+    const { locks } = await apps.start([Worker], { queues: { maxDeliveries: 1 } });
+    instrumentLocks(producer.locks, { tracerProvider, metrics: false });
+    instrumentLocks(locks, { tracerProvider, meterProvider: new MeterProvider({ readers: [reader] }) });
+    await producer.queues.pushAll(
+      'q',
+      range(4).map((data) => ({ data })),
+    );
+    await apps.clock.advance(3_000);
+    context.disable();
+
+    const [send, process] = exporter.getFinishedSpans();
+    expect([send?.name, process?.name]).toEqual(['send q', 'process q']);
+    expect(process?.parentSpanContext?.spanId).toBe(send?.spanContext().spanId);
+    expect(process?.spanContext()).toMatchObject({
+      traceId: send?.spanContext().traceId,
+      spanId: activeSpan,
+    });
+    expect(process?.status).toEqual({ code: SpanStatusCode.ERROR });
+    const metrics = (await reader.collect()).resourceMetrics.scopeMetrics[0]?.metrics ?? [];
+    const values = metrics.map(({ descriptor, dataPoints }) => [
+      descriptor.name,
+      dataPoints.map(({ value }) => value),
+    ]);
+    expect(Object.fromEntries(values)).toMatchObject({
+      'interlock.queue.depth': [2, 0, 1, 1],
+      'interlock.queue.oldest.age': [3],
+      'interlock.queue.process.duration': [{ count: 1, sum: 2 }],
+      'interlock.queue.dead_letters': [1],
+    });
+  });
+});
