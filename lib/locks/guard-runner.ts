@@ -27,7 +27,7 @@ import { findRequestScope } from '../core/request-scope.js';
 export interface GuardHost {
   readonly settings: ResolvedSettings;
   readonly backend: Pick<LockBackend, 'traits' | 'link'>;
-  readonly life: Pick<BackendLife, 'start' | 'ask'>;
+  readonly life: Pick<BackendLife, 'start' | 'ask' | 'problems'>;
   readonly events: { readonly observed?: boolean; alert(event: LockEvent): void };
   readonly log: { warn(message: string, cause?: unknown): void };
   terms(options: GuardOptions): Terms;

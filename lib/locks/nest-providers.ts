@@ -52,8 +52,13 @@ export class NestProviders {
 
   /** Whether something in this process calls methods with such a schedule. */
   fires(schedule: Schedule): boolean {
-    const schedulers = [...this.modules.values()].map(({ providers }) => providers.get(SCHEDULE_OPTIONS));
-    return schedulers.some((options) => isFired(schedule, options?.instance));
+    return [...this.modules.values()].some(({ providers }) => {
+      const options = providers.get(SCHEDULE_OPTIONS);
+      if (options) return isFired(schedule, options.instance);
+      // up to 4.0.0, @nestjs/schedule has no options and fires every kind
+      const hasExplorer = [...providers.values()].some(({ name }) => name === 'ScheduleExplorer');
+      return hasExplorer && isFired(schedule, { cronJobs: true, intervals: true, timeouts: true });
+    });
   }
 }
 

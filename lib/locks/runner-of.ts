@@ -1,3 +1,4 @@
+import { HealthProblems } from '../core/health-problems.js';
 import { settingsOf } from '../core/settings.js';
 import { LockConfigurationError } from '../seam/errors.js';
 import type { BackendTraits } from '../seam/lock-backend.js';
@@ -32,7 +33,7 @@ function refusingRunner(): GuardRunner {
   return new GuardRunner({
     settings,
     backend: { traits: NO_BACKEND },
-    life: { start: refuse, ask: refuse },
+    life: { start: refuse, ask: refuse, problems: new HealthProblems() },
     terms: refuse,
     request: refuse,
     guard: refuse,

@@ -14,6 +14,7 @@ import { unservedHandlers } from '../locks/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { LastModule, placeAt } from './last.module.js';
+import { NEST_10_MODULES } from './nest-10.modules.js';
 
 /** Nest closes modules in the order of their distance from the root, which has 1. */
 const BEFORE_ALL = -1;
@@ -23,7 +24,7 @@ const BEFORE_ALL = -1;
  * cannot do so themselves: their modules are global, and those are the first to start and the last to close.
  * This module is also the last to bootstrap, so it starts the message and signal handlers.
  */
-@Module({ imports: [LastModule] })
+@Module({ imports: [...NEST_10_MODULES, LastModule] })
 export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
   /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {

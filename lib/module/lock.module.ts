@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import {
   Inject,
   Module,
@@ -104,6 +105,8 @@ const ASYNC_OPTIONS: ReadonlySet<string> = new Set([
 
 /** Options that nobody asks for before a lock service is made of them: one that a test overrides needs none. */
 class OptionsSource implements PartSettings {
+  private readonly id = randomUUID();
+
   constructor(
     private readonly make: () => LockModuleOptions | Promise<LockModuleOptions>,
     private given?: LockModuleOptions,
@@ -125,6 +128,11 @@ class OptionsSource implements PartSettings {
     return (
       this.given?.version ?? (process.env['npm_package_version']?.slice(0, LONGEST_VERSION) || undefined)
     );
+  }
+
+  /** Nest 10 merges dynamic modules whose JSON is equal, and treats all unserializable backends as equal. */
+  toJSON(): string {
+    return this.id;
   }
 
   async take(): Promise<LockModuleOptions> {

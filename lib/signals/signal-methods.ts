@@ -89,8 +89,6 @@ class SignalMethod implements Waiting {
 
   hear(letter: Letter): boolean {
     if (this.heard.has(letter.id)) return false;
-    // a declined unicast goes to another subscriber, such as the leader
-    if (letter.isForOne && this.isRefused()) return false;
     if (this.buffered?.length === MAX_BUFFERED) {
       this.dropped++;
       return false;
@@ -122,7 +120,9 @@ class SignalMethod implements Waiting {
     this.guards.warn(`${this.method.site} may have missed signals: ${error.message}`, error);
   }
 
-  private isRefused(): boolean {
+  /** Leaves a unicast to another subscriber, such as the leader. */
+  declinesUnicast(): boolean {
+    if (this.buffered?.length === MAX_BUFFERED) return true;
     try {
       return this.method.eligibility().some((guard) => guard.isRefused());
     } catch {

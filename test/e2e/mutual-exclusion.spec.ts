@@ -318,7 +318,7 @@ test('inspect() and whoLeads() serialize to JSON', async () => {
   ]);
 });
 
-test('a message that @LeaderOnly skips is left for the leader', async () => {
+test('a consumer with @LeaderOnly on an observer leaves messages for the leader', async () => {
   const deliveries: number[] = [];
   @Injectable()
   class Worker {
@@ -333,10 +333,7 @@ test('a message that @LeaderOnly skips is left for the leader', async () => {
       providers: [Worker],
     });
   const { app } = await start({ leadership: { candidate: false } });
-  const skipped = new Gate();
-  app.get(LockService).events$.subscribe(({ type }) => type === 'skipped' && skipped.open());
   await app.get(QueueService).push('mail', 1);
-  await skipped.opened;
   await start({});
   await until(() => deliveries.length > 0, 'the leader receives it');
   expect(deliveries).toEqual([1]);

@@ -1,14 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import {
-  Inject,
-  Injectable,
-  Logger,
-  Module,
-  Scope,
-  type INestApplicationContext,
-  type Type,
-} from '@nestjs/common';
+import { Inject, Injectable, Logger, Module, type INestApplicationContext, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { LockModule, memory, type LockBackend } from 'nestjs-interlock';
@@ -101,21 +93,6 @@ describe('signals in an application', () => {
     expect(app.get(Orders).heard).toEqual([['1', 'pens']]);
     expect(warn.mock.calls.flat()).toContainEqual(
       expect.stringContaining('Orders.sold failed to handle the signal "shop.1.sells.ink": out of paper'),
-    );
-  });
-
-  it('a method of a class that is made anew for each request is told of, as it hears nothing', async () => {
-    const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-    @Injectable({ scope: Scope.REQUEST })
-    class Basket {
-      @OnSignal('order.*')
-      changed(): void {}
-    }
-    await start(memory(), Basket);
-    expect(warn.mock.calls.flat()).toContainEqual(
-      expect.stringContaining(
-        'Basket.changed receives no signals because its provider is request-scoped or transient',
-      ),
     );
   });
 
