@@ -122,6 +122,7 @@ export class Consumers {
     if (!handlers.isIdle) suspect.handBack();
     const drain = (): Promise<void> => handlers.drain().then(() => queues.flush());
     const attempt = async (): Promise<void> => {
+      if (suspect.ended && signal.aborted) return;
       const message = suspect.ended ? await this.receive(method, 0, signal) : suspect;
       if (!message) return;
       if (signal.aborted || message.isLost) return message.handBack();

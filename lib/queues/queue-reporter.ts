@@ -13,7 +13,7 @@ export class QueueReporter {
     private readonly queue: ResolvedQueue,
   ) {}
 
-  served({ deadLettered = [], stuck }: Served): void {
+  served({ deadLettered, stuck }: Served): void {
     const { name, maxDead } = this.queue;
     for (const letter of deadLettered) this.runner.announce({ type: 'message-dead', queue: name, ...letter });
     if (stuck === 0) return;

@@ -251,7 +251,8 @@ describe('a consumer', () => {
     );
     await apps.clock.advance(5_000);
     expect(inFlight[2]).toEqual([1, 1, 1, 1]);
-    expect(inFlight[1]).toEqual([4, 4, 4, 4]);
+    // afterwards, the remaining messages of both queues run concurrently
+    expect(inFlight[1]).toEqual([5, 5, 5, 5]);
   });
 
   it('is not blocked for ever by a hung handler of another queue before such an attempt', async () => {
