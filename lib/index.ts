@@ -43,6 +43,8 @@ export type {
   PendingJobRun,
 } from './jobs/records/job-records.js';
 export type { JobCause, JobOutcome } from './jobs/records/job-entry.js';
+export type { JobSchedule } from './jobs/job-schedule.js';
+export type { JobHandler, RegisterJobOptions } from './jobs/registered-job.js';
 export type { JobPlace } from './jobs/known-job.js';
 export type { CurrentJobRun, JobRun } from './jobs/run-scope.js';
 export { ShardService } from './jobs/shard.service.js';

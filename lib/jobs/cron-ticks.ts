@@ -1,43 +1,44 @@
 import { LockConfigurationError } from '../seam/errors.js';
-import type { Schedule } from '../locks/schedule.js';
+import type { CronOptions, Schedule } from '../locks/schedule.js';
+import {
+  cronTimeClassOf,
+  hasMethods,
+  type CronTime,
+  type CronTimeClass,
+  type CronTimer,
+  type LocalTime,
+} from './cron-time-class.js';
+import { cronOptionsOf, systemZone } from './job-plan.js';
+import type { PlanSchedule } from './records/job-entry.js';
+import { outsideOfRuns } from './run-scope.js';
 import { TickSeries } from './tick-series.js';
 
-/** The parts of a `CronTime` of the package `cron` that we use; it is no dependency of ours. */
-interface CronTime {
-  readonly source: unknown;
-  readonly realDate?: boolean;
-  readonly timeZone?: string | undefined;
-  readonly utcOffset?: number | undefined;
-  /** The hours of its pattern. */
-  readonly hour?: Readonly<Record<number, boolean>>;
-  getNextDateFrom(start: Date, timeZone?: string): LocalTime;
-}
-
-/** A time in the zone of its job. */
-interface LocalTime {
-  readonly hour: number;
-  /** From UTC, in minutes. */
-  readonly offset: number;
-  toMillis(): number;
-  minus(span: { readonly minutes: number }): LocalTime;
-}
+/** Returns the first tick after a time, or undefined if there is none. */
+export type TickFinder = (afterMs: number) => number | undefined;
 
 /** Those of the `SchedulerRegistry` of `@nestjs/schedule`. */
 interface Registry {
-  getCronJobs(): ReadonlyMap<string, { readonly cronTime: CronTime; readonly isActive?: boolean }>;
+  getCronJobs(): ReadonlyMap<string, CronTimer>;
 }
 
 type CronSchedule = Extract<Schedule, { kind: 'cron' }>;
 
 /** Jobs may be given ever new patterns at run time. */
 const MOST_SERIES = 1_000;
+const MAX_CACHED_TICKS = 64;
 
 /**
  * The nominal times of cron jobs, by the very code that fires them: time zone, daylight saving and all its other
  * notions of a pattern are those of the package `cron`, which `@nestjs/schedule` brings along.
  */
 export class CronTicks {
+  /** Called when the user starts a disabled timer, or gives a timer another time. */
+  onTimerChanged: () => void = () => undefined;
   private knownRegistry: Registry | undefined;
+  private knownTimeClass: CronTimeClass | undefined;
+  private readonly finders = new Map<string, TickFinder>();
+  private readonly observed = new WeakSet<CronTimer>();
+  private readonly everStarted = new WeakSet<CronTimer>();
   /** By pattern and zone. */
   private readonly series = new Map<string, TickSeries>();
   /** Of jobs without a name, by what their decorators say. */
@@ -61,26 +62,97 @@ export class CronTicks {
     return this.seriesOf(time).latest(nowMs, lookBackMs);
   }
 
-  /** The first time after another one for which the job is to be fired; undefined when there is none. */
-  next(schedule: CronSchedule, site: string, afterMs: number): number | undefined {
-    const time = this.timeOf(schedule, site);
-    if (time.realDate !== true) return laterTick(time, zoneOf(time), afterMs);
-    const atMs = Number(time.source);
-    return atMs > afterMs ? atMs : undefined;
+  /** The ticks of a stored schedule; none if it is not a cron schedule that this process can evaluate. */
+  ticksOf(schedule: PlanSchedule): TickFinder {
+    const name = `${schedule.timeZone ?? schedule.systemZone} ${schedule.pattern}`;
+    let finder = this.finders.get(name);
+    if (!finder) {
+      const options = cronOptionsOf(schedule);
+      finder = options
+        ? finderOf(() => new this.timeClass(options.cronTime, options.timeZone, options.utcOffset))
+        : () => undefined;
+      if (this.finders.size >= MOST_SERIES) this.finders.clear();
+      this.finders.set(name, finder);
+    }
+    return finder;
   }
 
-  /** Whether all of its timers were stopped, or taken from the registry; undefined before there are any. */
-  isStopped({ name, options }: CronSchedule, site: string): boolean | undefined {
-    const jobs = this.registry(site).getCronJobs();
-    if (jobs.size === 0) return undefined;
-    const named = name === undefined ? undefined : jobs.get(name);
-    const own = named ? [named] : [...jobs.values()].filter(({ cronTime }) => isTimeOf(cronTime, options));
-    return own.every(({ isActive }) => isActive === false);
+  /** @throws LockConfigurationError if the application has no scheduler */
+  get timeClass(): CronTimeClass {
+    const [sample] = this.timers.values();
+    this.knownTimeClass ??=
+      (sample?.cronTime.constructor as CronTimeClass | undefined) ?? cronTimeClassOf(this.instances());
+    if (this.knownTimeClass) return this.knownTimeClass;
+    throw new LockConfigurationError(
+      'Cannot evaluate a cron expression, because this process has no scheduler; import ScheduleModule.forRoot() of @nestjs/schedule.',
+    );
+  }
+
+  /** The current options of a named timer, which `setTime` may have changed. */
+  optionsOf({ name, options }: CronSchedule): CronOptions {
+    const time = name === undefined ? undefined : this.timers.get(name)?.cronTime;
+    if (!time || isTimeOf(time, options)) return options;
+    const isDefaultZone = options.timeZone === undefined && time.timeZone === systemZone();
+    return {
+      cronTime: time.source,
+      timeZone: isDefaultZone ? undefined : time.timeZone,
+      utcOffset: time.utcOffset,
+    };
+  }
+
+  /** Whether all of its timers were stopped or deleted; undefined until the scheduler has started them. */
+  isStopped(schedule: CronSchedule): boolean | undefined {
+    if (this.timers.size === 0) return undefined;
+    const own = this.timersOf(schedule);
+    if (own.some(isActive)) return false;
+    const isDelayed =
+      Boolean(schedule.options.initialDelay) && own.some((timer) => !this.everStarted.has(timer));
+    return isDelayed ? undefined : true;
+  }
+
+  /** Whether its timer is certainly running. */
+  isStarted(schedule: CronSchedule): boolean {
+    const own = this.timersOf(schedule);
+    return own.length > 0 && own.every(isActive);
+  }
+
+  /**
+   * Wraps `start` of each timer, which `setTime` calls too. A timer that is restarted during a run would otherwise
+   * inherit its async context, and later ticks would pass as nested calls that need no claim.
+   */
+  observeTimers(): void {
+    for (const timer of this.timers.values()) {
+      const { start } = timer;
+      if (!start || this.observed.has(timer)) continue;
+      this.observed.add(timer);
+      if (isActive(timer)) this.everStarted.add(timer);
+      let time = timer.cronTime;
+      timer.start = () =>
+        outsideOfRuns(() => {
+          start.call(timer);
+          if (time === timer.cronTime && this.everStarted.has(timer)) return;
+          time = timer.cronTime;
+          this.everStarted.add(timer);
+          this.onTimerChanged();
+        });
+    }
   }
 
   /** @throws LockConfigurationError when nothing fires the job */
   hasJobs(site: string): boolean {
     return this.registry(site).getCronJobs().size > 0;
+  }
+
+  private get timers(): ReadonlyMap<string, CronTimer> {
+    return this.findRegistry()?.getCronJobs() ?? new Map();
+  }
+
+  /** The timer of an unnamed job cannot be told from others with the same time. */
+  private timersOf({ name, options }: CronSchedule): CronTimer[] {
+    if (name === undefined)
+      return [...this.timers.values()].filter(({ cronTime }) => isTimeOf(cronTime, options));
+    const named = this.timers.get(name);
+    return named ? [named] : [];
   }
 
   private seriesOf(time: CronTime): TickSeries {
@@ -105,20 +177,27 @@ export class CronTicks {
   }
 
   private timeLike(options: CronSchedule['options'], site: string): CronTime {
-    let sample: CronTime | undefined;
     for (const { cronTime } of this.registry(site).getCronJobs().values()) {
       if (isTimeOf(cronTime, options)) return cronTime;
-      sample ??= cronTime;
     }
-    if (sample) return another(sample, options);
+    // its timer has been deleted
+    if (this.hasJobs(site)) return new this.timeClass(options.cronTime, options.timeZone, options.utcOffset);
     throw new LockConfigurationError(
       `${site} runs once per tick, but no cron job is registered: check that ScheduleModule.forRoot() does not disable cron jobs and that the application has started. Nothing has run.`,
     );
   }
 
-  private registry(site: string): Registry {
+  private findRegistry(): Registry | undefined {
     if (this.knownRegistry) return this.knownRegistry;
-    for (const instance of this.instances()) if (isRegistry(instance)) return (this.knownRegistry = instance);
+    for (const instance of this.instances())
+      if (hasMethods(instance, 'getCronJobs', 'addCronJob'))
+        return (this.knownRegistry = instance as Registry);
+    return undefined;
+  }
+
+  private registry(site: string): Registry {
+    const registry = this.findRegistry();
+    if (registry) return registry;
     throw new LockConfigurationError(
       `${site} runs once per tick, but this process has no scheduler: import ScheduleModule.forRoot() of @nestjs/schedule. Nothing has run.`,
     );
@@ -156,29 +235,34 @@ function isFalse({ hour }: CronTime, tick: LocalTime): boolean {
   return hour !== undefined && !hour[tick.hour] && tick.minus({ minutes: GAP_MINUTES }).offset >= tick.offset;
 }
 
-function isRegistry(value: unknown): value is Registry {
-  if (typeof value !== 'object' || value === null) return false;
-  try {
-    const { getCronJobs, addCronJob } = value as { getCronJobs?: unknown; addCronJob?: unknown };
-    return typeof getCronJobs === 'function' && typeof addCronJob === 'function';
-  } catch {
-    // a stand-in for what there is in a request only, and that says so
-    return false;
-  }
+/** Caches results, because many jobs share a pattern and `cron` is slow. */
+function finderOf(parse: () => CronTime): TickFinder {
+  const ticks = new Map<number, number | undefined>();
+  let time: CronTime | undefined;
+  return (afterMs) => {
+    try {
+      time ??= parse();
+      if (time.realDate === true) return Number(time.source) > afterMs ? Number(time.source) : undefined;
+      const secondMs = afterMs - (afterMs % 1_000);
+      if (ticks.size >= MAX_CACHED_TICKS) ticks.clear();
+      if (!ticks.has(secondMs)) ticks.set(secondMs, laterTick(time, zoneOf(time), secondMs));
+      return ticks.get(secondMs);
+    } catch {
+      // `cron` throws if there is no further tick, or the pattern needs another version
+      return undefined;
+    }
+  };
+}
+
+function isActive(timer: CronTimer): boolean {
+  return (timer.isActive ?? timer.running) !== false;
 }
 
 function isTimeOf(time: CronTime, { cronTime, timeZone, utcOffset }: CronSchedule['options']): boolean {
-  if (time.source !== cronTime) return false;
+  if (time.realDate === true ? Number(time.source) !== Number(cronTime) : time.source !== cronTime)
+    return false;
   if (utcOffset !== undefined && utcOffset !== null) return time.utcOffset === utcOffset;
-  return time.utcOffset === undefined && time.timeZone === (timeZone ?? systemZone());
-}
-
-/** A time of the same make, for a job that has been taken from the registry meanwhile. */
-function another(sample: CronTime, { cronTime, timeZone, utcOffset }: CronSchedule['options']): CronTime {
-  const { constructor } = sample as unknown as {
-    readonly constructor: new (source: unknown, timeZone: unknown, utcOffset: unknown) => CronTime;
-  };
-  return new constructor(cronTime, timeZone, utcOffset);
+  return time.utcOffset === undefined && zoneOf(time) === (timeZone ?? systemZone());
 }
 
 function zoneOf({ timeZone, utcOffset }: CronTime): string {
@@ -186,8 +270,4 @@ function zoneOf({ timeZone, utcOffset }: CronTime): string {
   const minutes = Math.abs(utcOffset);
   const part = (count: number): string => String(count).padStart(2, '0');
   return `UTC${utcOffset < 0 ? '-' : '+'}${part(Math.trunc(minutes / 60))}:${part(minutes % 60)}`;
-}
-
-function systemZone(): string {
-  return Intl.DateTimeFormat().resolvedOptions().timeZone;
 }

@@ -5,6 +5,8 @@ import type { LockService } from '../locks/lock.service.js';
 import { markedMethods } from '../locks/marked-method.js';
 import type { NestProviders } from '../locks/nest-providers.js';
 import { runnerOf } from '../locks/runner-of.js';
+import { ANY_CRON } from '../locks/schedule.js';
+import type { Timer } from '../seam/clock.js';
 import { errorMessage, LockConfigurationError, LockError } from '../seam/errors.js';
 import { jobDeskOf } from './job-desk.js';
 import { jobServiceToken } from './job.tokens.js';
@@ -21,10 +23,14 @@ import type {
 import type { RunNote } from './records/job-state.js';
 import type { KnownJob } from './known-job.js';
 import type { Recorder } from './records/recorder.js';
-import { runScopes, type CurrentJobRun } from './run-scope.js';
+import { checkTicks, type JobSchedule } from './job-schedule.js';
+import { registeredJob, type JobHandler, type RegisterJobOptions } from './registered-job.js';
+import { currentRunScope, outsideOfRuns, type CurrentJobRun } from './run-scope.js';
 
 /** Where records can be kept. */
 const KINDS: ReadonlySet<string> = new Set(JOURNAL_KINDS);
+/** The scheduler may create its timers after this service has started. */
+const TIMER_CHECK_DELAY_MS = 1_000;
 
 /**
  * Lists and controls the guarded jobs of all replicas and their run history. Admin actions apply to every
@@ -37,6 +43,9 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly runner: GuardRunner;
   private recorder: Recorder | undefined;
   private records: JobRecords | undefined;
+  private starting: Promise<void> | undefined;
+  private timerCheck: Timer | undefined;
+  private hasLoggedIdle = false;
   private ending: Promise<void> | undefined;
 
   /** @internal */
@@ -48,11 +57,75 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     private readonly version?: string,
   ) {
     this.runner = runnerOf(locks);
+    // jobs may be registered before the inventory is built
+    jobDeskOf(this.runner).instances = () => providers.instances();
   }
 
   /** The run that the caller is part of; undefined outside of recorded runs. */
   get current(): CurrentJobRun | undefined {
-    return runScopes.getStore()?.run;
+    const scope = currentRunScope();
+    return scope?.isRecorded === false ? undefined : scope?.run;
+  }
+
+  /**
+   * Adds a job with the guarantees of `@OncePerTick`, or replaces this process's registration of that name. Handlers
+   * are not stored: call it at every startup, on each replica that may run the job.
+   *
+   * @throws LockConfigurationError if an argument is invalid, or `ScheduleModule` is not imported
+   */
+  async register(name: string, options: RegisterJobOptions, handler: JobHandler): Promise<void> {
+    const { book, ticks, times } = jobDeskOf(this.runner);
+    const job = registeredJob(ticks, name, options, handler);
+    if (this.isInert) return;
+    checkTicks(name, options, times.timeClass);
+    if (!this.providers.fires(ANY_CRON)) {
+      if (!this.hasLoggedIdle)
+        this.logger.log(
+          `ScheduleModule has cronJobs: false, so registered jobs such as ${name} do not run in this process.`,
+        );
+      this.hasLoggedIdle = true;
+      return;
+    }
+    if (book.start) this.refuseNeeds([job]);
+    if (job.policy.after !== undefined) refuseCircles([...book.known, job]);
+    await book.register(job);
+  }
+
+  /**
+   * Changes the schedule of a registered or `@OncePerTick` job on all replicas. It takes precedence over `register`
+   * and `@Cron`, across restarts, until it is reset with `null`.
+   *
+   * @throws LockConfigurationError if the schedule is invalid, or no job records are kept
+   */
+  async reschedule(name: string, schedule: JobSchedule | null, actor?: JobActor): Promise<void> {
+    if (this.isInert) return;
+    const { book, times } = jobDeskOf(this.runner);
+    const job = book.jobs.get(name);
+    if (job && !this.isOn)
+      throw new LockConfigurationError(
+        `${name} cannot be rescheduled, because LockModule has records: false; remove that option.`,
+      );
+    await (await this.read()).reschedule(name, schedule, () => times.timeClass, actor, job?.plan);
+    if (job) await this.recorder?.sync(job);
+  }
+
+  /**
+   * Stops a registered job on all replicas and deletes its history. Runs in progress continue. Also deletes the history
+   * of a decorated job that no live replica has. Without job records, it affects only this process.
+   *
+   * @throws LockError if the job is unknown, or a live replica declares it with decorators
+   */
+  async remove(name: string, actor?: JobActor): Promise<void> {
+    if (this.isInert) return;
+    const { book } = jobDeskOf(this.runner);
+    const wasRegistered = book.unregister(name);
+    if (wasRegistered && (book.reporter || !this.isOn)) return;
+    try {
+      await (await this.read()).remove(name, actor);
+    } catch (error) {
+      // the registration may not have been stored yet
+      if (!wasRegistered || !(error instanceof LockError) || error.code !== 'JOB_NOT_FOUND') throw error;
+    }
   }
 
   /** Lists all current and former jobs of all replicas. */
@@ -88,11 +161,13 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @returns the run ID; a second call within a second returns the same ID
    */
   async trigger(job: string, actor?: JobActor): Promise<string> {
-    const refusal = jobDeskOf(this.runner).book.known.find(({ name }) => name === job)?.refusal;
+    const local = jobDeskOf(this.runner).book.jobs.get(job);
+    const refusal = local?.refusal;
     if (refusal !== undefined) throw new LockError(`${job} cannot be triggered manually: ${refusal}.`);
     const id = await (
       await this.read()
     ).trigger(job, actor, () => {
+      if (local) return;
       this.logger.warn(
         `No live replica has the job ${job}, so the triggered run is pending until one starts. Cancel it if the job was removed.`,
       );
@@ -125,45 +200,87 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** @throws LockConfigurationError if a job needs records that are not available */
   async onApplicationBootstrap(): Promise<void> {
-    const { runner } = this;
-    const { book } = jobDeskOf(runner);
-    if (this.recorder || runner.grantsAll || book.known.length === 0) return;
-    // an object that a test has put in the place of the locks: nothing that is guarded runs
-    if (runner.traits.name === 'none') return;
-    const isPossible = KINDS.has(runner.server.kind ?? '');
-    if (!this.isOn || !isPossible) return this.refuseNeeds(book.known, isPossible);
+    const { book } = jobDeskOf(this.runner);
+    if (book.start || this.isInert) return;
+    this.refuseNeeds(book.known);
     refuseCircles(book.known);
-    const { JobRecords, Recorder, recordOf, Watch } = await import('./records/index.js');
-    const recorder = new Recorder(runner, this.version);
-    const { ledger } = recorder;
-    const tell = (job: KnownJob, run: RunNote, stack?: string): void =>
-      this.tell({
-        ...recordOf(job.name, run, ledger.replicas, ledger.nowMs),
-        ...(stack !== undefined && { stack }),
-      });
-    const inspect = (key: string): ReturnType<LockService['inspect']> => this.locks.inspect(key);
-    const watch = new Watch({ runner, inspect, tell }, recorder, book.known);
-    recorder.listener = { failed: tell, changed: (job) => watch.notice(job) };
-    this.recorder = recorder;
-    this.records = new JobRecords(runner.server, ledger);
-    book.open(recorder, watch);
+    book.start = () => (this.starting ??= this.start());
+    await book.activate();
+    for (const job of book.known) book.setTimer(job);
+    if (book.hasDisabledJobs)
+      this.timerCheck = this.runner.clock.setTimer(() => void book.activate(), TIMER_CHECK_DELAY_MS, true);
   }
 
   /** Waits for running jobs, then records their outcomes. */
   onModuleDestroy(): Promise<void> {
+    this.timerCheck?.clear();
     return (this.ending ??= this.runner.windDown(async () => {
       await this.runner.work.drain();
       await jobDeskOf(this.runner).book.close();
     }));
   }
 
-  private refuseNeeds(jobs: readonly KnownJob[], isPossible: boolean): void {
+  /** Whether a test has replaced the locks, so that no job is scheduled or recorded. */
+  private get isInert(): boolean {
+    return this.runner.grantsAll || this.runner.traits.name === 'none';
+  }
+
+  /** Undefined if records are kept. */
+  private get whyNoRecords(): string | undefined {
+    if (!KINDS.has(this.runner.server.kind ?? ''))
+      return `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
+    return this.isOn ? undefined : 'LockModule has records: false';
+  }
+
+  /** Runs once, when the process gets its first job. */
+  private async start(): Promise<void> {
+    const { runner } = this;
+    const { book, times } = jobDeskOf(runner);
+    const { FailureReporter, JobRecords, Recorder, recordOf, Watch } = await import('./records/index.js');
+    if (runner.work.closing.aborted) return;
+    const why = this.whyNoRecords;
+    if (why !== undefined) {
+      book.reporter = new FailureReporter(runner, (record) => this.tell(record));
+      if (
+        [...markedMethods<JobListenerNote>(JOB_FAILED, this.providers)].some(
+          ({ note }) => note.locks === this.name,
+        )
+      )
+        this.logger.warn(
+          `@OnJobFailed is called only for runs that throw or time out. Detecting crashes and missed ticks requires job records, but ${why}.`,
+        );
+      return;
+    }
+    const recorder = new Recorder(runner, times, this.version);
+    const { ledger } = recorder;
+    const tell = (job: KnownJob, run: RunNote, stack?: string): void =>
+      this.tell({
+        ...recordOf(job.name, run, ledger.replicas, ledger.nowMs),
+        ...(stack !== undefined && { stack }),
+      });
+    const watch = new Watch(
+      {
+        runner,
+        tell,
+        jobs: book.jobs,
+        inspect: (key) => this.locks.inspect(key),
+        unregister: (job) => book.unregister(job),
+        observeTimers: () => times.observeTimers(),
+      },
+      recorder,
+    );
+    recorder.listener = { failed: tell, changed: (job) => watch.notice(job) };
+    this.recorder = recorder;
+    this.records = new JobRecords(runner.server, ledger);
+    book.open(recorder, watch);
+  }
+
+  private refuseNeeds(jobs: readonly KnownJob[]): void {
     for (const { name, policy } of jobs) {
       const need = policy.retry ? 'retry' : policy.after !== undefined ? 'after' : 'misfire';
       if (need === 'misfire' && policy.misfire === 'skip') continue;
-      const why = isPossible
-        ? 'LockModule has records: false'
-        : `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
+      const why = this.whyNoRecords;
+      if (why === undefined) return;
       throw new LockConfigurationError(
         `${name} has the option ${need}, which requires job records, but ${why}. Remove the option.`,
       );
@@ -180,7 +297,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     this.runner.announce({ type: 'job-failed', job, run: id, outcome, error, attempt, cause });
     for (const { site, note, call } of markedMethods<JobListenerNote>(JOB_FAILED, this.providers)) {
       if (note.locks !== this.name || (note.job !== undefined && note.job !== job)) continue;
-      const told = async (): Promise<unknown> => call(record);
+      const told = async (): Promise<unknown> => outsideOfRuns(() => call(record));
       void this.runner.work.run(told).catch((failure: unknown) => {
         this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`);
       });

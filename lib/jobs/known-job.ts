@@ -20,7 +20,10 @@ export interface JobPolicy {
 /** A job that this process can run. */
 export interface KnownJob {
   readonly name: string;
+  /** The schedule that this process has for it. A change replaces the object. */
   readonly plan: JobPlan;
+  /** The schedule in its decorator; absent for a registered job. */
+  readonly declared?: JobPlan;
   /** What its guards call the method, as `Reports.nightly`; one that was inherited has the name of its first class. */
   readonly sites: ReadonlySet<string>;
   readonly policy: JobPolicy;
@@ -38,8 +41,8 @@ export interface KnownJob {
   isStopped(): boolean | undefined;
   /** Whether its timer leaves out the ticks that come during a run. */
   readonly skipsWhileBusy: boolean;
-  /** The first tick after a time; undefined for what is no cron job. */
-  nextMs(afterMs: number): number | undefined;
+  /** Whether its timer is certainly running here. */
+  isStarted(): boolean;
   /** The lock under which a run works. */
   keyOf(order: Pick<Order, 'tickMs' | 'cause' | 'attempt'>): string;
 }

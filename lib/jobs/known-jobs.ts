@@ -4,7 +4,7 @@ import type { CronTicks } from './cron-ticks.js';
 import type { Guard } from './guard.js';
 import { methodName, type GuardedClass } from './guarded-methods.js';
 import type { JobBook } from './job-book.js';
-import type { JobPlan } from './records/job-entry.js';
+import { isSameSchedule, planOf } from './job-plan.js';
 import type { KnownJob } from './known-job.js';
 import { keyOf } from './tick-runner.js';
 
@@ -27,7 +27,8 @@ export function noteJobs(book: JobBook, found: GuardedClass, around: JobSurround
     const own = guards.filter((guard) => guard.property === property && !guard.kind.startsWith('on-'));
     if (!schedule || own.length === 0) continue;
     const job = jobOf({ type, property, schedule, guards: own, instance }, around);
-    for (const one of instances) book.note(job, one, nameOf(property));
+    const isDisabled = schedule.kind === 'cron' && schedule.options.disabled === true;
+    for (const one of instances) book.note(job, one, nameOf(property), isDisabled);
   }
 }
 
@@ -45,9 +46,22 @@ function jobOf({ type, property, schedule, guards, instance }: Found, around: Jo
   const name = perTick ? (perTick.subjectOf?.(type.prototype) ?? perTick.subject) : site;
   const isSharded = guards.some(({ kind }) => kind === 'sharded');
   const groups = guards.filter(({ kind }) => kind === 'leader-only').map(({ subject }) => subject);
+  const declared = planOf(name, schedule, perTick !== undefined);
+  let plan = declared;
   return {
     name,
-    plan: planOf(name, schedule, perTick !== undefined),
+    declared,
+    get plan() {
+      if (schedule.kind !== 'cron' || schedule.name === undefined || !around.times.isStarted(schedule))
+        return plan;
+      const current = planOf(
+        name,
+        { ...schedule, options: around.times.optionsOf(schedule) },
+        perTick !== undefined,
+      );
+      if (!isSameSchedule(plan, current)) plan = current;
+      return plan;
+    },
     sites: new Set([site, ...sitesAbove(type.prototype, property)]),
     policy: perTick?.policy ?? { misfire: 'skip' },
     isOncePerTick: perTick !== undefined,
@@ -57,31 +71,10 @@ function jobOf({ type, property, schedule, guards, instance }: Found, around: Jo
     }),
     call: async () => Reflect.apply(Reflect.get(instance, property) as () => unknown, instance, []),
     isMine: () => groups.every((group) => around.leaders.isLeader(group)),
-    isStopped: () => (schedule.kind === 'cron' ? around.times.isStopped(schedule, site) : false),
+    isStopped: () => (schedule.kind === 'cron' ? around.times.isStopped(schedule) : false),
     skipsWhileBusy: schedule.kind === 'cron' && Reflect.get(schedule.options, 'waitForCompletion') === true,
-    nextMs: (afterMs) => {
-      if (schedule.kind !== 'cron') return undefined;
-      try {
-        return around.times.next(schedule, site, afterMs);
-      } catch {
-        // taken from the registry, or called before it is full
-        return undefined;
-      }
-    },
+    isStarted: () => schedule.kind !== 'cron' || around.times.isStarted(schedule),
     keyOf: ({ tickMs, ...order }) => keyOf(name, tickMs, order),
-  };
-}
-
-function planOf(job: string, schedule: Schedule, isOncePerTick: boolean): JobPlan {
-  if (schedule.kind === 'timeout') return { job, pattern: 'once' };
-  if (schedule.kind === 'interval') return { job, pattern: `every ${schedule.everyMs} ms` };
-  const { cronTime, timeZone, utcOffset } = schedule.options;
-  const zone = typeof utcOffset === 'number' ? `UTC offset ${utcOffset} min` : timeZone;
-  return {
-    job,
-    pattern: cronTime instanceof Date ? cronTime.toISOString() : String(cronTime),
-    ...(typeof zone === 'string' && { timeZone: zone }),
-    ...(isOncePerTick && { isOncePerTick }),
   };
 }
 

@@ -9,7 +9,7 @@ import type { LockService } from '../locks/lock.service.js';
 import { isLockServiceToken, lockServiceToken } from '../locks/lock.tokens.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { WELCOME } from '../locks/service-property.js';
-import { scheduleOf } from '../locks/schedule.js';
+import { ANY_CRON, scheduleOf } from '../locks/schedule.js';
 import { guardsIn, type Guard } from './guard.js';
 import { refuseLostTicks } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
@@ -119,7 +119,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     const { book, times } = jobDeskOf(runnerOf(this.locks));
     for (const found of classes) {
       const { type, guards, instances } = found;
-      const fired = guards.filter((guard) => !this.isIdle(type, guard));
+      const fired = guards.filter((guard) => !this.isIdle(type, guard) || this.canBeStarted(type, guard));
       noteJobs(book, { ...found, guards: fired }, { times, leaders: this.leaders });
       for (const guard of guards) {
         const { kind, subject: group, sharding } = guard;
@@ -146,6 +146,11 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   private isIdle({ prototype }: GuardedClass['type'], { property }: Guard): boolean {
     const schedule = scheduleOf(Reflect.get(prototype, property));
     return schedule !== undefined && !this.providers.fires(schedule);
+  }
+
+  /** Whether a method has a timer in `SchedulerRegistry`, even if it is disabled. */
+  private canBeStarted({ prototype }: GuardedClass['type'], { property }: Guard): boolean {
+    return scheduleOf(Reflect.get(prototype, property))?.kind === 'cron' && this.providers.fires(ANY_CRON);
   }
 
   private *classes(): Iterable<GuardedClass> {

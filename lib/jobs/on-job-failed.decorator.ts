@@ -19,7 +19,8 @@ export interface JobListenerNote {
 
 /**
  * Calls a provider method after a job's last failed attempt, once, on one replica. It receives the run as
- * `JobService.runs` returns it; `outcome` is `failed`, `timed-out`, `died` or `missed`.
+ * `JobService.runs` returns it, with `stack`. `outcome` is `failed`, `timed-out`, `died`, `missed`, or `skipped`
+ * if the job named in `after` did not complete. Without job records, only the first two are detected.
  *
  * @param job a job name. Default: all jobs
  * @throws LockConfigurationError at class definition, if an argument is invalid

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { detached } from '../core/scope-storage.js';
 import { show } from '../seam/errors.js';
 import { truncate } from './job-error.js';
 import type { JobCause, Order } from './records/job-entry.js';
@@ -39,6 +40,7 @@ export class RunScope {
   constructor(
     readonly job: string,
     readonly order: Order,
+    readonly isRecorded = true,
   ) {}
 
   get run(): CurrentJobRun {
@@ -54,6 +56,17 @@ export class RunScope {
 }
 
 const SHARED = Symbol.for('nestjs-interlock.runs');
-const shared = globalThis as { [SHARED]?: AsyncLocalStorage<RunScope> };
+const shared = globalThis as { [SHARED]?: AsyncLocalStorage<RunScope | undefined> };
 /** One for the process, though this package may be loaded twice. */
-export const runScopes = (shared[SHARED] ??= new AsyncLocalStorage<RunScope>());
+export const runScopes = (shared[SHARED] ??= new AsyncLocalStorage<RunScope | undefined>());
+
+/** The run in progress that the caller is part of. */
+export function currentRunScope(): RunScope | undefined {
+  const scope = runScopes.getStore();
+  return scope?.isOpen === false ? undefined : scope;
+}
+
+/** Calls `fn` outside the caller's run and locks, so that the timers that it sets inherit neither. */
+export function outsideOfRuns<T>(fn: () => T): T {
+  return detached(() => (runScopes.getStore() ? runScopes.run(undefined, fn) : fn()));
+}

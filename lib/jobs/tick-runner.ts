@@ -10,7 +10,7 @@ import type { GuardRunner } from '../locks/guard-runner.js';
 import type { ScheduledCall } from '../locks/schedule.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { JobBook } from './job-book.js';
-import type { Order } from './records/job-entry.js';
+import type { Order, JobPlan } from './records/job-entry.js';
 import type { TickSettings } from './tick-settings.js';
 import { wallNowMs } from './wall-clock.js';
 
@@ -23,6 +23,8 @@ export interface TickCall extends ScheduledCall {
   readonly waitsByDefault: boolean;
   /** When somebody asked for this run, which need not be that of the latest tick. */
   readonly order?: Order;
+  /** The schedule that the tick was computed from. */
+  readonly source?: JobPlan | undefined;
 }
 
 interface TickRun extends ClaimedRun {
@@ -79,20 +81,26 @@ export class TickRunner {
     if (claimed) return call.body(claimed);
     const order = this.book.orderOf(settings.job);
     if (order) return this.runOrder(call, order);
+    const fired = this.book.takeFired(settings.job);
     // `cron` fires at once for a tick that it has just missed, also while Nest is registering the jobs
     if (!grantsAll && !this.times.hasJobs(site)) await Promise.resolve();
     const refusal = work.refusal(call);
     const nowMs = wallNowMs();
-    const tickMs = grantsAll ? nowMs : this.times.latest(schedule, site, nowMs, settings.latestMs);
+    const tickMs = grantsAll
+      ? nowMs
+      : (fired?.tickMs ?? this.times.latest(schedule, site, nowMs, settings.latestMs));
+    const source = fired?.source ?? this.book.jobs.get(settings.job)?.plan;
     if (refusal !== undefined) return this.skip(call, tickMs, refusal);
     if (tickMs === undefined)
       return this.skip(call, tickMs, `no tick was due within the last ${settings.latestMs} ms`);
     if (this.isPiledUp(call))
       return this.skip(call, tickMs, `${MOST_WAITING} of its runs are already waiting in this process`);
     return work.run(async () => {
+      const objection = await this.book.objection(settings.job, tickMs, source);
+      if (objection !== undefined) return this.skip(call, tickMs, objection);
       const backMs = this.book.standBackMs(settings.job);
       if (backMs > 0) await pause(this.runner.clock, backMs, work.closing);
-      return this.attempt(call, tickMs);
+      return this.attempt({ ...call, source }, tickMs);
     });
   }
 
@@ -105,9 +113,10 @@ export class TickRunner {
 
   /** A run that is late now and then is made up for; a job that always takes longer than its interval never is. */
   private isPiledUp({ settings: { job }, site, waitsByDefault }: TickCall): boolean {
+    if (!waitsByDefault) return false;
     const runs = [...this.running.values()].filter((run) => run.job === job && run.isWaiting);
     if (runs.length === 0) this.piling.delete(job);
-    if (!waitsByDefault || runs.length < MANY_WAITING) return false;
+    if (runs.length < MANY_WAITING) return false;
     if (!this.piling.has(job)) {
       this.piling.add(job);
       this.runner.warn(
@@ -214,7 +223,7 @@ export class TickRunner {
       };
       // by a former name it is part of a run already
       if (isShared) return await run();
-      const begun = await this.book.runTick(job, { tickMs, isClaimed: true }, run);
+      const begun = await this.book.runTick(job, { tickMs, source: call.source, isClaimed: true }, run);
       if ('why' in begun) return this.skip(call, tickMs, begun.why);
       // the claim is to be kept for its ttl anyway, and the record says that the run has ended
       if (begun.isNoted && ttlMs === keepMs && !lease.leftWorkOut) lease.leaveBehind();

@@ -76,8 +76,8 @@ export interface TickSettings {
   readonly policy: JobPolicy;
 }
 
-const NAMES: ReadonlySet<string> = new Set([
-  'job',
+/** The options that `JobService.register` shares with `@OncePerTick`. */
+export const POLICY_OPTIONS = [
   'keep',
   'onCrash',
   'ttl',
@@ -86,8 +86,8 @@ const NAMES: ReadonlySet<string> = new Set([
   'misfire',
   'after',
   'place',
-  'locks',
-]);
+] as const;
+const NAMES: ReadonlySet<string> = new Set(['job', ...POLICY_OPTIONS, 'locks']);
 const RETRY_NAMES: ReadonlySet<string> = new Set(['times', 'backoff']);
 const MOST_RETRIES = 100;
 const BACKOFF = { minMs: 0, maxMs: 7 * 86_400_000 };

@@ -12,6 +12,7 @@ export interface CronOptions {
   readonly timeZone?: unknown;
   readonly utcOffset?: unknown;
   readonly disabled?: unknown;
+  readonly initialDelay?: unknown;
 }
 
 /** A method's schedule. */
@@ -28,6 +29,9 @@ export interface ScheduledCall {
   readonly guard: object;
   readonly schedule: Schedule;
 }
+
+/** Stands for any enabled cron job. */
+export const ANY_CRON: Schedule = { kind: 'cron', name: undefined, options: {} };
 
 /** What fires each kind, by its name in the options of `ScheduleModule`. */
 const SWITCHES = { cron: 'cronJobs', interval: 'intervals', timeout: 'timeouts' } as const;

@@ -155,6 +155,16 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     expect((await (await open()).exchange(undefined, 'all')).pages).toEqual([]);
   });
 
+  it('leaves auxiliary logs out of a full read, and finds one change among 2,000 marks', async () => {
+    const journal = await open();
+    const log = '~~output:a';
+    const page = only(await journal.exchange({ log, entry: '1', known: nothing(log) }, []));
+    const others = Array.from({ length: 2_000 }, (_, index) => nothing(`tenant:${index}`));
+    expect((await journal.exchange(undefined, 'all')).pages).toEqual([]);
+    expect(only(await journal.exchange(undefined, [...others, nothing(log)]))).toEqual(page);
+    expect((await journal.exchange(undefined, [...others, markOf(page)])).pages).toEqual([]);
+  });
+
   it('puts a base in the place of what its author knew, once, and keeps what others have added since', async () => {
     const journal = await open();
     const other = await open(`trial-${prefixes}`);

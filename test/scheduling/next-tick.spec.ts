@@ -1,6 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { CronJob } from 'cron';
 import { CronTicks } from '../../lib/jobs/cron-ticks.js';
+import { planOf } from '../../lib/jobs/job-plan.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -16,7 +17,7 @@ it.each([
   const fromMs = Date.parse(start);
   let count = 0;
   for (let atMs = fromMs; atMs < fromMs + 8 * HOUR_MS; count++) {
-    const nextMs = ticks.next(schedule, 'Reports.often', atMs) ?? 0;
+    const nextMs = ticks.ticksOf(planOf('often', schedule, true))(atMs) ?? 0;
     expect(nextMs).toBeGreaterThan(atMs);
     atMs = nextMs;
   }

@@ -13,12 +13,14 @@ const STEP_MS = 1_000;
 export class JobApps implements AsyncDisposable {
   private readonly apps = new LeaderApps();
   readonly wall: WallClock;
+  private readonly offsetMs: number;
   /** Whether those that are started from here on keep records. */
   records = true;
   private readonly roads = new Map<LeaderApp, { isCut: boolean }>();
 
   constructor(date: string) {
     this.wall = new WallClock(Date.parse(date));
+    this.offsetMs = this.wall.nowMs - this.apps.clock.now();
   }
 
   start(...providers: Provider[]): Promise<LeaderApp> {
@@ -39,11 +41,15 @@ export class JobApps implements AsyncDisposable {
       ...(identity && { identity }),
     });
     this.roads.set(app, road);
-    // they are real ones; here a test fires the jobs, which count as active
-    for (const job of app.app.get(SchedulerRegistry).getCronJobs().values())
-      clearTimeout(Reflect.get(job, '_timeout') as NodeJS.Timeout);
+    this.holdTimers(app);
     await turns(10);
     return app;
+  }
+
+  /** Clears the real timers of a replica's jobs, which still count as active. The test fires them. */
+  holdTimers({ app }: LeaderApp): void {
+    for (const job of app.get(SchedulerRegistry).getCronJobs().values())
+      clearTimeout(Reflect.get(job, '_timeout') as NodeJS.Timeout);
   }
 
   /** Its server is away: for the records alone, or for the locks as well. */
@@ -78,6 +84,13 @@ export class JobApps implements AsyncDisposable {
       await this.apps.clock.advance(stepMs);
     }
     await turns(10);
+  }
+
+  /** Advances to a time with a wall clock that follows the timers exactly. Do not mix it with `pass` or `leapTo`. */
+  async passInStep(untilMs: number): Promise<void> {
+    const { clock } = this.apps;
+    Object.defineProperty(this.wall, 'nowMs', { get: () => Math.floor(this.offsetMs + clock.now()) });
+    await clock.jumpTo(untilMs - this.offsetMs);
   }
 
   async passUntil(date: string): Promise<void> {

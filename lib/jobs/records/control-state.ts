@@ -15,8 +15,9 @@ export type ControlEntry =
 
 interface Facts {
   readonly override?: ScheduleOverride | undefined;
-  /** How often the job was removed. A registration ends when this increases. */
-  readonly removals: number;
+  readonly rescheduledMs?: number;
+  /** The time of the last removal. A registration ends when this increases. */
+  readonly removedMs: number;
 }
 
 /** Runtime changes to a job. They have their own log, because an older release would drop them when it compacts. */
@@ -24,15 +25,16 @@ export class ControlState {
   seen: Facts;
 
   constructor(base: string | undefined) {
-    this.seen = { removals: 0, ...(JSON.parse(base ?? '{}') as Partial<Facts>) };
+    this.seen = { removedMs: 0, ...(JSON.parse(base ?? '{}') as Partial<Facts>) };
   }
 
   get base(): string {
     return ascii(this.seen);
   }
 
-  apply(_atMs: number, entry: ControlEntry): void {
-    if (entry.type === 'reschedule') this.seen = { ...this.seen, override: entry.override };
-    if (entry.type === 'remove') this.seen = { removals: this.seen.removals + 1 };
+  apply(atMs: number, entry: ControlEntry): void {
+    if (entry.type === 'reschedule')
+      this.seen = { ...this.seen, override: entry.override, rescheduledMs: atMs };
+    if (entry.type === 'remove') this.seen = { removedMs: Math.max(atMs, this.seen.removedMs + 1) };
   }
 }

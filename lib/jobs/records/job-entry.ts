@@ -7,14 +7,28 @@ export type JobCause = 'cron' | 'manual' | 'retry' | 'misfire' | 'after';
  */
 export type JobOutcome = 'running' | 'done' | 'failed' | 'skipped' | 'timed-out' | 'died' | 'missed';
 
-/** What a job is, as its code says it. */
-export interface JobPlan {
-  readonly job: string;
+/** The stored form of a schedule. */
+export interface PlanSchedule {
   /** The pattern of a cron job; `every 5000 ms`; `once`. */
   readonly pattern: string;
   readonly timeZone?: string;
+  /** The declaring replica's time zone, if `timeZone` is not set. */
+  readonly systemZone?: string;
+  /** When it came into force. Older releases do not write this. */
+  readonly sinceMs?: number;
   /** Whether each tick has one run, so that one without is missing. */
   readonly isOncePerTick?: true;
+}
+
+/** A job and its schedule. */
+export interface JobPlan extends PlanSchedule {
+  readonly job: string;
+  /** The schedules that were in force before, oldest first. */
+  readonly previous?: readonly PlanSchedule[];
+  /** The replica that set it with `register` or `setTime`. */
+  readonly setBy?: string;
+  /** The user who set it with `reschedule`. */
+  readonly rescheduledBy?: string;
   /** Whether it was added with `register`. */
   readonly isRegistered?: true;
 }
@@ -85,8 +99,12 @@ export type JobEntry =
       readonly lost: number;
       readonly firstMs?: number;
       readonly latestMs: number;
+      /** Whether `lost` is a lower bound. */
+      readonly isPartial?: true;
       readonly by: string;
     }
+  /** The unaudited range with this end has been checked. */
+  | { readonly type: 'audited'; readonly untilMs: number; readonly by: string }
   /** Asks for a run: by hand, or for a tick that waits for another job. */
   | { readonly type: 'order'; readonly order: Order; readonly nextMs?: number }
   /** Nothing will come of an order, and why. */

@@ -1,7 +1,9 @@
 import { refuseUnknown } from '../../core/options.js';
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../seam/errors.js';
-import type { JobCause, JobOutcome } from './job-entry.js';
+import type { CronTimeClass } from '../cron-time-class.js';
+import { checkSchedule, checkTicks, type JobSchedule } from '../job-schedule.js';
+import type { JobCause, JobOutcome, JobPlan } from './job-entry.js';
 import {
   DOUBLE_CLICK_MS,
   firstAttemptId,
@@ -64,6 +66,8 @@ export interface JobInfo {
   readonly timeZone: string | undefined;
   /** Undefined for non-cron jobs. A time in the past means that the tick is due and has not started yet. */
   readonly nextTick: Date | undefined;
+  /** The user who set the schedule with `reschedule`; absent if the declared schedule applies. */
+  readonly rescheduledBy?: string;
   readonly paused: boolean;
   readonly pausedBy: string | undefined;
   /** The live replicas that have the job. */
@@ -86,6 +90,7 @@ export interface JobRunsOptions {
 
 const ACTOR: ReadonlySet<string> = new Set(['by']);
 const RUNS: ReadonlySet<string> = new Set(['limit']);
+const SCHEDULE: ReadonlySet<string> = new Set(['cron', 'timeZone']);
 const MOST_RUNS = 100;
 const LONGEST_ACTOR = 100;
 
@@ -162,6 +167,35 @@ export class JobRecords {
     throw refusal('another manual run of the job is about to start; try again when it has');
   }
 
+  /**
+   * Stores an override, which the job's replicas copy into its plan.
+   *
+   * @param local the job's plan in this process, which may not be stored yet
+   */
+  async reschedule(
+    job: string,
+    schedule: JobSchedule | null,
+    timeClass: () => CronTimeClass,
+    actor: JobActor = {},
+    local?: JobPlan,
+  ): Promise<void> {
+    const by = this.actorOf(actor);
+    const { plan = local } = (await (local ? this.ledger.read(job) : this.known(job))).seen;
+    if (schedule === null) return this.ledger.addControl(job, { type: 'reschedule' });
+    checkSchedule(job, schedule);
+    refuseUnknown('option of reschedule', schedule, SCHEDULE);
+    checkTicks(job, schedule, timeClass());
+    if (!plan?.isOncePerTick)
+      throw new LockConfigurationError(
+        `${job} cannot be rescheduled, because it does not run once per tick; add @OncePerTick to it.`,
+      );
+    const current = this.ledger.control(job).override ?? plan;
+    const { cron: pattern, timeZone = current.timeZone } = schedule;
+    const { systemZone } = current;
+    const zone = timeZone === undefined ? systemZone !== undefined && { systemZone } : { timeZone };
+    await this.ledger.addControl(job, { type: 'reschedule', override: { pattern, ...zone, by } });
+  }
+
   /** Deletes a job with its history. A job that a live replica declares with decorators is refused. */
   async remove(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
@@ -173,6 +207,7 @@ export class JobRecords {
       );
     await this.ledger.addControl(job, { type: 'remove', by });
     await this.ledger.clear(job);
+    this.ledger.forget(job);
   }
 
   /**
@@ -205,7 +240,11 @@ export class JobRecords {
 
   async resume(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
-    await this.known(job);
+    const { paused, orders } = (await this.known(job)).seen;
+    // resuming discards overdue runs, which would leave no record of them
+    const overdue = orders.filter(({ cause, dueMs }) => cause !== 'manual' && dueMs <= this.ledger.nowMs);
+    for (const { id } of paused ? overdue : [])
+      await this.ledger.add(job, { type: 'drop', id, why: 'The job was paused.', replica: '' });
     await this.ledger.add(job, { type: 'resume', by });
   }
 
@@ -286,6 +325,7 @@ function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): JobInfo
       pattern,
       timeZone,
       nextTick: nextMs === undefined ? undefined : new Date(nextMs),
+      ...(plan.rescheduledBy !== undefined && { rescheduledBy: plan.rescheduledBy }),
       paused: paused !== undefined,
       pausedBy: paused?.by,
       replicas: replicas.with(job, nowMs),

@@ -2,10 +2,11 @@ import { ascii } from './ascii.js';
 import type { JobCause, JobEntry, JobOutcome, JobPlan, Order } from './job-entry.js';
 
 /** So many ended runs of a job are kept, and so many of those that did not end well. */
-const LAST_RUNS = 20;
+export const LAST_RUNS = 20;
 const LAST_FAILURES = 10;
 /** Of that many ticks is known which shards were done. */
 const LAST_PARTS = 3;
+const MAX_UNAUDITED = 20;
 /** Locks of ticks are kept for as long as this at least. */
 const SHORTEST_MEMORY_MS = 60_000;
 /** Two requests that are closer than that are one: somebody clicked twice. */
@@ -43,6 +44,11 @@ interface Parts {
   readonly failed: boolean;
 }
 
+export interface TimeRange {
+  readonly afterMs: number;
+  readonly untilMs: number;
+}
+
 interface Facts {
   plan?: JobPlan;
   /** The first tick that is not accounted for, where that is known. */
@@ -54,9 +60,12 @@ interface Facts {
   runs: RunNote[];
   orders: DueOrder[];
   parts: Parts[];
+  /** Ranges that `accountedMs` passes over without checking their ticks, such as the time just before a pause. */
+  unaudited?: TimeRange[];
 }
 
-type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
+export type MissedTicks = Pick<Entry<'missed'>, 'lost' | 'firstMs' | 'latestMs' | 'isPartial'>;
+export type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
 
 /**
  * What the log of a job comes to. All replicas read the same entries in the same order, so what one of them finds here the
@@ -82,6 +91,12 @@ export class JobState {
   /** The text that a new one can begin with. */
   get base(): string {
     return ascii(this.facts);
+  }
+
+  /** Ticks after this time are not accounted for. A schedule change can leave some before `accountedMs`. */
+  get cursorMs(): number {
+    const { plan, accountedMs, nextMs = Infinity } = this.facts;
+    return plan?.previous ? Math.min(accountedMs, nextMs - 1) : accountedMs;
   }
 
   run(id: string): RunNote | undefined {
@@ -118,7 +133,12 @@ export class JobState {
         return this.ask(atMs, entry);
       case 'drop':
         return this.drop(atMs, entry);
+      case 'audited':
+        if (this.facts.unaudited)
+          this.facts.unaudited = this.facts.unaudited.filter(({ untilMs }) => untilMs !== entry.untilMs);
+        return;
       case 'pause':
+        this.deferAudit(atMs);
         this.facts.paused ??= { by: entry.by, atMs };
         return;
       case 'resume':
@@ -162,7 +182,7 @@ export class JobState {
     facts.runs = facts.runs.filter((run) => run !== known);
     facts.orders = facts.orders.filter((one) => one !== asked);
     this.keep({ ...order, replica, beganMs: atMs, ...(shards && { shards }) });
-    if (order.cause === 'cron') this.account(order.tickMs, nextMs);
+    if (order.cause === 'cron') this.accountTick(order.tickMs, nextMs);
   }
 
   private end(atMs: number, { id, replica, outcome, error, retryInMs }: Entry<'end'>): void {
@@ -204,7 +224,7 @@ export class JobState {
     facts.runs = facts.runs.filter((run) => run !== known);
     facts.orders = facts.orders.filter(({ id }) => id !== order.id);
     this.keep({ ...order, replica, beganMs, endedMs, outcome, ...(error !== undefined && { error }) });
-    if (order.cause === 'cron') this.account(order.tickMs);
+    if (order.cause === 'cron') this.accountTick(order.tickMs);
     if (retryInMs !== undefined) facts.orders.push({ ...nextAttempt(order), dueMs: endedMs + retryInMs });
   }
 
@@ -218,7 +238,7 @@ export class JobState {
   }
 
   private miss(atMs: number, entry: Entry<'missed'>): void {
-    const { fromMs, toMs, nextMs, runs, lost, firstMs, latestMs, by } = entry;
+    const { fromMs, toMs, nextMs, runs, lost, latestMs, by } = entry;
     const { facts } = this;
     // of several who find it the first one counts
     if (fromMs !== facts.accountedMs || facts.paused || !facts.plan) return;
@@ -231,10 +251,7 @@ export class JobState {
     }
     const id = runId(job, latestMs);
     if (lost === 0 || this.run(id)) return;
-    const since = firstMs === undefined ? '' : `, starting at ${dateOf(firstMs)}`;
-    const others =
-      lost === 1 ? '' : ` or ${lost === 2 ? 'the one' : `the ${lost - 1} ticks`} before it${since}`;
-    const error = `No replica ran it${others}.`;
+    const error = missedText(entry);
     const note = {
       id,
       tickMs: latestMs,
@@ -256,7 +273,7 @@ export class JobState {
       if (facts.orders.some(({ cause }) => cause === 'manual') || facts.runs.some(isTwice)) return;
     } else {
       if (facts.paused) return;
-      this.account(order.tickMs, nextMs);
+      this.accountTick(order.tickMs, nextMs);
       for (const older of facts.orders)
         if (older.cause === order.cause) this.leaveOut(atMs, older, SUPERSEDED);
     }
@@ -290,6 +307,17 @@ export class JobState {
     facts.orders = facts.orders.filter((one) => one !== order);
     const { dueMs: _, ...rest } = order;
     this.keep({ ...rest, replica, beganMs: atMs, endedMs: atMs, outcome: 'skipped', error });
+  }
+
+  private accountTick(tickMs: number, nextMs?: number): void {
+    if (this.facts.nextMs === undefined) this.deferAudit(tickMs - 1);
+    this.account(tickMs, nextMs);
+  }
+
+  private deferAudit(untilMs: number): void {
+    const { facts, cursorMs: afterMs } = this;
+    if (!facts.plan?.isOncePerTick || facts.paused || (facts.nextMs ?? afterMs) > untilMs) return;
+    facts.unaudited = [...(facts.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
   }
 
   /** Past a tick that nobody has begun only when that is known to be missed, or when not every tick has a run anyway. */
@@ -346,6 +374,13 @@ function isOver({ outcome, replica, endedMs = 0 }: RunNote, byReplica: string, a
   if (outcome === 'missed' || outcome === 'skipped') return false;
   // a lock that was lost too early does not bring a second run
   return outcome === 'died' || atMs - endedMs >= SHORTEST_MEMORY_MS;
+}
+
+export function missedText({ lost, firstMs, isPartial }: MissedTicks): string {
+  if (lost === 1) return 'No replica ran it.';
+  const others = lost === 2 ? 'the one' : `${isPartial ? 'at least' : 'the'} ${lost - 1} ticks`;
+  const since = firstMs === undefined ? '' : `, starting at ${dateOf(firstMs)}`;
+  return `No replica ran it or ${others} before it${since}.`;
 }
 
 function dateOf(ms: number): string {

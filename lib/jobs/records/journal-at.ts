@@ -7,8 +7,10 @@ import { SqlJournal } from './sql-journal.js';
 /** The records beside the locks of that prefix. */
 export function journalAt(link: ServerLink, prefix: string): Journal {
   switch (link.kind) {
-    case 'memory':
-      return new MemoryJournal(link, prefix);
+    case 'memory': {
+      const journal = new MemoryJournal(link, prefix);
+      return link.intercept?.(journal) ?? journal;
+    }
     case 'redis':
       return new RedisJournal(link, prefix);
     case 'postgres':

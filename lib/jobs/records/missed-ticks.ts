@@ -1,58 +1,78 @@
-import type { JobState } from './job-state.js';
-import type { KnownJob } from '../known-job.js';
+import type { TickFinder } from '../cron-ticks.js';
+import type { JobState, TimeRange } from './job-state.js';
 
-/** A tick may begin later than it should, and a claim is repeated for 10 s. After that nobody is on the way to it. */
+/** A tick may start late, and its claim is retried for 10 s. After this time it counts as missed. */
 export const GRACE_MS = 15_000;
-/** So many ticks are looked at one by one, and made up for at most; of more only their number is told. */
-export const MOST_TICKS = 100;
+/** The most ticks that are caught up. */
+export const MAX_CATCH_UP = 100;
+/** The most ticks that are enumerated from the start of a range: a year of a 5 s pattern has six million. */
+const MAX_ENUMERATED = 2 * MAX_CATCH_UP;
+/** Leaves one tick to report beyond those that are caught up or within the grace period. */
+const LATEST_TICKS = MAX_CATCH_UP + GRACE_MS / 1_000 + 1;
 
-/** Ticks up to a time, each with a run of its own or without one. */
+/** The result of comparing the ticks of a time range with the records. */
 export interface TickAccount {
-  /** The last one that is accounted for by this. */
+  /** The end of the part that is decided. */
   readonly toMs: number;
-  readonly nextMs?: number;
-  /** Those without a run, the latest last; of very many the latest. */
+  /** Ticks without a run, oldest first. */
   readonly missed: readonly number[];
-  /** How many more there were before them. */
-  readonly more: number;
-  /** Whether the next one may have a run still, or not: then there is more to the gap than that. */
+  /** Whether the middle of a long range was left out of `missed`. */
+  readonly isPartial: boolean;
+  /** Whether the tick after `toMs` is due and may still start. */
   readonly isOpen: boolean;
 }
 
-/** Accounts for the ticks that were due since the last account; undefined while none is missed. */
-export function accountOf(job: KnownJob, state: JobState, nowMs: number): TickAccount | undefined {
-  const { accountedMs, runs, orders } = state.seen;
-  const firstMs = state.seen.nextMs ?? job.nextMs(accountedMs);
-  if (firstMs === undefined || firstMs > nowMs - GRACE_MS) return undefined;
+export function accountOf(
+  state: JobState,
+  next: TickFinder,
+  range: TimeRange,
+  nowMs: number,
+  skipsWhileBusy: boolean,
+): TickAccount {
+  const { runs, orders } = state.seen;
   const known = new Set([...runs, ...orders].map(({ tickMs }) => tickMs));
   const isBusy = (atMs: number): boolean =>
-    job.skipsWhileBusy && runs.some(({ beganMs, endedMs = nowMs }) => beganMs <= atMs && atMs <= endedMs);
-  const { fromMs, more } = startOf(job, firstMs, nowMs);
+    skipsWhileBusy && runs.some(({ beganMs, endedMs = nowMs }) => beganMs <= atMs && atMs <= endedMs);
+  // one record covers all missed ticks before it
+  const reported = runs.filter(({ outcome, tickMs }) => outcome === 'missed' && tickMs <= range.untilMs);
+  let toMs = Math.max(range.afterMs, ...reported.map(({ tickMs }) => tickMs));
+  const first = firstTicks(next, { ...range, afterMs: toMs }, MAX_ENUMERATED);
+  const latest = latestTicks(next, { ...range, afterMs: first[MAX_ENUMERATED - 1] ?? range.untilMs });
+  const isPartial = latest.length >= LATEST_TICKS;
   const missed: number[] = [];
-  let toMs = firstMs;
-  let isOpen = false;
-  let tickMs: number | undefined = fromMs;
-  for (; tickMs !== undefined && tickMs <= nowMs; tickMs = job.nextMs(toMs)) {
+  for (const tickMs of [...first, ...latest]) {
     if (!known.has(tickMs) && !isBusy(tickMs)) {
-      isOpen = tickMs > nowMs - GRACE_MS;
-      if (isOpen) break;
+      if (tickMs > nowMs - GRACE_MS) return { toMs, missed, isPartial, isOpen: true };
       missed.push(tickMs);
     }
     toMs = tickMs;
   }
-  const account = { toMs, missed: missed.slice(-MOST_TICKS), more, isOpen };
-  return tickMs === undefined ? account : { ...account, nextMs: tickMs };
+  return { toMs, missed, isPartial, isOpen: false };
 }
 
-/** After a long time not every tick of a quick job is looked at: a year of one that runs every 5 s has six million. */
-function startOf(
-  job: KnownJob,
-  firstMs: number,
-  nowMs: number,
-): { readonly fromMs: number; readonly more: number } {
-  const apartMs = (job.nextMs(firstMs) ?? Infinity) - firstMs;
-  const count = (nowMs - firstMs) / apartMs;
-  if (count <= 2 * MOST_TICKS) return { fromMs: firstMs, more: 0 };
-  const fromMs = job.nextMs(nowMs - MOST_TICKS * apartMs) ?? firstMs;
-  return { fromMs, more: Math.round((fromMs - firstMs) / apartMs) };
+function firstTicks(next: TickFinder, { afterMs, untilMs }: TimeRange, limit: number): number[] {
+  const ticks: number[] = [];
+  for (let ms = next(afterMs); ms !== undefined && ms <= untilMs && ticks.length < limit; ms = next(ms))
+    ticks.push(ms);
+  return ticks;
+}
+
+/** Searches backwards in steps that grow over sparse stretches and shrink over dense ones. */
+function latestTicks(next: TickFinder, range: TimeRange): number[] {
+  const ticks: number[] = [];
+  const stepLimit = 16;
+  let { untilMs } = range;
+  let spanMs = 8_000;
+  while (untilMs > range.afterMs && ticks.length < LATEST_TICKS) {
+    const afterMs = Math.max(range.afterMs, untilMs - spanMs);
+    const found = firstTicks(next, { afterMs, untilMs }, stepLimit);
+    if (found.length === stepLimit) {
+      spanMs /= 2;
+      continue;
+    }
+    ticks.unshift(...found);
+    untilMs = afterMs;
+    if (found.length < stepLimit / 2) spanMs *= 2;
+  }
+  return ticks;
 }

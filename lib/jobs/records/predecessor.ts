@@ -1,4 +1,4 @@
-import type { JobState } from './job-state.js';
+import { isTriggered, latestTickOf, type JobState } from './job-state.js';
 
 /**
  * Whether a job is done as far as another one that follows it at `tickMs` needs: its latest run up to then, with all of its
@@ -8,13 +8,13 @@ export function standingOf(state: JobState, tickMs: number): 'open' | 'done' | '
   const { plan, nextMs, runs, orders } = state.seen;
   // nobody has that job yet
   if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
-  const scheduled = orders.filter(({ cause }) => cause !== 'manual');
+  const scheduled = orders.filter((order) => !isTriggered(order));
   if (scheduled.some((order) => order.tickMs <= tickMs)) return 'open';
-  const before = runs.filter((run) => run.cause !== 'manual' && run.tickMs <= tickMs);
-  const lastMs = Math.max(...before.map((run) => run.tickMs));
-  const parts = before.filter((run) => run.tickMs === lastMs);
+  const lastMs = latestTickOf(runs, tickMs);
+  const parts = runs.filter((run) => run.tickMs === lastMs && !isTriggered(run));
   // it was not due since it was deployed
   if (parts.length === 0) return 'done';
   if (parts.some(({ outcome }) => outcome === undefined)) return 'open';
+  if (parts.at(-1)?.resolvedBy !== undefined) return 'done';
   return state.partsOf(lastMs) ?? (parts.at(-1)?.outcome === 'done' ? 'done' : 'failed');
 }

@@ -3,13 +3,25 @@ import { Logger } from '@nestjs/common';
 import { settledWithin } from '../../core/bounded.js';
 import type { GuardRunner } from '../../locks/guard-runner.js';
 import { errorMessage } from '../../seam/errors.js';
-import type { JobEntry, JobOutcome, Order } from './job-entry.js';
-import { nameOf, runId, type JobState, type RunNote } from './job-state.js';
+import type { JobEntry, JobOutcome, JobPlan, Order } from './job-entry.js';
+import {
+  firstAttemptId,
+  nameOf,
+  NOT_DUE,
+  runId,
+  SUPERSEDED,
+  type JobState,
+  type RunNote,
+} from './job-state.js';
 import type { KnownJob } from '../known-job.js';
 import { describeError, truncate, type JobError } from '../job-error.js';
 import { Ledger } from './ledger.js';
 import type { OutputEntry } from './output-state.js';
-import { RunScope, runScopes } from '../run-scope.js';
+import type { CronTicks } from '../cron-ticks.js';
+import type { FiredTick } from '../job-timer.js';
+import { currentRunScope, RunScope, runScopes } from '../run-scope.js';
+import { Membership } from './membership.js';
+import { ScheduleReconciler } from './schedule-reconciler.js';
 
 /** Reports that could not be sent are kept for later, so many of them. */
 const MOST_UNSENT = 200;
@@ -38,6 +50,8 @@ interface Ended {
 export interface RunCall {
   readonly job: KnownJob;
   readonly tickMs: number;
+  /** The schedule that the tick was computed from. Default: the job's own. */
+  readonly source?: JobPlan | undefined;
   /** Tells apart what runs several times for one tick. */
   readonly part?: string;
   /** Of how many shards it has which. */
@@ -61,10 +75,14 @@ export class Recorder {
   /** This start of this process: the next one is another, also with the same host name and process id. */
   readonly replica: string;
   readonly ledger: Ledger;
+  readonly membership: Membership;
+  readonly schedules: ScheduleReconciler;
   readonly running = new Map<string, Running>();
   listener: RunListener | undefined;
   /** Runs do not wait for a server that was silent, until it answers again. */
   isAway = false;
+  /** Whether the server responds, but rejects the records. */
+  isRefused = false;
   /** What was asked for, and is begun here. */
   private readonly taken = new Set<string>();
   private readonly unsent: { readonly job: string; readonly entry: JobEntry | OutputEntry }[] = [];
@@ -74,10 +92,28 @@ export class Recorder {
   /** @param version that of the application, where it is known */
   constructor(
     private readonly runner: GuardRunner,
-    readonly version?: string,
+    times: CronTicks,
+    version?: string,
   ) {
     this.replica = `${runner.identity}~${randomBytes(5).toString('hex')}`;
     this.ledger = new Ledger(runner.server);
+    this.membership = new Membership(this.ledger, this.replica, version);
+    this.schedules = new ScheduleReconciler(this.ledger, this.membership, times);
+  }
+
+  /** Reads a job and records its schedule. After a failure, the next heartbeat does that. */
+  async sync(job: KnownJob): Promise<void> {
+    await this.attempt(job, async () => {
+      await this.ledger.read(job.name);
+      await this.schedules.reconcile(job);
+    });
+  }
+
+  /** The reason not to claim a tick. The cached schedule may be outdated, so a refusal is confirmed with the server. */
+  async objection(job: KnownJob, tick: FiredTick): Promise<string | undefined> {
+    if (this.schedules.isDue(job, tick)) return undefined;
+    await this.sync(job);
+    return this.schedules.isDue(job, tick) ? undefined : NOT_DUE;
   }
 
   /** Runs it, or says why not. */
@@ -86,26 +122,25 @@ export class Recorder {
     work: () => Promise<T>,
   ): Promise<{ readonly result: T; readonly isNoted?: boolean } | { readonly why: string }> {
     const { job, tickMs } = call;
-    const around = runScopes.getStore();
+    const around = currentRunScope();
     // it is part of a run that was asked for, or of one of its own guards
     if (around?.job === job.name) return { result: await work() };
     const order: Order = { id: runId(job.name, tickMs, 1, call.part), tickMs, cause: 'cron', attempt: 1 };
     const { after } = job.policy;
-    if (after !== undefined && job.isOncePerTick) {
-      const nextMs = job.nextMs(tickMs);
-      const waits = await this.write(job, {
-        type: 'order',
-        order: { ...order, cause: 'after' },
-        ...(nextMs !== undefined && { nextMs }),
-      });
-      if (waits) {
-        this.listener?.changed(job);
-        return { why: waits.seen.paused ? 'the job is paused' : `it is waiting for ${after}` };
-      }
-      return { why: `it depends on ${after}, whose status could not be read from the lock server` };
-    }
+    if (after !== undefined && job.isOncePerTick) return { why: await this.enqueue(call, order, after) };
     const begun = await this.begin(job, order, call);
     if ('why' in begun) return begun;
+    const why = begun.isNoted && job.isOncePerTick ? await this.recheck(call, begun.order) : undefined;
+    if (why !== undefined) {
+      await this.writeOrKeep(job, {
+        type: 'end',
+        id: begun.order.id,
+        replica: this.replica,
+        outcome: 'skipped',
+        error: why,
+      });
+      return { why };
+    }
     return { result: await this.carryOut(job, begun, work), isNoted: begun.isNoted };
   }
 
@@ -125,14 +160,16 @@ export class Recorder {
     }
   }
 
-  /** Says that nothing will come of what was asked for. */
-  async drop(job: KnownJob, { id }: Order, why: string): Promise<void> {
-    await this.write(job, { type: 'drop', id, why, replica: this.replica });
+  /** Skips a pending run. Returns its record if this replica was the first to do so. */
+  async drop(job: KnownJob, { id }: Order, why: string): Promise<RunNote | undefined> {
+    const run = (await this.write(job, { type: 'drop', id, why, replica: this.replica }))?.run(id);
+    return run?.outcome === 'skipped' && run.replica === this.replica ? run : undefined;
   }
 
   /** Sends what could not be sent. */
   async catchUp(): Promise<void> {
     this.isAway = false;
+    this.isRefused = false;
     while (this.unsent.length > 0) {
       const [first] = this.unsent;
       if (!first) return;
@@ -155,20 +192,71 @@ export class Recorder {
       await settledWithin(this.runner.clock, limitMs, Promise.allSettled(this.reports));
   }
 
+  /** Checks a claimed tick against the state that its first write returned. Returns the reason to skip it. */
+  private async recheck(
+    { job, tickMs, source = job.plan }: RunCall,
+    { id }: Order,
+  ): Promise<string | undefined> {
+    await this.attempt(job, () => this.schedules.reconcile(job));
+    if (!this.schedules.isDue(job, { tickMs, source })) return NOT_DUE;
+    const { runs, orders } = this.ledger.job(job.name).seen;
+    const isRerun = [...runs, ...orders].some(
+      (run) => run.rerunMs !== undefined && firstAttemptId(run.id) === id,
+    );
+    return isRerun ? 'the tick has been rerun manually' : undefined;
+  }
+
+  /** Queues a tick until its dependency is done. Returns the reason why it does not run now. */
+  private async enqueue(call: RunCall, tick: Order, after: string): Promise<string> {
+    const { job } = call;
+    const order = { ...tick, cause: 'after' } as const;
+    const nextMs = this.schedules.timeline(job)(order.tickMs);
+    const state = await this.write(
+      job,
+      { type: 'order', order, ...(nextMs !== undefined && { nextMs }) },
+      true,
+    );
+    if (!state) {
+      const error = `it depends on ${after}, whose status could not be read from the lock server`;
+      const { nowMs } = this.ledger;
+      const result = {
+        replica: this.replica,
+        outcome: 'skipped',
+        error,
+        beganMs: nowMs,
+        endedMs: nowMs,
+      } as const;
+      await this.writeOrKeep(job, { type: 'late', order, ...result });
+      this.listener?.failed(job, { ...order, ...result });
+      return error;
+    }
+    for (const run of state.seen.runs)
+      if (run.error === SUPERSEDED && run.endedMs === state.order(order.id)?.dueMs)
+        this.listener?.failed(job, { ...run, error: `${SUPERSEDED} It was still waiting for ${after}.` });
+    const why = await this.recheck(call, order);
+    if (why !== undefined) await this.drop(job, order, why);
+    this.listener?.changed(job);
+    return why ?? (state.seen.paused ? 'the job is paused' : `it is waiting for ${after}`);
+  }
+
   private async begin(
     job: KnownJob,
     order: Order,
     { shards, isClaimed }: Pick<RunCall, 'shards' | 'isClaimed'> = {},
   ): Promise<{ readonly why: string } | Begun> {
-    const nextMs = job.nextMs(order.tickMs);
-    const state = await this.write(job, {
-      type: 'begin',
-      order,
-      replica: this.replica,
-      ...(nextMs !== undefined && { nextMs }),
-      ...(shards && { shards }),
-      ...(isClaimed && { isClaimed }),
-    });
+    const nextMs = this.schedules.timeline(job)(order.tickMs);
+    const state = await this.write(
+      job,
+      {
+        type: 'begin',
+        order,
+        replica: this.replica,
+        ...(nextMs !== undefined && { nextMs }),
+        ...(shards && { shards }),
+        ...(isClaimed && { isClaimed }),
+      },
+      isClaimed,
+    );
     const own = state?.seen.runs.findLast(
       ({ id, tickMs, replica, outcome }) =>
         outcome === undefined &&
@@ -273,11 +361,28 @@ export class Recorder {
   }
 
   /** What the log comes to by that; undefined when the server does not say. */
-  private async write(job: KnownJob, entry: JobEntry | OutputEntry): Promise<JobState | undefined> {
-    if (this.isAway) return undefined;
+  private write(
+    job: KnownJob,
+    entry: JobEntry | OutputEntry,
+    isClaimed = false,
+  ): Promise<JobState | undefined> {
+    return this.attempt(job, () => this.send(job.name, entry), isClaimed);
+  }
+
+  /** @param isClaimed whether the server has just granted a lock, which suggests that an outage is over */
+  private async attempt<T>(
+    job: KnownJob,
+    request: () => Promise<T>,
+    isClaimed = false,
+  ): Promise<T | undefined> {
+    const wasAway = this.isAway;
+    if (wasAway && (!isClaimed || this.isRefused)) return undefined;
     try {
-      return await this.send(job.name, entry);
+      const result = await request();
+      if (wasAway) this.isAway = false;
+      return result;
     } catch (error) {
+      if (wasAway) return undefined;
       this.isAway = true;
       this.runner.warn(
         `Could not write the job record of ${job.name}; jobs keep running and the record will be written later: ${errorMessage(error)}`,

@@ -14,6 +14,8 @@ export type ReplicaEntry =
       readonly jobs?: readonly string[];
       /** That of its application, beside the jobs. */
       readonly version?: string;
+      /** When it first joined, in case it has been forgotten since. */
+      readonly sinceMs?: number;
     }
   | { readonly type: 'gone'; readonly replica: string };
 
@@ -42,6 +44,7 @@ interface Facts {
 /** Which processes live, by what they say and by the server's time. */
 export class ReplicaState {
   private readonly facts: Facts;
+  private readonly indexes = new WeakMap<readonly string[], ReadonlySet<string>>();
 
   constructor(base: string | undefined) {
     this.facts = base === undefined ? { replicas: {}, sets: [] } : (JSON.parse(base) as Facts);
@@ -67,11 +70,12 @@ export class ReplicaState {
     return Object.entries(this.facts.replicas).map(([replica, note]) => ({ replica, ...note }));
   }
 
-  /** Those that live and have a job. */
+  /** The live replicas that have a job, in the order in which they joined. */
   with(job: string, nowMs: number): readonly string[] {
     const { replicas, sets } = this.facts;
     return Object.entries(replicas)
-      .filter(([name, { set }]) => this.isLive(name, nowMs) && sets[set]?.includes(job))
+      .filter(([name, { set }]) => this.isLive(name, nowMs) && this.indexOf(sets[set] ?? []).has(job))
+      .sort(([, a], [, b]) => (a.sinceMs ?? 0) - (b.sinceMs ?? 0))
       .map(([name]) => name);
   }
 
@@ -86,12 +90,18 @@ export class ReplicaState {
     if (set === undefined) return;
     const { version = known?.version } = entry;
     facts.replicas[replica] = {
-      ...(known ?? { sinceMs: atMs }),
+      ...(known ?? { sinceMs: entry.sinceMs ?? atMs }),
       seenMs: atMs,
       set,
       ...(version !== undefined && { version }),
     };
     if (entry.jobs) this.forget(atMs);
+  }
+
+  private indexOf(jobs: readonly string[]): ReadonlySet<string> {
+    const index = this.indexes.get(jobs) ?? new Set(jobs);
+    this.indexes.set(jobs, index);
+    return index;
   }
 
   private setOf(jobs: readonly string[]): number {

@@ -1,11 +1,11 @@
 import { tableText, type FeatureTable } from '../../backends/sql/feature-table.js';
 import { BackendError } from '../../seam/backend-error.js';
 import type { SqlLink } from '../../seam/server-link.js';
-import type { Answer, Journal, Mark, Page, Post } from './journal.js';
+import { UNLISTED, type Answer, type Journal, type Mark, type Page, type Post } from './journal.js';
 
 /** What databases say differently. */
 interface Dialect {
-  /** The server's time in ms as a text; not that of the transaction, which may have waited for the row. */
+  /** The server's time in ms as a string. */
   readonly now: string;
   /** Between the values of a new row and the changes of one that is there. */
   readonly upsert: string;
@@ -20,7 +20,8 @@ const DIALECTS: Readonly<Record<SqlLink['kind'], Dialect>> = {
     returns: true,
   },
   mysql: {
-    now: 'CAST(FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS CHAR)',
+    // local time is ambiguous when daylight saving time ends
+    now: "CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000 AS CHAR)",
     upsert: 'ON DUPLICATE KEY UPDATE',
     returns: false,
   },
@@ -59,12 +60,12 @@ export class SqlJournal implements Journal {
 
   async exchange(post: Post | undefined, wanted: readonly Mark[] | 'all'): Promise<Answer> {
     const marks = [...(post ? [post.known] : []), ...(wanted === 'all' ? [] : wanted)];
-    const known =
-      wanted === 'all' ? '*' : marks.map(({ log, no, length }) => `|${log} ${no} ${length}|`).join('');
+    const known = wanted === 'all' ? wanted : marks;
     try {
       return answerOf(await this.send(post, known));
     } catch (error) {
       const isRefused = error instanceof BackendError && error.certainty === 'denied';
+      if (isRefused && error.code === 'SQL_TABLES_MISSING') this.isMade = false;
       if (!isRefused || this.isMade) throw error;
       await this.make(error);
       return answerOf(await this.send(post, known));
@@ -92,11 +93,11 @@ export class SqlJournal implements Journal {
     }
   }
 
-  private async send(post: Post | undefined, known: string): Promise<readonly string[]> {
+  private async send(post: Post | undefined, known: readonly Mark[] | 'all'): Promise<readonly string[]> {
     const { now, returns } = this.dialect;
     const { prefix } = this;
-    const values = { prefix, known, ...(post && valuesOf(post)) };
-    const read = `SELECT ${now} UNION ALL SELECT ${PAGE} FROM ${this.table} WHERE prefix = :prefix AND ${IS_NEWS}`;
+    const values = { prefix, ...listsOf(known === 'all' ? [] : known), ...(post && valuesOf(post)) };
+    const read = `SELECT ${now} UNION ALL SELECT ${PAGE} FROM ${this.table} WHERE prefix = :prefix AND ${known === 'all' ? IS_LISTED : IS_NEWS}`;
     if (!post) return this.ask('read the job records', read, values);
     if (!returns) {
       await this.ask('record a job', this.adding, values);
@@ -125,26 +126,40 @@ export class SqlJournal implements Journal {
   private ask(
     what: string,
     named: string,
-    given: Readonly<Record<string, string | number>>,
+    given: Readonly<Record<string, string | number | readonly string[]>>,
   ): Promise<readonly string[]> {
     const isPostgres = this.link.kind === 'postgres';
     const names: string[] = [];
     const text = named.replace(/(?<!:):([a-z]+)/g, (_, name: string) => {
       const at = names.indexOf(name);
       if (!isPostgres || at < 0) names.push(name);
-      if (!isPostgres) return '?';
-      const type = typeof given[name] === 'number' ? 'integer' : 'text';
-      return `$${at < 0 ? names.length : at + 1}::${type}`;
+      const value = given[name];
+      if (!isPostgres) return typeof value === 'object' ? value.map(() => '?').join(', ') : '?';
+      const parameter = `$${at < 0 ? names.length : at + 1}::${typeof value === 'number' ? 'integer' : 'text'}`;
+      return typeof value === 'object' ? `SELECT unnest(string_to_array(${parameter}, '|'))` : parameter;
     });
-    return this.link.ask({ what, text, values: names.map((name) => given[name] ?? '') });
+    const values = names.flatMap((name): string | number | readonly string[] => {
+      const value = given[name] ?? '';
+      return isPostgres && typeof value === 'object' ? value.join('|') : value;
+    });
+    return this.link.ask({ what, text, values });
   }
 }
 
-/** What is known is told as `|name nth length|` for each log. */
-const IS_NEWS = `(:known = '*' AND LEFT(name, 2) <> '~~' OR POSITION(CONCAT('|', name, ' ') IN :known) > 0
-  AND POSITION(CONCAT('|', name, ' ', nth, ' ', CHAR_LENGTH(tail), '|') IN :known) = 0)`;
+const IS_LISTED = `name NOT LIKE '${UNLISTED}%'`;
+/** Servers hash or sort these lists, so the cost stays proportional to the number of logs. */
+const IS_NEWS = `name IN (:names) AND CONCAT(name, ' ', nth, ' ', OCTET_LENGTH(tail)) NOT IN (:marks)`;
 const PAGE = `CONCAT(name, ${END}, nth, ${END},
-  CASE WHEN POSITION(CONCAT('|', name, ' ', nth, ' ') IN :known) > 0 THEN '' ELSE base END, ${END}, tail)`;
+  CASE WHEN CONCAT(name, ' ', nth) IN (:bases) THEN '' ELSE base END, ${END}, tail)`;
+
+/** Each list starts with a value that matches nothing, because SQL has no empty list. */
+function listsOf(marks: readonly Mark[]): Record<string, readonly string[]> {
+  return {
+    names: ['', ...marks.map(({ log }) => log)],
+    bases: ['', ...marks.flatMap(({ log, no }) => (no > 0 ? [`${log} ${no}`] : []))],
+    marks: ['', ...marks.flatMap(({ log, no, length }) => (length > 0 ? [`${log} ${no} ${length}`] : []))],
+  };
+}
 
 function valuesOf({ log, entry, known, base = '' }: Post): Record<string, string | number> {
   // texts begin with 1

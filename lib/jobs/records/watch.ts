@@ -1,33 +1,29 @@
-import type { LockSnapshot } from '../../seam/lock-backend.js';
 import type { Timer } from '../../seam/clock.js';
 import type { GuardRunner } from '../../locks/guard-runner.js';
 import { BackendError } from '../../seam/backend-error.js';
 import { errorMessage, LockError } from '../../seam/errors.js';
-import type { DueOrder, JobState, RunNote } from './job-state.js';
+import type { DueOrder, RunNote } from './job-state.js';
 import type { KnownJob } from '../known-job.js';
-import { wallNowMs } from '../wall-clock.js';
-import { accountOf, GRACE_MS, type TickAccount } from './missed-ticks.js';
+import { isSameSchedule } from '../job-plan.js';
+import { outsideOfRuns } from '../run-scope.js';
+import { HEARTBEAT_MS } from './membership.js';
 import { standingOf } from './predecessor.js';
 import { retryAfter, type Recorder } from './recorder.js';
-import { REPLICA_TTL_MS } from './replica-state.js';
+import { TickAuditor, type AuditorHost } from './tick-auditor.js';
 
-/** How often a replica says that it lives, and looks for what is due. */
-const LOOK_MS = REPLICA_TTL_MS / 3;
-/** Of a replica that looks as it should, one look may be late. */
-const LONGEST_SILENCE_MS = LOOK_MS * 1.5;
 /** Each refusal is an error in the log of the server, so they come less and less often; some pass with a fail-over. */
-const REFUSED_PAUSE = { firstMs: LOOK_MS, longestMs: 3_600_000 };
+const REFUSED_PAUSE = { firstMs: HEARTBEAT_MS, longestMs: 3_600_000 };
 const SHORTEST_PAUSE_MS = 10;
 const MOST_TOLD = 100;
-/** Of so many ticks the lock is looked at. */
-const MOST_LOOKS = 10;
 
 /** What the watch needs of its surroundings. */
-export interface WatchHost {
+export interface WatchHost extends AuditorHost {
   readonly runner: GuardRunner;
-  inspect(key: string): Promise<LockSnapshot | null>;
-  /** A job failed for good, or a tick had no run. */
-  tell(job: KnownJob, run: RunNote): void;
+  /** The jobs of this process, which change at run time. */
+  readonly jobs: ReadonlyMap<string, KnownJob>;
+  unregister(job: string): void;
+  /** Looks for timers that the scheduler has added. */
+  observeTimers(): void;
 }
 
 /**
@@ -35,19 +31,14 @@ export interface WatchHost {
  * look, and each step is decided by the log of the job, so it is done once whoever dies meanwhile.
  */
 export class Watch {
-  private readonly jobs: ReadonlyMap<string, KnownJob>;
-  private readonly logs: readonly string[];
-  private readonly planned = new Set<string>();
-  /** Since when jobs have a gap in their ticks that may have more. */
-  private readonly gaps = new Map<string, number>();
+  private readonly auditor: TickAuditor;
+  /** The last configuration warning of each job. */
+  private readonly warnings = new WeakMap<KnownJob, string | undefined>();
   /** What went wrong, as far as it was told. */
   private readonly told = new Set<string>();
-  private readonly parents: ReadonlySet<string>;
+  private parents: ReadonlySet<string> = new Set();
   private timer: Timer | undefined;
   private refusedPauseMs = REFUSED_PAUSE.firstMs;
-  /** When the server last heard of this replica, and since when it has without a break. */
-  private heardMs = -Infinity;
-  private heardSinceMs = -Infinity;
   /** When it looks next, by the server's clock. */
   private nextMs = 0;
   private looking: Promise<void> | undefined;
@@ -57,26 +48,23 @@ export class Watch {
   constructor(
     private readonly host: WatchHost,
     private readonly recorder: Recorder,
-    jobs: readonly KnownJob[],
   ) {
-    this.jobs = new Map(jobs.map((job) => [job.name, job]));
-    const parents = jobs.flatMap(({ policy: { after } }) => (after === undefined ? [] : [after]));
-    this.parents = new Set(parents);
-    this.logs = [...new Set([...this.jobs.keys(), ...parents])];
+    this.auditor = new TickAuditor(host, recorder);
   }
 
   /** A run of a job has ended here, or waits for another one. */
   notice({ name }: KnownJob): void {
-    if (this.parents.has(name)) return void this.look();
     const { ledger } = this.recorder;
-    const dueMs = Math.min(...ledger.job(name).seen.orders.map((order) => order.dueMs));
-    if (dueMs < this.nextMs) this.lookIn(dueMs - ledger.nowMs);
+    const isParent = this.parents.has(name);
+    if (isParent && this.minPauseMs === SHORTEST_PAUSE_MS) return void this.look();
+    const dueMs = isParent ? 0 : Math.min(...ledger.job(name).seen.orders.map((order) => order.dueMs));
+    if (Math.max(dueMs, ledger.nowMs + this.minPauseMs) < this.nextMs) this.lookIn(dueMs - ledger.nowMs);
   }
 
   /** Looks now, or once more when it is looking; never rejects. */
   look(): Promise<void> {
     this.isWanted = true;
-    return (this.looking ??= this.lookAll().finally(() => {
+    return (this.looking ??= outsideOfRuns(() => this.lookAll()).finally(() => {
       this.looking = undefined;
     }));
   }
@@ -91,6 +79,11 @@ export class Watch {
     await ledger.tell({ type: 'gone', replica }, []).catch(() => undefined);
   }
 
+  /** A poll covers all jobs, so one poll per retry would make the cost quadratic. */
+  private get minPauseMs(): number {
+    return Math.min(Math.max(SHORTEST_PAUSE_MS, this.host.jobs.size), HEARTBEAT_MS / 3);
+  }
+
   private async lookAll(): Promise<void> {
     while (this.isWanted && !this.isClosed) {
       this.isWanted = false;
@@ -102,7 +95,7 @@ export class Watch {
 
   private lookIn(ms: number): void {
     if (this.isClosed) return;
-    const pauseMs = Math.max(SHORTEST_PAUSE_MS, ms);
+    const pauseMs = Math.max(this.minPauseMs, ms);
     this.timer?.clear();
     this.nextMs = this.recorder.ledger.nowMs + pauseMs;
     this.timer = this.host.runner.clock.setTimer(() => void this.look(), pauseMs, true);
@@ -111,8 +104,9 @@ export class Watch {
   /** A server that refuses will do so for a while: whoever looks after it has to change something. */
   private despair(error: unknown): number {
     this.recorder.isAway = true;
+    this.recorder.isRefused = !isOutage(error);
     this.warn('the jobs', error);
-    if (isOutage(error)) return LOOK_MS;
+    if (isOutage(error)) return HEARTBEAT_MS;
     const pauseMs = this.refusedPauseMs;
     this.refusedPauseMs = Math.min(2 * pauseMs, REFUSED_PAUSE.longestMs);
     return pauseMs;
@@ -130,17 +124,25 @@ export class Watch {
 
   /** How long nothing will be due. */
   private async lookOnce(): Promise<number> {
-    const { ledger, replica } = this.recorder;
-    const { version } = this.recorder;
-    const isKnown = ledger.replicas.knows(replica, version);
-    const facts = { jobs: [...this.jobs.keys()].sort(), ...(version !== undefined && { version }) };
-    await ledger.tell({ type: 'alive', replica, ...(isKnown ? {} : facts) }, this.logs);
+    const { ledger, membership } = this.recorder;
+    const jobs = [...this.host.jobs.values()];
+    const names = jobs.map(({ name }) => name);
+    this.parents = new Set(jobs.flatMap(({ policy }) => policy.after ?? []));
+    await membership.beat(names, [...new Set([...names, ...this.parents])]);
     this.refusedPauseMs = REFUSED_PAUSE.firstMs;
-    this.noteHeard();
+    this.host.observeTimers();
     await this.recorder.catchUp();
-    let nextMs = ledger.nowMs + LOOK_MS;
-    for (const job of this.jobs.values()) {
+    let nextMs = membership.nextBeatMs;
+    for (const job of jobs) {
       if (this.host.runner.work.closing.aborted) break;
+      // a long pass must not make this replica look dead
+      if (ledger.nowMs >= membership.nextBeatMs) await membership.beat(names, []);
+      if (this.host.jobs.get(job.name) !== job) continue;
+      if (this.recorder.schedules.isRemoved(job)) {
+        this.host.unregister(job.name);
+        ledger.forget(job.name);
+        continue;
+      }
       try {
         await this.tend(job);
       } catch (error) {
@@ -153,16 +155,11 @@ export class Watch {
     return nextMs - ledger.nowMs;
   }
 
-  /** After an outage, or on a machine that slept, the others were not heard of either, and get time to say that they live. */
-  private noteHeard(): void {
-    const { nowMs } = this.recorder.ledger;
-    if (nowMs - this.heardMs > LONGEST_SILENCE_MS) this.heardSinceMs = nowMs;
-    this.heardMs = nowMs;
-  }
-
   private async tend(job: KnownJob): Promise<void> {
-    const state = await this.plan(job);
-    for (const run of state.seen.runs) {
+    const { ledger, schedules } = this.recorder;
+    await schedules.reconcile(job);
+    this.checkConfiguration(job);
+    for (const run of ledger.job(job.name).seen.runs) {
       if (run.outcome !== undefined) continue;
       const own = this.recorder.running.get(run.id);
       if (own && run.cancelledBy !== undefined && !own.scope.cancelling.signal.aborted)
@@ -171,24 +168,32 @@ export class Watch {
         );
       await (own ? this.recorder.flushLog(own.scope) : this.bury(job, run));
     }
-    await this.account(job);
-    const { ledger } = this.recorder;
+    await this.auditor.audit(job);
     for (const order of ledger.job(job.name).seen.orders)
-      if (order.dueMs <= ledger.nowMs) this.serve(job, order);
+      if (order.dueMs <= ledger.nowMs) await this.serve(job, order);
   }
 
-  /** Once after the start, when the server has forgotten it, and when nobody knows the next tick. */
-  private async plan(job: KnownJob): Promise<JobState> {
-    const { ledger } = this.recorder;
-    const state = ledger.job(job.name);
-    const { plan: known, accountedMs, paused } = state.seen;
-    const { plan } = job;
-    const isKnown = known?.pattern === plan.pattern && known.timeZone === plan.timeZone;
-    const nextMs = state.seen.nextMs ?? job.nextMs(isKnown ? accountedMs : ledger.nowMs);
-    const isComplete = paused !== undefined || state.seen.nextMs === nextMs;
-    if (known && (isKnown ? isComplete : this.planned.has(job.name))) return state;
-    this.planned.add(job.name);
-    return ledger.add(job.name, { type: 'plan', plan, ...(nextMs !== undefined && { nextMs }) });
+  private checkConfiguration(job: KnownJob): void {
+    if (!this.recorder.membership.isSettled) return;
+    const warning = this.warningOf(job);
+    if (warning !== undefined && warning !== this.warnings.get(job)) this.host.runner.warn(warning);
+    this.warnings.set(job, warning);
+  }
+
+  private warningOf(job: KnownJob): string | undefined {
+    const { ledger, schedules } = this.recorder;
+    const { after } = job.policy;
+    if (after !== undefined && ledger.replicas.with(after, ledger.nowMs).length === 0)
+      return `${job.name} runs after ${after}, but no live replica has that job, so its ticks may be skipped; correct its after option if the job was renamed or removed.`;
+    const plan = schedules.inForce(job);
+    if (
+      !job.isOncePerTick ||
+      !plan.isOncePerTick ||
+      plan.rescheduledBy !== undefined ||
+      isSameSchedule(plan, job.plan)
+    )
+      return undefined;
+    return `${job.name} follows the schedule "${plan.pattern}" (${plan.timeZone ?? plan.systemZone ?? 'system time zone'}) of another replica instead of its own. Outside a deployment, give all replicas the same pattern and time zone.`;
   }
 
   /** A run whose replica was not heard of for too long; while its lock is held, it may work still. */
@@ -196,7 +201,7 @@ export class Watch {
     const { ledger, replica } = this.recorder;
     const { nowMs } = ledger;
     if (run.replica === replica || ledger.replicas.isLive(run.replica, nowMs)) return;
-    if (nowMs - this.heardSinceMs < REPLICA_TTL_MS) return;
+    if (!this.recorder.membership.isSettled) return;
     if (nowMs - run.tickMs < (job.policy.repeatsForMs ?? 0)) return;
     const retryInMs = run.cancelledBy === undefined ? retryAfter(job, run) : undefined;
     if (retryInMs !== undefined && (await this.isHeld(job.keyOf(run)))) return;
@@ -216,67 +221,8 @@ export class Watch {
     return holders.some(({ state }) => state !== 'lingering');
   }
 
-  /** Ticks that nobody ran. */
-  private async account(job: KnownJob): Promise<void> {
-    const { ledger, replica } = this.recorder;
-    const state = ledger.job(job.name);
-    const { plan, accountedMs, paused } = state.seen;
-    // whoever has another pattern, as in a deployment, does not know which ticks there were
-    if (!job.isOncePerTick || paused || plan?.pattern !== job.plan.pattern) return;
-    // jobs are fired by the clocks of the replicas, which may be behind that of the server
-    const found = accountOf(job, state, Math.min(ledger.nowMs, wallNowMs()));
-    const isStopped = found && job.isStopped();
-    if (!found || isStopped === undefined || this.isGrowing(job, found)) return;
-    const { toMs, nextMs, more } = found;
-    // whoever has stopped its timer does not want it
-    const missed = isStopped ? [] : await this.withoutRun(job, found.missed);
-    if (!missed) return;
-    const runs = job.policy.misfire === 'skip' ? [] : missed.slice(job.policy.misfire === 'last' ? -1 : 0);
-    const left = missed.slice(0, missed.length - runs.length);
-    const firstMs = more > 0 ? state.seen.nextMs : left[0];
-    const after = await ledger.add(job.name, {
-      type: 'missed',
-      fromMs: accountedMs,
-      toMs,
-      ...(nextMs !== undefined && { nextMs }),
-      runs,
-      lost: left.length === 0 ? 0 : left.length + more,
-      ...(firstMs !== undefined && { firstMs }),
-      latestMs: left.at(-1) ?? 0,
-      by: replica,
-    });
-    const note = after.seen.runs.find(
-      ({ tickMs, outcome }) => outcome === 'missed' && tickMs === left.at(-1),
-    );
-    if (note?.foundBy === replica) this.host.tell(job, note);
-  }
-
-  /** A gap that may have more ticks is looked at as a whole, unless it has no end. */
-  private isGrowing({ name }: KnownJob, { missed, isOpen }: TickAccount): boolean {
-    const { nowMs } = this.recorder.ledger;
-    const sinceMs = this.gaps.get(name) ?? nowMs;
-    const isGrowing = isOpen && missed.length > 0 && nowMs - sinceMs < GRACE_MS;
-    if (isGrowing) this.gaps.set(name, sinceMs);
-    else this.gaps.delete(name);
-    return isGrowing;
-  }
-
-  /**
-   * A replica of another release may have run a tick, or one that cannot write that down: its lock tells for a while.
-   * Undefined while a lock is held, by a run that goes on, or by a claim whose answer was lost, which is being cleaned up.
-   */
-  private async withoutRun(job: KnownJob, ticks: readonly number[]): Promise<readonly number[] | undefined> {
-    const missed = ticks.slice(0, -MOST_LOOKS);
-    for (const tickMs of ticks.slice(-MOST_LOOKS)) {
-      const lock = await this.host.inspect(job.keyOf({ tickMs, cause: 'cron', attempt: 1 }));
-      if (lock?.holders.some(({ state }) => state !== 'lingering')) return undefined;
-      if (!lock) missed.push(tickMs);
-    }
-    return missed;
-  }
-
   /** Somebody asked for a run: begins it here, unless another replica does. */
-  private serve(job: KnownJob, order: DueOrder): void {
+  private async serve(job: KnownJob, order: DueOrder): Promise<void> {
     const { runner } = this.host;
     const { ledger } = this.recorder;
     if (!job.isMine() || (ledger.job(job.name).seen.paused && order.cause !== 'manual')) return;
@@ -288,7 +234,8 @@ export class Watch {
     if (standing === 'open') return;
     if (standing === 'done') return void runner.work.run(() => this.recorder.take(job, order));
     const why = `It depends on ${after}, which did not complete.`;
-    void this.recorder.drop(job, order, why);
+    const skipped = await this.recorder.drop(job, order, why);
+    if (skipped) this.host.tell(job, skipped);
   }
 }
 

@@ -1,0 +1,158 @@
+import type { CronTicks, TickFinder } from '../cron-ticks.js';
+import { isSameSchedule } from '../job-plan.js';
+import type { FiredTick } from '../job-timer.js';
+import type { KnownJob } from '../known-job.js';
+import type { JobPlan, PlanSchedule } from './job-entry.js';
+import type { Ledger } from './ledger.js';
+import type { Membership } from './membership.js';
+
+/** Earlier schedules that are kept, so that their last ticks can still be accounted for. */
+const MAX_PREVIOUS = 6;
+
+/**
+ * Keeps the schedule in force on record. In order of precedence, that is:
+ *
+ * 1. the one set with `reschedule`;
+ * 2. the latest set with `register` or `setTime`, until its replica exits or another one starts;
+ * 3. the one declared by the live replica that started last.
+ *
+ * Plan writes are unconditional. The rule is applied at every heartbeat, which corrects a write that lost a race.
+ */
+export class ScheduleReconciler {
+  /** Called when the schedule in force may have changed. */
+  onReconciled: (job: KnownJob) => void = () => undefined;
+  /** The local plan of each job when it was last reconciled. */
+  private readonly reconciled = new WeakMap<KnownJob, JobPlan>();
+  /** The time of the last removal that preceded each registration. */
+  private readonly priorRemovals = new WeakMap<KnownJob, number>();
+  private readonly timelines = new WeakMap<JobPlan, TickFinder>();
+  private readonly writes = new Map<string, Promise<void>>();
+
+  constructor(
+    private readonly ledger: Ledger,
+    private readonly membership: Membership,
+    private readonly times: CronTicks,
+  ) {}
+
+  /** As last read from the server, unless a local change is still to be written. */
+  inForce(job: KnownJob): JobPlan {
+    const { plan = job.plan } = this.ledger.job(job.name).seen;
+    const isOutdated =
+      this.hasChanged(job) && plan.rescheduledBy === undefined && !isSameSchedule(plan, job.plan);
+    return isOutdated ? job.plan : plan;
+  }
+
+  /** The ticks on record: each belongs to the schedule that was in force at its time. */
+  timeline(job: KnownJob): TickFinder {
+    return this.timelineOf(this.ledger.job(job.name).seen.plan ?? job.plan);
+  }
+
+  isDue(job: KnownJob, { tickMs, source }: FiredTick): boolean {
+    if (this.isRemoved(job) && !this.ledger.job(job.name).seen.plan) return false;
+    const plan = this.inForce(job);
+    if (!plan.isOncePerTick || isSameSchedule(plan, source)) return true;
+    return this.timelineOf(plan)(tickMs - 1) === tickMs;
+  }
+
+  isRemoved(job: KnownJob): boolean {
+    const { removedMs } = this.ledger.control(job.name);
+    return job.plan.isRegistered === true && removedMs > (this.priorRemovals.get(job) ?? Infinity);
+  }
+
+  /** Writes the plan if that is up to this replica. Call it right after the job's logs were read. */
+  async reconcile(job: KnownJob): Promise<void> {
+    const { name } = job;
+    if (!this.priorRemovals.has(job)) this.priorRemovals.set(job, this.ledger.control(name).removedMs);
+    while (this.writes.has(name)) await this.writes.get(name);
+    const local = job.plan;
+    if (this.replacement(job)) {
+      const write = this.write(job).finally(() => this.writes.delete(name));
+      this.writes.set(name, write);
+      await write;
+    }
+    this.reconciled.set(job, local);
+    this.onReconciled(job);
+  }
+
+  private async write(job: KnownJob): Promise<void> {
+    const { ledger } = this;
+    // the replica list may be older than the plan
+    if (ledger.job(job.name).seen.plan) await ledger.read(job.name);
+    const replacement = this.replacement(job);
+    if (!replacement) return;
+    const state = ledger.job(job.name);
+    const { plan: stored, paused } = state.seen;
+    const sinceMs = Math.max(stored?.sinceMs ?? 0, replacement.sinceMs ?? Math.floor(ledger.nowMs));
+    const previous = stored && [...(stored.previous ?? []), scheduleIn(stored)].slice(-MAX_PREVIOUS);
+    const plan = { ...replacement, sinceMs, ...(previous && { previous }) };
+    const hasBacklog = stored && plan.isOncePerTick && !paused;
+    const nextMs = this.timelineOf(plan)(hasBacklog ? state.cursorMs : ledger.nowMs);
+    await ledger.add(job.name, { type: 'plan', plan, ...(nextMs !== undefined && { nextMs }) });
+  }
+
+  private replacement(job: KnownJob): JobPlan | undefined {
+    if (this.isRemoved(job)) return undefined;
+    const { ledger, membership } = this;
+    const { plan: stored } = ledger.job(job.name).seen;
+    const { override, rescheduledMs = 0 } = ledger.control(job.name);
+    if (override && job.isOncePerTick) {
+      const { by, ...schedule } = override;
+      if (stored?.rescheduledBy === by && isSameSchedule(stored, schedule)) return undefined;
+      const { timeZone: _zone, systemZone: _system, ...rest } = job.plan;
+      return { ...rest, ...schedule, rescheduledBy: by, sinceMs: rescheduledMs };
+    }
+    if (stored && isSamePlan(stored, job.plan)) return undefined;
+    if (this.hasChanged(job)) return { ...job.plan, setBy: membership.replica };
+    if (!stored) return job.plan;
+    if (!membership.isNewest(job.name)) return undefined;
+    if (stored.setBy === undefined) return job.plan;
+    const isHeld = membership.mayBeLive(stored.setBy) && (stored.sinceMs ?? 0) >= (membership.joinedMs ?? 0);
+    // a replica that has just started may be about to make the same change
+    return isHeld || !membership.isSettled ? undefined : job.plan;
+  }
+
+  private hasChanged(job: KnownJob): boolean {
+    return job.plan !== (this.reconciled.get(job) ?? job.declared);
+  }
+
+  private timelineOf(plan: JobPlan): TickFinder {
+    let timeline = this.timelines.get(plan);
+    if (timeline) return timeline;
+    // every heartbeat repeats the same query
+    let last: { readonly afterMs: number; readonly tickMs: number | undefined } | undefined;
+    timeline = (afterMs) => {
+      if (last?.afterMs !== afterMs) last = { afterMs, tickMs: this.nextTick(plan, afterMs) };
+      return last.tickMs;
+    };
+    this.timelines.set(plan, timeline);
+    return timeline;
+  }
+
+  private nextTick(plan: JobPlan, afterMs: number): number | undefined {
+    const schedules = [...(plan.previous ?? []), plan];
+    for (const [index, schedule] of schedules.entries()) {
+      const untilMs = schedules[index + 1]?.sinceMs ?? Infinity;
+      if (afterMs >= untilMs || (schedule !== plan && !schedule.isOncePerTick)) continue;
+      const tickMs = this.times.ticksOf(schedule)(Math.max(afterMs, schedule.sinceMs ?? 0));
+      if (tickMs !== undefined && tickMs <= untilMs) return tickMs;
+    }
+    return undefined;
+  }
+}
+
+function isSamePlan(a: JobPlan, b: JobPlan): boolean {
+  const fields = [
+    'pattern',
+    'timeZone',
+    'systemZone',
+    'isOncePerTick',
+    'isRegistered',
+    'rescheduledBy',
+  ] as const;
+  return fields.every((field) => a[field] === b[field]);
+}
+
+function scheduleIn(plan: JobPlan): PlanSchedule {
+  const { job: _job, previous: _previous, setBy: _setBy, ...schedule } = plan;
+  return schedule;
+}

@@ -1,0 +1,151 @@
+import type { LockSnapshot } from '../../seam/lock-backend.js';
+import type { KnownJob } from '../known-job.js';
+import { wallNowMs } from '../wall-clock.js';
+import {
+  LAST_RUNS,
+  missedText,
+  runId,
+  type Entry,
+  type MissedTicks,
+  type RunNote,
+  type TimeRange,
+} from './job-state.js';
+import { accountOf, GRACE_MS, MAX_CATCH_UP, type TickAccount } from './missed-ticks.js';
+import type { Recorder } from './recorder.js';
+
+/** The number of most recent ticks whose lock is inspected. */
+const MAX_INSPECTIONS = 10;
+
+export interface AuditorHost {
+  inspect(key: string): Promise<LockSnapshot | null>;
+  /** Reports a final failure, or a due tick without a run. */
+  tell(job: KnownJob, run: RunNote): void;
+}
+
+/** Finds due ticks without a run, and catches them up or reports them. */
+export class TickAuditor {
+  /** When a gap that may still grow was first seen. */
+  private readonly gaps = new WeakMap<KnownJob, number>();
+
+  constructor(
+    private readonly host: AuditorHost,
+    private readonly recorder: Recorder,
+  ) {}
+
+  async audit(job: KnownJob): Promise<void> {
+    const { ledger, membership, schedules } = this.recorder;
+    for (const range of ledger.job(job.name).seen.unaudited ?? [])
+      if (range.untilMs <= this.nowMs - GRACE_MS && membership.isNewest(job.name))
+        await this.auditRange(job, range);
+    const state = ledger.job(job.name);
+    const { plan, paused, accountedMs, nextMs: storedMs } = state.seen;
+    if (!plan || paused) return;
+    const nextMs = schedules.timeline(job)(state.cursorMs);
+    // unknown after a resume, and wrong after a replica with another schedule has started a run
+    if (nextMs !== storedMs) await ledger.add(job.name, this.cursorEntry(accountedMs, accountedMs, nextMs));
+    if (job.isOncePerTick && plan.isOncePerTick && (nextMs ?? Infinity) <= this.nowMs - GRACE_MS)
+      await this.advance(job);
+  }
+
+  /** Jobs are fired by the replicas' clocks, which may be behind the server's. */
+  private get nowMs(): number {
+    return Math.min(this.recorder.ledger.nowMs, wallNowMs());
+  }
+
+  private async advance(job: KnownJob): Promise<void> {
+    const { ledger, replica, schedules } = this.recorder;
+    const state = ledger.job(job.name);
+    const { accountedMs } = state.seen;
+    const account = this.accountOf(job, { afterMs: state.cursorMs, untilMs: this.nowMs });
+    const nextMs = schedules.timeline(job)(account.toMs);
+    const missed = this.isGrowing(job, account) ? undefined : await this.withoutRun(job, account.missed);
+    if (!missed) return;
+    const { misfire } = job.policy;
+    const runs = misfire === 'skip' ? [] : missed.slice(misfire === 'last' ? -1 : -MAX_CATCH_UP);
+    const lost = missed.slice(0, missed.length - runs.length);
+    const after = await ledger.add(job.name, {
+      // `accountedMs` always changes, so that only the first of several such entries applies
+      ...this.cursorEntry(accountedMs, Math.max(account.toMs, accountedMs + 1), nextMs),
+      ...summaryOf(lost, account),
+      runs,
+    });
+    const note = after.seen.runs.find(
+      ({ tickMs, outcome }) => outcome === 'missed' && tickMs === lost.at(-1),
+    );
+    if (note?.foundBy === replica) this.host.tell(job, note);
+  }
+
+  /** Reports the ticks of a range that the cursor has passed over. They are not caught up. */
+  private async auditRange(job: KnownJob, range: TimeRange): Promise<void> {
+    const { ledger, replica } = this.recorder;
+    const later = ledger.job(job.name).seen.runs.filter(({ tickMs }) => tickMs > range.untilMs);
+    const account = this.accountOf(job, range);
+    // the runs of that time may have left the history
+    const missed = later.length >= LAST_RUNS ? [] : await this.withoutRun(job, account.missed);
+    if (!missed) return;
+    const tickMs = missed.at(-1);
+    if (tickMs !== undefined) {
+      const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
+      const atMs = Math.floor(ledger.nowMs);
+      const error = missedText(summaryOf(missed, account));
+      const result = { replica: '', outcome: 'missed', error, beganMs: atMs, endedMs: atMs } as const;
+      const note = (await ledger.add(job.name, { type: 'late', order, ...result })).run(order.id);
+      if (note?.outcome === 'missed') this.host.tell(job, note);
+    }
+    await ledger.add(job.name, { type: 'audited', untilMs: range.untilMs, by: replica });
+  }
+
+  private accountOf(job: KnownJob, range: TimeRange): TickAccount {
+    const { ledger, schedules } = this.recorder;
+    return accountOf(ledger.job(job.name), schedules.timeline(job), range, this.nowMs, job.skipsWhileBusy);
+  }
+
+  private cursorEntry(fromMs: number, toMs: number, nextMs: number | undefined): Entry<'missed'> {
+    const by = this.recorder.replica;
+    return {
+      type: 'missed',
+      fromMs,
+      toMs,
+      ...(nextMs !== undefined && { nextMs }),
+      runs: [],
+      lost: 0,
+      latestMs: 0,
+      by,
+    };
+  }
+
+  /** A gap that may still grow is handled as a whole, unless it lasts for another grace period. */
+  private isGrowing(job: KnownJob, { missed, isOpen }: TickAccount): boolean {
+    const { nowMs } = this.recorder.ledger;
+    const sinceMs = this.gaps.get(job) ?? nowMs;
+    const isGrowing = isOpen && missed.length > 0 && nowMs - sinceMs < GRACE_MS;
+    if (isGrowing) this.gaps.set(job, sinceMs);
+    else this.gaps.delete(job);
+    return isGrowing;
+  }
+
+  /**
+   * Removes ticks whose lock shows that they ran unrecorded, and all ticks of a timer that the user has stopped.
+   * Undefined while undecided: the timer is not set yet, or a run or a claim with a lost response holds a lock.
+   */
+  private async withoutRun(job: KnownJob, ticks: readonly number[]): Promise<readonly number[] | undefined> {
+    const isStopped = job.isStopped();
+    if (isStopped !== false) return isStopped && [];
+    const missed = ticks.slice(0, -MAX_INSPECTIONS);
+    for (const tickMs of ticks.slice(-MAX_INSPECTIONS)) {
+      const lock = await this.host.inspect(job.keyOf({ tickMs, cause: 'cron', attempt: 1 }));
+      if (lock?.holders.some(({ state }) => state !== 'lingering')) return undefined;
+      if (!lock) missed.push(tickMs);
+    }
+    return missed;
+  }
+}
+
+function summaryOf(lost: readonly number[], { isPartial }: TickAccount): MissedTicks {
+  return {
+    lost: lost.length,
+    firstMs: lost[0] ?? 0,
+    latestMs: lost.at(-1) ?? 0,
+    ...(isPartial && { isPartial }),
+  };
+}
