@@ -1,6 +1,9 @@
 import { BackendError } from '../seam/backend-error.js';
 import { addressOption } from './remedies.js';
 
+export const ESCAPE_PASSWORD =
+  'escape characters such as # / ? @ % in the password with encodeURIComponent()';
+
 /**
  * What a client says of a URL that it cannot read carries that URL, with the password in it; so this takes its place.
  *
@@ -12,9 +15,15 @@ export function unreadableUrl(call: string, example: string, reason: unknown): B
   if (typeof reason !== 'object' || reason === null) return undefined;
   const { code, name } = reason as { readonly code?: unknown; readonly name?: unknown };
   if (code !== 'ERR_INVALID_URL' && name !== 'URIError') return undefined;
-  return new BackendError(
-    `Cannot parse ${addressOption(call)}: use the form ${example}, and escape characters such as # / ? @ % in the password with encodeURIComponent().`,
-    'denied',
-    { code: 'BACKEND_URL_INVALID' },
-  );
+  return invalidUrl(call, example);
+}
+
+/** @param reason what is wrong, without any part of the address; by default, an unescaped password is assumed */
+export function invalidUrl(call: string, example: string, reason?: string): BackendError {
+  const advice = reason
+    ? `${reason}; use the form ${example}`
+    : `use the form ${example}, and ${ESCAPE_PASSWORD}`;
+  return new BackendError(`Cannot parse ${addressOption(call)}: ${advice}.`, 'denied', {
+    code: 'BACKEND_URL_INVALID',
+  });
 }

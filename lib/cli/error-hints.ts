@@ -20,7 +20,7 @@ const CLI_REMEDIES: Readonly<Record<RemedyCode, string>> = {
 };
 
 const urlHint: Hint = (message) =>
-  ['redis', 'postgres', 'mysql'].reduce(
+  ['redis', 'postgres', 'mysql', 'etcd', 'zookeeper'].reduce(
     (text, factory) => text.replaceAll(addressOption(factory), '--url'),
     message,
   );

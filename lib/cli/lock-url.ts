@@ -1,5 +1,7 @@
+import { cleanUrl } from '../backends/connection-string.js';
 import { tableText, type FeatureTable } from '../backends/sql/feature-table.js';
 import type { LockBackend } from '../seam/lock-backend.js';
+import { show } from '../seam/errors.js';
 import { WrongUsage, type Tables } from './command-line.js';
 
 type Maker = (url: string, tables: Tables) => Promise<LockBackend>;
@@ -26,17 +28,20 @@ const PROPER_NAMES: ReadonlyMap<Maker, string> = new Map([
 const MAKERS: Readonly<Record<string, Maker>> = {
   redis,
   rediss: redis,
-  'redis+sentinel': sentinels,
-  'rediss+sentinel': sentinels,
-  'redis+cluster': cluster,
-  'rediss+cluster': cluster,
+  'redis+sentinel': redisNodes,
+  'rediss+sentinel': redisNodes,
+  'redis+cluster': redisNodes,
+  'rediss+cluster': redisNodes,
   'redis+redlock': redlock,
   'rediss+redlock': redlock,
+  valkey: redis,
+  valkeys: redis,
   postgres,
   postgresql: postgres,
   mysql,
   mariadb: mysql,
   zookeeper,
+  zk: zookeeper,
   etcd,
   etcds: etcd,
 };
@@ -80,7 +85,7 @@ export async function warningsAt(url = '', tables: Tables): Promise<readonly str
 }
 
 function schemeOf(url: string): string {
-  return /^([a-z+]+):/.exec(url)?.[1] ?? '';
+  return /^([a-z+]+):/.exec(cleanUrl(url))?.[1] ?? '';
 }
 
 /** @throws WrongUsage when no backend has such addresses */
@@ -92,7 +97,7 @@ export function backendAt(url: string | undefined, tables: Tables): Promise<Lock
   if (scheme === 'memory') {
     throw new WrongUsage('In-memory locks are only visible inside their own process.');
   }
-  const make = MAKERS[scheme];
+  const make = Object.hasOwn(MAKERS, scheme) ? MAKERS[scheme] : undefined;
   // not the URL itself: there may be a password in it
   if (!make)
     throw new WrongUsage(
@@ -103,7 +108,7 @@ export function backendAt(url: string | undefined, tables: Tables): Promise<Lock
     throw new WrongUsage(
       `--${misplaced} applies only to SQL databases; on ${PROPER_NAMES.get(make) ?? 'Redis'}, use --prefix to select the locks.`,
     );
-  return make(url, tables);
+  return make(cleanUrl(url), tables);
 }
 
 /**
@@ -114,7 +119,7 @@ export async function migrationOf(database: string, tables: Tables, url?: string
   const make = MIGRATIONS[database];
   if (!make)
     throw new WrongUsage(
-      `SQL is available for ${Object.keys(MIGRATIONS).join(', ')}, not for "${database}".`,
+      `SQL is available for ${Object.keys(MIGRATIONS).join(', ')}, not for ${show(database)}.`,
     );
   const care = CARE[url === undefined ? database : schemeOf(url)];
   if (care === undefined || care !== CARE[database])
@@ -136,52 +141,14 @@ async function featuresBesideLocks(): Promise<readonly FeatureTable[]> {
   return [JOBS, CELLS];
 }
 
-/** A URL with several hosts, which Node does not read. */
-interface Hosts {
-  readonly scheme: string;
-  /** `user:password@`, as it was written, or nothing. */
-  readonly credentials: string;
-  readonly username: string | undefined;
-  readonly password: string | undefined;
-  readonly hosts: readonly string[];
-  readonly path: string;
-}
-
-function hostsOf(url: string): Hosts {
-  const [, scheme = '', credentials = '', hosts = '', path = ''] =
-    /^(rediss?)\+\w+:\/\/([^@/]*@)?([^/]+)(?:\/(.*))?$/.exec(url) ?? [];
-  if (hosts === '')
-    throw new WrongUsage('The URL has no host; use the form redis+cluster://host:port,host:port.');
-  const [username, password] = credentials.slice(0, -1).split(':').map(decodeURIComponent);
-  return { scheme, credentials, username, password, hosts: hosts.split(','), path };
-}
-
-async function cluster(url: string): Promise<LockBackend> {
-  const { scheme, credentials, hosts } = hostsOf(url);
-  const { redis: make } = await import('../backends/redis/index.js');
-  return make({ cluster: hosts.map((host) => `${scheme}://${credentials}${host}`) });
+async function redisNodes(url: string): Promise<LockBackend> {
+  const { escapeUserInfo } = await import('../backends/redis/client/topology-url.js');
+  return redis(escapeUserInfo(url), {});
 }
 
 async function redlock(url: string): Promise<LockBackend> {
-  const { scheme, credentials, hosts, path } = hostsOf(url);
+  const { nodeUrlsOf } = await import('../backends/redis/client/topology-url.js');
   const { redlock: make } = await import('../backends/redis/index.js');
-  // what it locks itself nobody else does, so no vote on that can have been forgotten
-  return make({ nodes: hosts.map((host) => `${scheme}://${credentials}${host}/${path}`), durable: true });
-}
-
-async function sentinels(url: string): Promise<LockBackend> {
-  const { scheme, username, password, hosts, path } = hostsOf(url);
-  if (path === '')
-    throw new WrongUsage('The URL has no primary name; use the form redis+sentinel://host:port/NAME.');
-  const { redis: make } = await import('../backends/redis/index.js');
-  return make({
-    sentinels: hosts.map((host) => {
-      const { hostname, port } = new URL(`redis://${host}`);
-      return { host: hostname, port: Number(port || 26_379) };
-    }),
-    name: decodeURIComponent(path),
-    ...(username && { username }),
-    ...(password && { password }),
-    ...(scheme === 'rediss' && { tls: {} }),
-  });
+  // The CLI locks only keys of its own, so a restarted node cannot have lost a vote on them.
+  return make({ nodes: nodeUrlsOf(url), durable: true });
 }

@@ -1,4 +1,5 @@
 import { LockConfigurationError, printable } from '../seam/errors.js';
+import { redact } from '../seam/redact.js';
 import { VERSION } from '../seam/version.js';
 import { parseCommandLine, USAGE, WrongUsage } from './command-line.js';
 import { COMMANDS } from './commands.js';
@@ -19,10 +20,23 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     }
     return await COMMANDS[call.command](call, openConsole(call.json, terminal));
   } catch (error) {
-    terminal.notes.write(`${printable(withHints(error))}\n`);
+    terminal.notes.write(`${printable(redactArguments(withHints(error), args))}\n`);
     // what the settings of the locks would be comes from the command line
     if (!(error instanceof WrongUsage || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');
     return 2;
   }
+}
+
+/** Usage errors quote arguments, and a misplaced one may be the URL. An unknown option is quoted up to its `=`. */
+function redactArguments(message: string, args: readonly string[]): string {
+  let text = message;
+  for (const arg of args) {
+    const masked = redact(arg);
+    if (masked === arg) continue;
+    text = text.replaceAll(arg, () => masked);
+    const [option = ''] = arg.split('=', 1);
+    if (/^--.*:/.test(option)) text = text.replaceAll(option, () => masked);
+  }
+  return text;
 }

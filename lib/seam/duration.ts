@@ -28,8 +28,17 @@ type Unit =
   | 'week'
   | 'weeks';
 
-/** Integer milliseconds, or a number with a unit in the syntax of the `ms` package: `'30s'`, `'1.5 hours'`. */
-export type Duration = number | `${number}` | `${number}${Unit}` | `${number} ${Unit}`;
+/**
+ * Integer milliseconds, or a string: `'30s'`, `'1.5 hours'`, `'1h30m'`, or an ISO 8601 duration without years
+ * and months, such as `'PT30S'`.
+ */
+export type Duration =
+  | number
+  | `${number}`
+  | `${number}${Unit}`
+  | `${number} ${Unit}`
+  | `${number}${'w' | 'd' | 'h' | 'm' | 's'}${number}${string}`
+  | `P${string}${'W' | 'D' | 'H' | 'M' | 'S'}`;
 
 const UNIT_MS: Readonly<Record<string, number>> = {
   ms: 1,
@@ -42,6 +51,15 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 
 const SYNTAX =
   /^(-?\d*\.?\d+) *(ms|msecs?|milliseconds?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|weeks?)?$/i;
+
+const AMOUNT = String.raw`(\d+(?:\.\d+)?)`;
+/** The units that the groups of the next two patterns capture, in order. */
+const DESCENDING_UNITS = ['w', 'd', 'h', 'm', 's', 'ms'];
+const COMPOUND = new RegExp(`^(?=.)${DESCENDING_UNITS.map((unit) => `(?:${AMOUNT}${unit} *)?`).join('')}$`);
+const ISO_8601 = new RegExp(
+  `^P(?=.)(?:${AMOUNT}W)?(?:${AMOUNT}D)?(?:T(?=.)(?:${AMOUNT}H)?(?:${AMOUNT}M)?(?:${AMOUNT}S)?)?$`,
+  'i',
+);
 
 export interface DurationLimits {
   readonly minMs: number;
@@ -76,8 +94,14 @@ export function durationMs(option: string, value: unknown, limits: DurationLimit
 }
 
 function parse(text: string): number {
-  const match = text.length > 100 ? null : SYNTAX.exec(text.trim());
-  if (!match) return NaN;
+  if (text.length > 100) return NaN;
+  const match = SYNTAX.exec(text.trim());
+  if (!match) {
+    const amounts = (COMPOUND.exec(text.trim()) ?? ISO_8601.exec(text.trim()))?.slice(1);
+    return amounts
+      ? DESCENDING_UNITS.reduce((sum, unit, nth) => sum + parse(`${amounts[nth] ?? 0}${unit}`), 0)
+      : NaN;
+  }
   const unit = (match[2] ?? 'ms').toLowerCase();
   const perUnit = unit.startsWith('ms') || unit.startsWith('milli') ? 1 : (UNIT_MS[unit.charAt(0)] ?? NaN);
   const ms = Number(match[1]) * perUnit;

@@ -1,3 +1,5 @@
+import { redact } from './redact.js';
+
 /**
  * Errors are recognised by what they say they are, not by class identity: one process may have loaded this
  * package twice, once as an ES module and once as CommonJS.
@@ -179,10 +181,10 @@ export function quote(text: string): string {
   return `${inQuotes(`${text.slice(0, LONGEST_QUOTE)}…`)} (${text.length} characters)`;
 }
 
-/** For messages: a value as a person would write it, of bounded length. */
+/** For messages: a value as a person would write it, of bounded length and without credentials. */
 export function show(value: unknown): string {
   let text: string;
-  if (typeof value === 'string') text = printable(JSON.stringify(value));
+  if (typeof value === 'string') text = printable(JSON.stringify(redact(value)));
   else if (typeof value === 'bigint') text = `${value}n`;
   else if (typeof value === 'function') text = `function ${value.name || '(anonymous)'}`;
   else if (typeof value === 'object' && value !== null)

@@ -1,7 +1,10 @@
 import { tableText, type FeatureTable } from '../sql/feature-table.js';
 import type { SqlLockSettings } from '../sql/sql-settings.js';
+import { cannotStart } from '../sql/sql-error.js';
+import { createOwnPool, mysqlConfig } from './connection-config.js';
 import { migrationOf, scriptOf } from './migration.js';
-import { loadMysql2, type MysqlConnection } from './mysql-client.js';
+import { optionsOf, coreOf, type MysqlConnection, type MysqlPool } from './mysql-client.js';
+import { refusalOf } from './mysql-error.js';
 import { mysqlNames, namedIn, PROCEDURES, TABLES } from './mysql-names.js';
 import { bare, dueChanges } from './table-changes.js';
 
@@ -22,8 +25,7 @@ export async function differenceAt(
   { schema, name }: Where,
   features: readonly FeatureTable[] = [],
 ): Promise<string> {
-  const { createPool } = await loadMysql2();
-  const pool = createPool({ uri: url });
+  const pool = await connect(url);
   try {
     const connection = await pool.getConnection();
     const names = mysqlNames(schema, name);
@@ -55,6 +57,22 @@ export async function differenceAt(
 /** Full and quoted. */
 export function featureName({ schema, name }: Where, { part }: FeatureTable): string {
   return namedIn(mysqlNames(schema, name), part);
+}
+
+/** Returns a pool that has connected once, or fails as the backend's startup would. */
+function connect(url: string): Promise<MysqlPool> {
+  const config = mysqlConfig(url);
+  return config.diagnostics.connect({ report: () => undefined }, async () => {
+    const pool = await createOwnPool(config);
+    try {
+      (await pool.getConnection()).release();
+      return pool;
+    } catch (error) {
+      await pool.end().catch(() => undefined);
+      const { host, port, socketPath } = optionsOf(coreOf(pool));
+      throw cannotStart(`MySQL at ${socketPath || `${host}:${port}`}`, error, refusalOf(error), 'mysql');
+    }
+  });
 }
 
 async function rowsOf(

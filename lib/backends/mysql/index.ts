@@ -15,7 +15,6 @@ import {
 } from './mysql-client.js';
 import { mysqlNames } from './mysql-names.js';
 import { MysqlSession, type MysqlTarget } from './mysql-session.js';
-import { withoutLockSettings } from '../sql/sql-settings.js';
 import { lockSettingsOf, type MysqlLockSettings } from './mysql-settings.js';
 
 export { fenceGuard, type MysqlGuardSettings } from './fence-guard.js';
@@ -28,21 +27,21 @@ export type {
 } from './mysql-client.js';
 export type { MysqlLockSettings } from './mysql-settings.js';
 export type { GuardedLease } from '../sql/guarded-lease.js';
-
-/** So many connections a pool of mysql2 has when nobody says how many. */
-const USUAL_POOL = 10;
+import { isUrlObject } from '../connection-string.js';
+import { concurrencyOf } from '../sql/pool-size.js';
+import { mysqlConfig } from './connection-config.js';
 
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.
  *
  * @param url connection URL, such as `mysql://app:secret@localhost/shop`
- * @param options additional client options, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @param options client options, which override the URL, and the lock settings `schema`, `name`, `create`, `lockDelay`
  * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
  * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop') })
  */
-export function mysql(url: string, options?: MysqlOptions): LockBackend;
+export function mysql(url: string | URL, options?: MysqlOptions): LockBackend;
 /** @param options lock settings and any mysql2 connection options */
 export function mysql(options?: MysqlOptions): LockBackend;
 /**
@@ -52,7 +51,7 @@ export function mysql(options?: MysqlOptions): LockBackend;
 export function mysql(pool: MysqlPool | MysqlCallbackPool, settings?: MysqlLockSettings): LockBackend;
 export function mysql(
   ...given: [
-    target?: string | MysqlOptions | MysqlPool | MysqlCallbackPool,
+    target?: string | URL | MysqlOptions | MysqlPool | MysqlCallbackPool,
     more?: MysqlOptions | MysqlLockSettings,
   ]
 ): LockBackend {
@@ -61,16 +60,15 @@ export function mysql(
   const strange = strangerOf(target);
   if (strange !== undefined) refuseTarget('mysql', strange);
   if (isPool(target)) return backendOf({ pool: promising(target) }, more);
-  const options = typeof target === 'string' ? more : target;
-  const url = typeof target === 'string' ? target : undefined;
-  return backendOf({ url, options: withoutLockSettings(options) }, options);
+  const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
+  return backendOf(mysqlConfig(target, more), settings);
 }
 
 function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): LockBackend {
   const settings = lockSettingsOf(given);
   const { lockDelayMs } = settings;
   const options: KnownMysqlOptions = 'pool' in target ? optionsOf(coreOf(target.pool)) : target.options;
-  const { connectionLimit: sideBySide = USUAL_POOL } = options;
+  const sideBySide = concurrencyOf(options.connectionLimit);
   const traits = { name: 'mysql', wakeUp: 'queue', lockDelayMs, sideBySide } as const;
   return new SqlBackend(traits, (context) => MysqlSession.open(target, settings, context));
 }

@@ -1,5 +1,6 @@
 import { BackendError } from '../../seam/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
+import { LockConfigurationError } from '../../seam/errors.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
 /** A mysql2 query. */
@@ -58,6 +59,8 @@ export interface MysqlCallbackPool {
 
 /** Connection options and lock settings. Other options are passed to mysql2. */
 export interface MysqlOptions extends MysqlLockSettings {
+  /** Connection URL, as an alternative to the first argument. */
+  readonly url?: string | URL | undefined;
   /** Default 'localhost'. */
   readonly host?: string;
   /** Default 3306. */
@@ -80,6 +83,7 @@ export interface KnownMysqlOptions {
   readonly host?: string;
   readonly port?: number;
   readonly socketPath?: string;
+  readonly ssl?: unknown;
   readonly connectionLimit?: number;
   /** Whether a connection forgets its session when it is given back. */
   readonly resetOnRelease?: boolean;
@@ -101,6 +105,10 @@ export function isPool(target: unknown): target is MysqlPool | MysqlCallbackPool
 export function strangerOf(target: unknown): string | undefined {
   if (typeof target !== 'object' || target === null) return undefined;
   if ('of' in target && 'add' in target) return 'a PoolCluster';
+  if ('getConnection' in target && '_acquiringConnections' in target && !('promise' in target))
+    throw new LockConfigurationError(
+      'mysql() received a pool of the mysql package; pass a mysql2 pool, or a URL.',
+    );
   return 'query' in target && !('getConnection' in target) ? 'a single connection' : undefined;
 }
 
@@ -112,6 +120,11 @@ export function promising(pool: MysqlPool | MysqlCallbackPool): MysqlPool {
 /** What is below the promises of a pool. */
 export function coreOf(pool: MysqlPool): CorePool {
   return (pool as unknown as { readonly pool: CorePool }).pool;
+}
+
+/** Pools have had `maxIdle` since version 3.0. */
+export function isVersion2({ config }: CorePool): boolean {
+  return config !== undefined && !('maxIdle' in config);
 }
 
 /** What is known of where it connects to. */

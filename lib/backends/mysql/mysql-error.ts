@@ -25,8 +25,6 @@ const REASONS = new Map<number, Refusal>([
   [1698, 'password'],
   [1792, 'readOnly'],
   [1836, 'readOnly'],
-  [3159, 'password'],
-  [4151, 'password'],
 ]);
 
 /** By which the server ends a statement or a connection, or a commit fails; it may have been done right before. */

@@ -14,13 +14,16 @@ import {
   type SqlVerb,
 } from '../sql/sql-session.js';
 import { within } from '../time-limit.js';
-import { unreadableUrl } from '../unreadable-url.js';
+import { reportWarning } from '../connection-diagnostics.js';
+import type { ConnectionConfig } from '../connection-options.js';
+import { untestedDriver } from '../driver-version.js';
+import { createOwnPool } from './connection-config.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {
   coreOf,
   hangUp,
   isReadOnly,
-  loadMysql2,
+  isVersion2,
   optionsOf,
   readingOf,
   replyIn,
@@ -31,18 +34,16 @@ import {
 } from './mysql-client.js';
 import { cannotPrepare, isConflict, refusalOf } from './mysql-error.js';
 import { namedIn, namesIn, type MysqlNames } from './mysql-names.js';
-import { ANSWER_LIMIT_MS, MysqlRequest, type MysqlAsk, type MysqlDesk } from './mysql-request.js';
+import { MysqlRequest, type MysqlAsk, type MysqlDesk } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { MysqlSleep } from './mysql-sleep.js';
-import { openSocket } from './mysql-socket.js';
+import { cachedLoginWarning } from './public-key.js';
 import { quickTexts, reserveText } from './quick-texts.js';
 import { NAMED, wakeText } from './sleep-texts.js';
 import { checkDatabase } from './start-check.js';
 
 /** What `mysql()` was given. */
-export type MysqlTarget =
-  | { readonly pool: MysqlPool }
-  | { readonly url?: string | undefined; readonly options: Record<string, unknown> };
+export type MysqlTarget = { readonly pool: MysqlPool } | ConnectionConfig;
 
 /** What is known of a statement that changed rows. */
 interface Change {
@@ -117,17 +118,28 @@ export class MysqlSession implements SqlSession {
     settings: ResolvedMysqlSettings,
     context: BackendContext,
   ): Promise<MysqlSession> {
-    const connect = 'pool' in target ? undefined : connecting(target);
-    const pool = 'pool' in target ? target.pool : await connecting(target)();
-    const session = new MysqlSession(pool, connect, context, settings);
+    if ('pool' in target) return new MysqlSession(target.pool, undefined, context, settings).start();
+    const connect = (connectionLimit?: number): Promise<MysqlPool> => createOwnPool(target, connectionLimit);
+    return target.diagnostics.connect(context, async () =>
+      new MysqlSession(await connect(), connect, context, settings).start(),
+    );
+  }
+
+  private async start(): Promise<this> {
+    if (isVersion2(this.core)) reportWarning(this.context, untestedDriver('mysql2', '3'));
     try {
-      await session.checkSchema(settings.create);
+      await this.checkSchema(this.settings.create);
     } catch (error) {
-      await session.close();
+      await this.close();
       if (error instanceof BackendError) throw error;
-      throw cannotStart(session.server, error, refusalOf(error), 'mysql');
+      throw cannotStart(this.server, error, refusalOf(error), 'mysql', {
+        ...(!optionsOf(this.core).ssl && {
+          password: 'An account with REQUIRE SSL gets the same response without TLS.',
+        }),
+        permission: `Grant it SELECT, INSERT, UPDATE, DELETE, EXECUTE${this.settings.create ? ', CREATE, CREATE ROUTINE, REFERENCES' : ''} on the database.`,
+      });
     }
-    return session;
+    return this;
   }
 
   get clock(): Clock {
@@ -290,6 +302,8 @@ export class MysqlSession implements SqlSession {
       const database = await within(this.clock, START_LIMIT_MS, check);
       // others who have such a connection on loan may leave it in another database
       if (!this.connect) this.names = namesIn(database, this.settings.names.name);
+      const warning = await within(this.clock, START_LIMIT_MS, cachedLoginWarning(this.core, query));
+      if (warning) reportWarning(this.context, warning);
       connection.release();
     } catch (error) {
       if (refusalOf(error) === undefined && !(error instanceof BackendError)) hangUp(connection);
@@ -297,32 +311,6 @@ export class MysqlSession implements SqlSession {
       throw error;
     }
   }
-}
-
-/** Makes pools to one address. */
-function connecting({
-  url,
-  options,
-}: Exclude<MysqlTarget, { pool: MysqlPool }>): (connectionLimit?: number) => Promise<MysqlPool> {
-  const given = {
-    ...(url !== undefined && { uri: url }),
-    connectTimeout: ANSWER_LIMIT_MS,
-    enableKeepAlive: true,
-    // whatever lies in between may forget a connection that is silent, long before the system's two hours
-    keepAliveInitialDelay: 10_000,
-    // the stack of each call, for errors that say more by what they were about
-    trace: false,
-    stream: openSocket,
-    ...options,
-  };
-  return async (connectionLimit) => {
-    const { createPool } = await loadMysql2();
-    try {
-      return createPool({ ...given, ...(connectionLimit !== undefined && { connectionLimit }) });
-    } catch (error) {
-      throw unreadableUrl('mysql', 'mysql://user:password@host:3306/database', error) ?? error;
-    }
-  };
 }
 
 /** What was selected, or how many rows were changed; a call has behind its answer what there is to say of the call itself. */

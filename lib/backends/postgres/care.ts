@@ -1,8 +1,12 @@
 import { tableText, type FeatureTable } from '../sql/feature-table.js';
 import type { SqlLockSettings } from '../sql/sql-settings.js';
-import { PostgresConnections } from './connections.js';
+import { cannotStart } from '../sql/sql-error.js';
+import { postgresConfig } from './connection-config.js';
+import { addressOf, withClient } from './connections.js';
+import { locateLocks } from './lock-location.js';
 import { differenceOf } from './migration.js';
-import { hangUp, type PostgresClient } from './postgres-client.js';
+import type { PostgresClient } from './postgres-client.js';
+import { refusalOf } from './postgres-error.js';
 import { postgresNames } from './postgres-names.js';
 import { dueChanges, type TableChange } from './table-changes.js';
 
@@ -27,8 +31,8 @@ SELECT format('%s has prepared the transaction "%s" and not ended it', owner, gi
        format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts WHERE database = current_database()`;
 
 /** What will slow the locks of a database down, each as a sentence. */
-export function warningsAt(url: string, where: Where): Promise<readonly string[]> {
-  return over(url, async (client) => {
+export function warningsAt(url: string, given: Where): Promise<readonly string[]> {
+  return over(url, given, async (client, where) => {
     const [oldest] = await rowsOf(
       client,
       `SELECT who, age, to_char(since, 'YYYY-MM-DD HH24:MI:SS TZ'), remedy FROM (${KEEPERS}) AS k WHERE age >= ${OLD} ORDER BY age DESC LIMIT 1`,
@@ -52,6 +56,14 @@ export function warningsAt(url: string, where: Where): Promise<readonly string[]
       warnings.push(
         'the tables use the slower layout of an older release: run the output of `nestjs-interlock sql postgres --url …`',
       );
+    const [orm] = await rowsOf(
+      client,
+      `SELECT relname::text FROM pg_class WHERE relname IN ('_prisma_migrations', '__drizzle_migrations')`,
+    );
+    if (orm && where.schema === 'public')
+      warnings.push(
+        'the lock tables are in the schema "public", where Prisma reports them as drift and drizzle-kit push offers to drop them: use a dedicated schema, or exclude them in the ORM',
+      );
     return warnings;
   });
 }
@@ -63,10 +75,10 @@ export function warningsAt(url: string, where: Where): Promise<readonly string[]
  */
 export function differenceAt(
   url: string,
-  where: Where,
+  given: Where,
   features: readonly FeatureTable[] = [],
 ): Promise<string> {
-  return over(url, async (client) => {
+  return over(url, given, async (client, where) => {
     const names = postgresNames(where.schema, where.name);
     const found = await rowsOf(
       client,
@@ -108,13 +120,18 @@ async function rowsOf(
   return rows as string[][];
 }
 
-async function over<T>(url: string, work: (client: PostgresClient) => Promise<T>): Promise<T> {
-  const client = (await PostgresConnections.clientsTo(url))();
-  client.on('error', () => undefined);
-  try {
-    await client.connect();
-    return await work(client);
-  } finally {
-    hangUp(client);
-  }
+/** Connects as the backend would, and passes `work` the schema that the backend would use. */
+function over<T>(
+  url: string,
+  given: Where,
+  work: (client: PostgresClient, where: Where) => Promise<T>,
+): Promise<T> {
+  const config = postgresConfig(url, given);
+  const requested = postgresNames(given.schema, given.name);
+  return config.diagnostics.connect({ report: () => undefined }, async () => {
+    const { options, names } = await locateLocks(config, requested, () => undefined);
+    return withClient(options, (client) => work(client, names)).catch((error: unknown) => {
+      throw cannotStart(`PostgreSQL at ${addressOf(options)}`, error, refusalOf(error), 'postgres');
+    });
+  });
 }

@@ -2,8 +2,12 @@ import type { Clock } from '../../seam/clock.js';
 import { BackendError } from '../../seam/backend-error.js';
 import { poolEnd } from '../sql/pool-end.js';
 import { NotSent } from '../sql/sql-error.js';
+import { redact } from '../../seam/redact.js';
+import type { DriverOptions } from '../connection-options.js';
+import { parametersOf, splitUrl } from '../connection-string.js';
 import {
   clientLike,
+  hangUp,
   idleCountOf,
   isInTransaction,
   loadPg,
@@ -16,10 +20,8 @@ import {
 import { isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
 import { SharedPool } from './shared-pool.js';
 
-/** What `postgres()` was given. */
-export type PostgresTarget =
-  | { readonly pool: PostgresPool }
-  | { readonly url?: string | undefined; readonly options: Record<string, unknown> };
+/** A user-supplied pool, or the options for a new one. */
+export type PoolSource = { readonly pool: PostgresPool } | { readonly options: DriverOptions };
 
 /** A server that has not answered by then is said to be down, and a connection that has not is closed. */
 export const ANSWER_LIMIT_MS = 5_000;
@@ -61,16 +63,15 @@ export class PostgresConnections {
   }
 
   /** Connects to nobody yet. */
-  static async to(target: PostgresTarget, clock: Clock): Promise<PostgresConnections> {
+  static async to(target: PoolSource, clock: Clock): Promise<PostgresConnections> {
     if ('pool' in target) {
       const { pool } = target;
       return new PostgresConnections(pool, false, () => clientLike(pool), clock);
     }
-    const { url, options } = target;
+    const { options } = target;
     const { Pool, Client } = await loadPg();
     const clients = new Set<PostgresClient>();
     const given = {
-      ...(url !== undefined && { connectionString: url }),
       ...COMMON,
       idleTimeoutMillis: IDLE_MS,
       ...options,
@@ -81,9 +82,9 @@ export class PostgresConnections {
   }
 
   /** Others to another address, none of them open yet. */
-  static async clientsTo(url: string): Promise<() => PostgresClient> {
+  static async clientsTo(options: DriverOptions): Promise<() => PostgresClient> {
     const { Client } = await loadPg();
-    return () => new Client({ ...COMMON, connectionString: url });
+    return () => new Client({ ...COMMON, ...options });
   }
 
   get options(): KnownPoolOptions {
@@ -92,12 +93,7 @@ export class PostgresConnections {
 
   /** For people. */
   get address(): string {
-    const { connectionString, host, port } = this.options;
-    if (connectionString !== undefined && URL.canParse(connectionString)) {
-      const url = new URL(connectionString);
-      if (url.hostname !== '') return `${url.hostname}:${url.port || 5432}`;
-    }
-    return `${host ?? process.env['PGHOST'] ?? 'localhost'}:${port ?? process.env['PGPORT'] ?? 5432}`;
+    return addressOf(this.options);
   }
 
   /** A connection on loan. It goes back when the server has answered and can be asked again, and else is closed. */
@@ -146,6 +142,33 @@ export class PostgresConnections {
     } catch (error) {
       throw new NotSent(error);
     }
+  }
+}
+
+/** Returns `host:port` for messages. */
+export function addressOf({ connectionString = '', host, port }: KnownPoolOptions): string {
+  const { scheme, hosts, path, fragment } = splitUrl(connectionString);
+  const named = parametersOf(connectionString).get('host');
+  if (`${path}${fragment}`.includes('@')) return 'the configured address';
+  if (named) return named;
+  if (scheme && hosts && URL.canParse(connectionString)) return /:\d+$/.test(hosts) ? hosts : `${hosts}:5432`;
+  return `${redact(host || process.env['PGHOST'] || 'localhost')}:${port ?? process.env['PGPORT'] ?? 5432}`;
+}
+
+/** Runs `work` on a connection of its own. */
+export async function withClient<T>(
+  options: DriverOptions,
+  work: (client: PostgresClient) => Promise<T>,
+): Promise<T> {
+  const client = (await PostgresConnections.clientsTo(options))();
+  client.on('error', () => undefined);
+  try {
+    await client.connect().catch((error: unknown) => {
+      throw new NotSent(error);
+    });
+    return await work(client);
+  } finally {
+    hangUp(client);
   }
 }
 

@@ -10,9 +10,7 @@ import {
   type PostgresPool,
 } from './postgres-client.js';
 import { postgresNames } from './postgres-names.js';
-import type { PostgresTarget } from './connections.js';
-import { PostgresSession } from './postgres-session.js';
-import { withoutLockSettings } from '../sql/sql-settings.js';
+import { PostgresSession, type PostgresTarget } from './postgres-session.js';
 import { lockSettingsOf, type PostgresLockSettings } from './postgres-settings.js';
 
 export { fenceGuard, type PostgresGuardSettings } from './fence-guard.js';
@@ -25,21 +23,21 @@ export type {
 } from './postgres-client.js';
 export type { PostgresLockSettings } from './postgres-settings.js';
 export type { GuardedLease } from '../sql/guarded-lease.js';
-
-/** So many connections a pool of pg has when nobody says how many. */
-const USUAL_POOL = 10;
+import { isUrlObject } from '../connection-string.js';
+import { concurrencyOf } from '../sql/pool-size.js';
+import { postgresConfig } from './connection-config.js';
 
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.
  *
  * @param url connection URL; without arguments, pg reads `PGHOST` and related variables
- * @param options additional client options, and the lock settings `schema`, `name`, `create`, `lockDelay`
+ * @param options client options, which override the URL, and the lock settings `schema`, `name`, `create`, `lockDelay`
  * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
  * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop') })
  */
-export function postgres(url: string, options?: PostgresOptions): LockBackend;
+export function postgres(url: string | URL, options?: PostgresOptions): LockBackend;
 /** @param options lock settings and any pg connection options */
 export function postgres(options?: PostgresOptions): LockBackend;
 /**
@@ -48,23 +46,24 @@ export function postgres(options?: PostgresOptions): LockBackend;
  */
 export function postgres(pool: PostgresPool, settings?: PostgresLockSettings): LockBackend;
 export function postgres(
-  ...given: [target?: string | PostgresOptions | PostgresPool, more?: PostgresOptions | PostgresLockSettings]
+  ...given: [
+    target?: string | URL | PostgresOptions | PostgresPool,
+    more?: PostgresOptions | PostgresLockSettings,
+  ]
 ): LockBackend {
   checkTarget('postgres', 'postgres://app@localhost/shop', given);
   const [target, more] = given;
   if (isClient(target)) refuseTarget('postgres', 'a single Client');
   if (isPool(target)) return backendOf({ pool: target }, more);
-  const options = typeof target === 'string' ? more : target;
-  const url = typeof target === 'string' ? target : undefined;
-  return backendOf({ url, options: withoutLockSettings(options) }, options);
+  const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
+  return backendOf(postgresConfig(target, more), settings);
 }
 
 function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefined): LockBackend {
   const settings = lockSettingsOf(given);
   const { lockDelayMs } = settings;
-  const { max: sideBySide = USUAL_POOL } = ('pool' in target ? target.pool : target)
-    .options as KnownPoolOptions;
-  const traits = { name: 'postgres', wakeUp: 'queue', lockDelayMs, sideBySide } as const;
+  const { max } = ('pool' in target ? target.pool : target).options as KnownPoolOptions;
+  const traits = { name: 'postgres', wakeUp: 'queue', lockDelayMs, sideBySide: concurrencyOf(max) } as const;
   return new SqlBackend(traits, (context) => PostgresSession.open(target, settings, context));
 }
 

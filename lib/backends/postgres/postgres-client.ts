@@ -1,6 +1,7 @@
 import type { EventEmitter } from 'node:events';
 import { BackendError } from '../../seam/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
+import { unusableDriver } from '../driver-version.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
 /** A pg query. */
@@ -49,6 +50,8 @@ export interface PostgresPool {
 
 /** Connection options and lock settings. Other options are passed to pg. */
 export interface PostgresOptions extends PostgresLockSettings {
+  /** Connection URL, as an alternative to the first argument. */
+  readonly url?: string | URL | undefined;
   /** Like the other connection options, defaults to pg's environment variable; otherwise 'localhost'. */
   readonly host?: string;
   /** Default 5432. */
@@ -86,6 +89,8 @@ interface PoolCounts {
 interface PostgresModule {
   readonly Pool: new (options: object) => PostgresPool;
   readonly Client: new (options: object) => PostgresClient;
+  readonly DatabaseError?: unknown;
+  readonly Connection?: { readonly prototype: { readonly connect?: () => void } };
 }
 
 export function isPool(target: unknown): target is PostgresPool {
@@ -184,6 +189,14 @@ export function hangUp(client: PostgresClient): void {
 
 /** Only now: who hands a pool in, or does not use PostgreSQL, needs no pg of ours. */
 export async function loadPg(): Promise<PostgresModule> {
+  const pg = await importPg();
+  // Before 8.0.3, pg waits for a socket state that Node.js 14 and later never report.
+  if (!pg.DatabaseError && String(pg.Connection?.prototype.connect).includes('readyState'))
+    throw unusableDriver('pg', '8.0.3');
+  return pg;
+}
+
+async function importPg(): Promise<PostgresModule> {
   try {
     const client: object = await import('pg');
     return (client as { default: PostgresModule }).default;

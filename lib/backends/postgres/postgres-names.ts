@@ -3,7 +3,7 @@ import { checkName, checkSchema, DEFAULT_NAME } from '../sql/sql-names.js';
 /** A change of the functions gets a number of its own, so that two releases of the package can share one schema. */
 const VERSION = 'v5';
 
-const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as const;
+export const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as const;
 const FUNCTIONS = [
   'abandon',
   'claim',

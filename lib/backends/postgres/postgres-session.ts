@@ -9,9 +9,13 @@ import { QuickSteps } from '../sql/quick-steps.js';
 import { VERB_LABELS, type SqlSession, type SqlValue, type SqlVerb } from '../sql/sql-session.js';
 import { within } from '../time-limit.js';
 import { unreadableUrl } from '../unreadable-url.js';
-import { ANSWER_LIMIT_MS, PostgresConnections, type PostgresTarget } from './connections.js';
+import { reportWarning } from '../connection-diagnostics.js';
+import { createPrivately, exposureWarning } from './api-roles.js';
+import { listenOptions, postgresConfig, type PostgresConfig } from './connection-config.js';
+import { locateLocks, pinLocation } from './lock-location.js';
+import { ANSWER_LIMIT_MS, PostgresConnections, type PoolSource } from './connections.js';
 import { STEADY_PLANS } from './by-index.js';
-import type { PostgresClient, PostgresConnection } from './postgres-client.js';
+import type { PostgresClient, PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handOverOf, PostgresSubscription } from './postgres-subscription.js';
 import { SET_LOCK_LIMIT } from './lock-limit.js';
 import { isConflict, isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
@@ -22,6 +26,14 @@ import { checkDatabase, START_LIMIT_MS } from './start-check.js';
 import { RowWatch } from './row-watch.js';
 import { quickStatementsOf, rowStatementsOf, statementsOf, warmUp, type Statement } from './statements.js';
 
+/** The normalized arguments of `postgres()`. */
+export type PostgresTarget = { readonly pool: PostgresPool } | PostgresConfig;
+
+/** The source of the connections, with the URL and the pin that belong to its options. */
+type Source = PoolSource & { readonly url?: string | undefined; readonly pin?: string };
+
+/** Feature DDL, to which the link adds the revocation of default grants. */
+const DDL = /^\s*CREATE\s+(?:OR REPLACE\s+|UNLOGGED\s+)?(?:TABLE|SEQUENCE|FUNCTION|PROCEDURE)\b/;
 /** For one step; whoever runs into another transaction has done nothing. */
 const TRIES = 4;
 /** A lock that is held for longer is given back by the function at once: somebody may wait for it by then. */
@@ -70,19 +82,35 @@ export class PostgresSession implements SqlSession {
     settings: ResolvedPostgresSettings,
     context: BackendContext,
   ): Promise<PostgresSession> {
-    const connections = await PostgresConnections.to(target, context.clock);
+    if ('pool' in target) return PostgresSession.start(target, settings, context);
+    return target.diagnostics.connect(context, async () => {
+      const { names, ...location } = await locateLocks(target, settings.names, (message) =>
+        reportWarning(context, message),
+      );
+      return PostgresSession.start({ ...location, url: target.url }, { ...settings, names }, context);
+    });
+  }
+
+  private static async start(
+    source: Source,
+    settings: ResolvedPostgresSettings,
+    context: BackendContext,
+  ): Promise<PostgresSession> {
+    const connections = await PostgresConnections.to(source, context.clock);
     const session = new PostgresSession(connections, context, settings);
     try {
       // whoever answers is up, and may take longer for the rest
       await within(context.clock, ANSWER_LIMIT_MS, session.send({ name: '', text: `SELECT ''` }, []));
-      await within(context.clock, START_LIMIT_MS, session.begin());
+      await within(context.clock, START_LIMIT_MS, session.begin(source));
     } catch (error) {
       await session.close();
       if (error instanceof BackendError) throw error;
       const cause = error instanceof NotSent ? error.cause : error;
       throw (
         unreadableUrl('postgres', 'postgres://user:password@host:5432/database', cause) ??
-        cannotStart(session.server, error, refusalOf(error), 'postgres')
+        cannotStart(session.server, error, refusalOf(error), 'postgres', {
+          permission: `It needs CONNECT on the database and ${settings.create ? 'USAGE, CREATE' : 'USAGE'} on the schema "${settings.names.schema}"; the schema option selects another one.`,
+        })
       );
     }
     connections.isStarted = true;
@@ -105,7 +133,10 @@ export class PostgresSession implements SqlSession {
       creates: create,
       listen: (mail) => this.hints.openMail(this.channel, mail),
       nameOf: (part) => `"${names.schema}"."${names.name}_${part}"`,
-      ask: ({ what, text, values, name = '' }) => this.persist(what, () => this.send({ name, text }, values)),
+      ask: ({ what, text, values, name = '' }) =>
+        this.persist(what, () =>
+          this.send({ name, text: DDL.test(text) ? createPrivately(names, text) : text }, values),
+        ),
     };
   }
 
@@ -160,27 +191,64 @@ export class PostgresSession implements SqlSession {
     await this.connections.close();
   }
 
-  private async begin(): Promise<void> {
+  private async begin(source: Source): Promise<void> {
     const { connections, settings } = this;
     const pooled = await connections.using(async (connection) => {
       const { relayed } = await checkDatabase(connection, this.server, settings);
+      const exposure = await exposureWarning(connection, settings.names);
+      if (exposure) reportWarning(this.context, exposure);
+      if (source.pin && !(await pinLocation(connection, settings.names, source.pin)))
+        reportWarning(
+          this.context,
+          'The options of postgres() override the database in its URL only while that database has no lock tables. Name the intended database in the URL.',
+        );
       const isPooled = relayed && !(await keepsSession(this.clock, connection, connections.makeClient()));
       if (!isPooled) await this.setUp(connection);
       return isPooled;
     });
     this.prepares = !pooled;
-    const listener =
-      settings.listen === undefined ? undefined : await PostgresConnections.clientsTo(settings.listen);
-    const probe = listener?.() ?? (pooled ? undefined : connections.makeClient());
+    const listener = await this.directListener(source);
+    const probe = listener?.make() ?? (pooled ? undefined : connections.makeClient());
     // a start that took too long was given up, and nobody would close what it opens now
     if (this.isClosed) return;
-    if (probe) await this.listen(listener ?? (() => connections.makeClient() ?? probe));
+    if (probe)
+      await this.listen(
+        listener?.make ?? (() => connections.makeClient() ?? probe),
+        listener?.withheldReason,
+      );
     else this.tellOfPolling(pooled);
   }
 
-  private async listen(make: () => PostgresClient): Promise<void> {
+  /** Prepares connections to the `listen` URL. Locks work without it, so a malformed one only causes a warning. */
+  private async directListener(
+    source: Source,
+  ): Promise<{ make(): PostgresClient; withheldReason: string | undefined } | undefined> {
+    if (this.settings.listen === undefined) return undefined;
+    const { url = '', diagnostics } = postgresConfig(this.settings.listen);
+    try {
+      const options = await diagnostics.connect(this.context, () =>
+        listenOptions(url, source.url, 'pool' in source ? {} : source.options),
+      );
+      return {
+        make: await PostgresConnections.clientsTo(options),
+        withheldReason: diagnostics.withheldReason,
+      };
+    } catch (error) {
+      reportWarning(this.context, `\`listen\` is ignored. ${messageOf(error)}`);
+      return undefined;
+    }
+  }
+
+  private async listen(make: () => PostgresClient, withheldReason?: string): Promise<void> {
     this.channel = `interlock_${randomBytes(12).toString('hex')}`;
-    this.subscription = new PostgresSubscription(make, this.channel, this.hints, this.context, this.server);
+    this.subscription = new PostgresSubscription(
+      make,
+      this.channel,
+      this.hints,
+      this.context,
+      this.server,
+      withheldReason,
+    );
     await this.subscription.open();
   }
 

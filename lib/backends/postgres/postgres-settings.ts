@@ -1,6 +1,7 @@
 import { lockDelayMsOf } from '../lock-settings.js';
 import { LockConfigurationError, show } from '../../seam/errors.js';
 import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
+import { isUrlObject } from '../connection-string.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
 
 /** Lock settings for PostgreSQL. */
@@ -32,6 +33,7 @@ export function lockSettingsOf(given: PostgresLockSettings = {}): ResolvedPostgr
 }
 
 function addressOf({ listen }: PostgresLockSettings): string | undefined {
+  if (isUrlObject(listen)) return listen.href;
   if (listen === undefined || (typeof listen === 'string' && listen.trim() !== '')) return listen;
   throw new LockConfigurationError(
     `listen is ${show(listen)}; use a direct database URL, such as 'postgres://app@db.internal/shop', or omit it.`,

@@ -38,6 +38,8 @@ export class PostgresSubscription {
     private readonly hints: Hints,
     private readonly context: BackendContext,
     private readonly server: string,
+    /** Replaces the driver's errors, if they could reveal a password. */
+    private readonly withheldReason?: string,
   ) {}
 
   /** Begins. Never rejects: a failure is told, and tried again. */
@@ -120,7 +122,7 @@ export class PostgresSubscription {
 
   private report(reason: unknown): void {
     this.reported = true;
-    const message = `The LISTEN connection to ${this.server} is down, reconnecting; waiting falls back to polling until then: ${messageOf(reason)}`;
+    const message = `The LISTEN connection to ${this.server} is down, reconnecting; waiting falls back to polling until then: ${this.withheldReason ?? messageOf(reason)}`;
     this.context.report(new BackendError(message, 'unknown'));
   }
 }

@@ -1,6 +1,7 @@
 import { BackendError } from '../../seam/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../remedies.js';
 import { messageOf } from '../sql/sql-error.js';
+import { createPrivately } from './api-roles.js';
 import { migrationOf, waitForOthers } from './migration.js';
 import type { PostgresConnection } from './postgres-client.js';
 import { isBusy } from './postgres-error.js';
@@ -51,7 +52,7 @@ export async function checkDatabase(
     );
   if (facts.isolation !== 'read committed')
     refuse(
-      `its default_transaction_isolation is ${facts.isolation}, so a blocked statement would not see the preceding commit: pass postgres() a URL, or a pool with "read committed"`,
+      `its default_transaction_isolation is ${facts.isolation}, so a blocked statement would not see the preceding commit: set it to "read committed" for this user (ALTER ROLE … SET) or in the connection options`,
     );
   if (!facts.complete && !create)
     refuse(
@@ -119,7 +120,7 @@ async function make(connection: PostgresConnection, names: PostgresNames): Promi
   await connection.query(`SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = ${START_LIMIT_MS}; DO $make$ BEGIN
   PERFORM ${waitForOthers(names)};
   IF NOT (${isComplete(names)}) THEN
-    EXECUTE $migration$${migrationOf(names)}$migration$;
+    EXECUTE $migration$${createPrivately(names, migrationOf(names))}$migration$;
   END IF;
 END $make$`);
 }

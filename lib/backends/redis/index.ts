@@ -1,8 +1,7 @@
 import { checkTarget } from '../given-target.js';
 import type { LockBackend } from '../../seam/lock-backend.js';
-import { LockConfigurationError } from '../../seam/errors.js';
 import { RedisBackend } from './redis-backend.js';
-import { wholeOptions, wholeUrl } from './client/given-address.js';
+import { redisConfig } from './client/connection-config.js';
 import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
 import { assertRecent, isGivenClient, type GivenClient } from './client/given-client.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
@@ -32,13 +31,13 @@ export { redlock } from './quorum/redlock.js';
  * @example
  * LockModule.forRoot({ backend: redis('redis://localhost:6379') })
  */
-export function redis(url: string, options?: RedisOptions): LockBackend;
+export function redis(url: string | URL, options?: RedisOptions): LockBackend;
 /** @param options lock settings and any ioredis connection options */
 export function redis(options?: RedisOptions): LockBackend;
 /** @param client an application-owned client, which stays open at shutdown */
 export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
 export function redis(
-  ...given: [target?: string | RedisOptions | GivenClient, more?: RedisOptions | RedisLockSettings]
+  ...given: [target?: string | URL | RedisOptions | GivenClient, more?: RedisOptions | RedisLockSettings]
 ): LockBackend {
   checkTarget('redis', 'redis://localhost:6379', given);
   const [target, more] = given;
@@ -47,12 +46,9 @@ export function redis(
     return new RedisBackend({ client: target }, lockSettingsOf(more));
   }
   assertNoClient(target);
-  const options = wholeOptions(typeof target === 'string' ? more : target);
-  const url = typeof target === 'string' ? wholeUrl(target) : undefined;
-  if (url !== undefined && options.cluster) {
-    throw new LockConfigurationError(
-      'redis() received both a URL and `cluster`; pass only the cluster addresses, as in redis({ cluster: [url] }).',
-    );
-  }
-  return new RedisBackend({ url, options: withoutLockSettings(options) }, lockSettingsOf(options));
+  const config = redisConfig(target, more);
+  return new RedisBackend(
+    { ...config, options: withoutLockSettings(config.options) },
+    lockSettingsOf(config.options),
+  );
 }

@@ -1,6 +1,7 @@
 import { BackendError } from '../../seam/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
 import { closedClient } from '../closed-client.js';
+import { certificateProblemOf } from '../tls-error.js';
 
 /**
  * Replies by which the server says that it did not do it, and what to do about that. Everything else that
@@ -161,14 +162,6 @@ const MISTAKES: readonly (readonly [RegExp, string, RemedyCode?])[] = [
     'REDIS_NOT_CLUSTER',
   ],
   [/subscriber mode/, LISTENS_ALONE],
-  [
-    /certificate has expired|certificate is not yet valid/i,
-    'its certificate has expired or is not yet valid: renew it, or correct the clock of this machine',
-  ],
-  [
-    /does not match certificate/,
-    'its certificate is for another host: connect with the host name in the certificate',
-  ],
   [/wrong version number|packet length too long|EPROTO/i, NO_TLS, 'REDIS_TLS_UNSUPPORTED'],
   [
     /self[- ]signed certificate|unable to (verify|get)|certificate|ERR_TLS/i,
@@ -189,9 +182,14 @@ export function cannotStart(address: string, cause: unknown, secure = false): Ba
   const detail = messageOf(cause);
   // Its cause is left out: ioredis attaches the command that failed, and with it the password.
   const { remedy, code } = diagnose(detail, secure);
+  // A TLS port closes a plain connection without a reply, but so does a proxy whose server is still starting.
+  const tlsHint =
+    !secure && /ECONNRESET|EPIPE|Connection is closed|Protocol error/.test(detail)
+      ? ' If it requires TLS, use rediss://.'
+      : '';
   const message = remedy
     ? `Redis at ${address} cannot be used: ${remedy} (${detail}).`
-    : `Redis at ${address} cannot be reached (${detail}): start it, or correct ${addressOption('redis')}.`;
+    : `Redis at ${address} cannot be reached (${detail}): start it, or correct ${addressOption('redis')}.${tlsHint}`;
   const mayPass = remedy === undefined || PASSING.has(codeOf(detail) ?? '');
   return new BackendError(message, mayPass ? 'unknown' : 'denied', { code, said: saidBy(detail) });
 }
@@ -199,6 +197,8 @@ export function cannotStart(address: string, cause: unknown, secure = false): Ba
 function diagnose(detail: string, secure: boolean): { remedy?: string; code: string | undefined } {
   const refusal = refusalOf(detail);
   if (refusal !== undefined) return { remedy: refusal, code: ERROR_CODES.get(codeOf(detail)) };
+  const certificate = certificateProblemOf(detail);
+  if (certificate) return { remedy: certificate, code: undefined };
   const mistake = MISTAKES.find(([pattern]) => pattern.test(detail));
   if (mistake) return { remedy: mistake[1], code: mistake[2] };
   if (secure && SILENT.test(detail)) return { remedy: NO_TLS, code: 'REDIS_TLS_UNSUPPORTED' };

@@ -1,6 +1,7 @@
 import { durationMs, type Duration } from '../../seam/duration.js';
 import { LockConfigurationError, show } from '../../seam/errors.js';
 import { lockDelayMsOf, without } from '../lock-settings.js';
+import { coerceInteger } from '../connection-options.js';
 
 /** Lock settings for Redis. */
 export interface RedisLockSettings {
@@ -29,7 +30,7 @@ const MOST_REPLICAS = 100;
 export function lockSettingsOf(given: RedisLockSettings = {}): ResolvedLockSettings {
   return {
     lockDelayMs: lockDelayMsOf(given),
-    replicas: replicasOf(given.replicas ?? 0),
+    replicas: replicasOf(coerceInteger(given.replicas ?? 0)),
     replicaTimeoutMs: durationMs('replicaTimeout', given.replicaTimeout ?? 500, REPLICA_TIMEOUT),
   };
 }

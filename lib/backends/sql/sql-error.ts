@@ -1,6 +1,7 @@
 import { BackendError } from '../../seam/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
 import { closedClient } from '../closed-client.js';
+import { loginProblemOf } from './login-error.js';
 
 /** Why a database did not do it, and what to do about that. */
 export const REFUSALS = {
@@ -94,19 +95,33 @@ function saidBy(reason: unknown): string | undefined {
 /**
  * Why a start failed; `unknown` when it may succeed in a moment. The cause is left out: clients attach their configuration,
  * and with it the password.
+ *
+ * @param remedies sentences to add for the refusals whose remedy depends on the configuration
  */
 export function cannotStart(
   server: string,
   cause: unknown,
   refusal: Refusal | 'other' | undefined,
   call: string,
+  remedies: Partial<Record<Refusal | 'other', string>> = {},
 ): BackendError {
   const detail = messageOf(cause);
+  const problem = ENDED.test(detail)
+    ? 'the supplied pool is closed: pass an open one'
+    : loginProblemOf(detail, call);
+  if (problem)
+    return new BackendError(`${server} cannot be used: ${problem} (${detail}).`, 'denied', {
+      said: saidBy(cause),
+    });
   const message =
     refusal === undefined
       ? `${server} cannot be reached (${detail}): start it, or correct ${addressOption(call)}.`
       : `${server} cannot be used: ${refusal === 'other' ? detail : `${REFUSALS[refusal]} (${detail})`}.`;
   const certainty = refusal === undefined || refusal === 'starting' ? 'unknown' : 'denied';
   const code = refusal === undefined ? 'BACKEND_UNREACHABLE' : ERROR_CODES[refusal];
-  return new BackendError(message, certainty, { code, said: saidBy(cause) });
+  const remedy = refusal && remedies[refusal];
+  return new BackendError(remedy ? `${message} ${remedy}` : message, certainty, {
+    code,
+    said: saidBy(cause),
+  });
 }

@@ -1,6 +1,7 @@
 import type { Duration } from '../../seam/duration.js';
 import { LockConfigurationError, show } from '../../seam/errors.js';
 import { without } from '../lock-settings.js';
+import { coerceBoolean } from '../connection-options.js';
 
 /** Lock settings shared by the SQL backends. */
 export interface SqlLockSettings {
@@ -22,7 +23,8 @@ const OURS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDela
 
 /** @throws LockConfigurationError */
 export function createOf({ create = true }: SqlLockSettings): boolean {
-  if (typeof create === 'boolean') return create;
+  const value = coerceBoolean(create);
+  if (typeof value === 'boolean') return value;
   throw new LockConfigurationError(`create is ${show(create)}; use true to create missing tables, or false.`);
 }
 

@@ -1,5 +1,8 @@
 import type { ConnectionOptions } from 'node:tls';
-import { LockConfigurationError, quote, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../seam/errors.js';
+import type { ConnectionDiagnostics } from '../connection-diagnostics.js';
+import { coerceBoolean, resolveServerList } from '../connection-options.js';
+import { quotePart } from '../connection-string.js';
 import type { Host, Login } from './client/connection.js';
 import { nameOf } from './client/session.js';
 
@@ -29,6 +32,7 @@ export interface ResolvedZookeeperSettings {
   readonly tls: ConnectionOptions | undefined;
   readonly recipe: Recipe;
   readonly create: boolean;
+  readonly diagnostics: ConnectionDiagnostics;
 }
 
 const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'recipe', 'create']);
@@ -36,20 +40,26 @@ const USUAL_PORT = 2181;
 /** Of the first format of the nodes; another one would have another folder. */
 const FOLDER = '/interlock';
 export const EXAMPLE = 'zk1:2181,zk2:2181,zk3:2181/app';
-const ADDRESS = /^(?:zookeeper:\/\/(?:([^@/]*)@)?)?([^/@]+)(\/.*)?$/;
+const ADDRESS = /^(?:(?:zookeeper|zk):\/\/(?:([^/]*)@)?)?([^/@]+)(\/.*)?$/;
 const HOST = /^(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+))(?::(\d{1,5}))?$/;
 
 /** @throws LockConfigurationError that says what is wrong, and how to write it */
-export function settingsOf(address: string, options: ZookeeperOptions = {}): ResolvedZookeeperSettings {
+export function settingsOf(
+  target: string | URL | undefined,
+  options: ZookeeperOptions = {},
+): ResolvedZookeeperSettings {
   for (const name of Object.keys(options))
     if (!OPTIONS.has(name))
       throw new LockConfigurationError(
         `zookeeper() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
       );
-  const [, credentials, hosts = '', chroot = ''] = ADDRESS.exec(address.trim()) ?? [];
+  const { address, diagnostics } = resolveServerList('zookeeper', EXAMPLE, target);
+  const [, credentials, hosts = '', chroot = ''] = ADDRESS.exec(address) ?? [];
   if (hosts === '')
     throw new LockConfigurationError(`zookeeper() cannot parse its address; use the form ${EXAMPLE}.`);
-  const { tls = false, recipe = 'sequential', create = true } = options;
+  const { recipe = 'sequential' } = options;
+  const tls = coerceBoolean(options.tls ?? false);
+  const create = options.create === undefined || coerceBoolean(options.create);
   if (!['sequential', 'simple'].includes(recipe))
     throw new LockConfigurationError(`zookeeper() has no recipe ${show(recipe)}; use sequential or simple.`);
   if (typeof create !== 'boolean')
@@ -57,22 +67,23 @@ export function settingsOf(address: string, options: ZookeeperOptions = {}): Res
       `create is ${show(create)}; use true to create a missing node, or false.`,
     );
   return {
-    hosts: hostsOf(hosts),
-    folder: folderOf(chroot) + FOLDER,
+    hosts: hostsOf(hosts, address),
+    folder: folderOf(chroot, address) + FOLDER,
     login: loginOf(credentials, options),
     tls: tls === true ? {} : tls || undefined,
     recipe,
     create,
+    diagnostics,
   };
 }
 
-function hostsOf(text: string): Host[] {
+function hostsOf(text: string, address: string): Host[] {
   const hosts = new Map<string, Host>();
   for (const part of text.split(',')) {
     const [, ipv6, name = ipv6, port = USUAL_PORT] = HOST.exec(part.trim()) ?? [];
     if (name === undefined || Number(port) < 1 || Number(port) > 65_535)
       throw new LockConfigurationError(
-        `zookeeper() cannot parse the server ${quote(part)}; use the form ${EXAMPLE}.`,
+        `zookeeper() cannot parse the server ${quotePart(part, address)}; use the form ${EXAMPLE}.`,
       );
     const host = { host: name, port: Number(port) };
     hosts.set(nameOf(host), host);
@@ -83,12 +94,12 @@ function hostsOf(text: string): Host[] {
 /** What no name of a node may have. */
 const FORBIDDEN = /[\p{Cc}\p{Cs}\p{Co}\ufff0-\uffff]/u;
 
-function folderOf(chroot: string): string {
+function folderOf(chroot: string, address: string): string {
   const path = chroot.replace(/\/$/, '');
   const isPossible = (part: string): boolean => !['', '.', '..'].includes(part) && !FORBIDDEN.test(part);
   if (path.split('/').slice(1).every(isPossible)) return path;
   throw new LockConfigurationError(
-    `zookeeper() received the invalid path ${quote(chroot)}; use a path such as /app/locks, without ".", ".." or empty segments.`,
+    `zookeeper() received the invalid path ${quotePart(chroot, address)}; use a path such as /app/locks, without ".", ".." or empty segments.`,
   );
 }
 

@@ -2,7 +2,7 @@ import { LockConfigurationError, show } from '../../../seam/errors.js';
 import type { RedisAddress, RedisOptions } from './redis-client.js';
 
 /** By what other clients take a server or a database; ioredis passes over it, and goes to its own default. */
-const FOREIGN = ['url', 'uri', 'socket', 'database'];
+const FOREIGN = ['socket', 'database'];
 
 const ONE_DATABASE =
   'a cluster only has database 0: omit the number, and use the lock prefix to separate applications.';

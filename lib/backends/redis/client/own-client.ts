@@ -41,15 +41,18 @@ const NOTHING_LATE = {
 /**
  * A client that never does anything late: what cannot be written at once is refused, and what was in flight
  * when the connection broke is not sent again.
+ *
+ * @param login credentials that override those in the URL
  */
 export async function createClient(
   url: string | undefined,
   options: RedisOptions = {},
+  login: object = {},
 ): Promise<RedisClient> {
   const Redis = await loadConstructor();
   const { cluster, ...others } = options;
   if (cluster) return createCluster(Redis, cluster, others);
-  if (options.sentinels) return createBySentinels(Redis, url, options);
+  if (options.sentinels) return createBySentinels(Redis, url, options, login);
   const settings = {
     connectTimeout: 5000,
     disconnectTimeout: DISCONNECT_LIMIT_MS,
@@ -59,7 +62,7 @@ export async function createClient(
     // telling its name is asking; what is checked after it notices that the connection broke
     enableReadyCheck: Boolean(options['connectionName']) || /[?&]connectionName=/.test(url ?? ''),
   };
-  return createNode(Redis, { ...NOTHING_LATE, ...ASKS_NOTHING, lazyConnect: true }, url, settings);
+  return createNode(Redis, { ...login, ...NOTHING_LATE, ...ASKS_NOTHING, lazyConnect: true }, url, settings);
 }
 
 /** A URL may have settings as well, and these win over what comes behind it. */
@@ -77,6 +80,7 @@ function createBySentinels(
   Redis: RedisConstructor,
   url: string | undefined,
   options: RedisOptions,
+  login: object,
 ): RedisClient {
   let connected = false;
   const settings = {
@@ -89,6 +93,7 @@ function createBySentinels(
     ...options,
   };
   const own = {
+    ...login,
     ...NOTHING_LATE,
     ...ASKS_NOTHING,
     lazyConnect: true,

@@ -80,6 +80,8 @@ export type RedisAddress = string | { readonly host?: string; readonly port?: nu
 
 /** Connection options and lock settings. Other options are passed to ioredis. */
 export interface RedisOptions extends RedisLockSettings {
+  /** Connection URL, as an alternative to the first argument. */
+  readonly url?: string | URL | undefined;
   /** Default 'localhost'. */
   readonly host?: string;
   /** Default 6379. */
@@ -145,11 +147,20 @@ export function isRedisClient(target: unknown): target is RedisClient {
 export function assertNoClient(target: unknown): void {
   if (typeof target !== 'object' || target === null) return;
   if (!('connect' in target && typeof target.connect === 'function')) return;
+  if ('isOpen' in target && !('withTypeMapping' in target) && !('totalClients' in target))
+    throw new LockConfigurationError(
+      'redis() received a client of redis 4, which is too old: upgrade to redis 5.1 or newer, or install ioredis and pass the server address.',
+    );
   const what =
     'totalClients' in target
       ? 'a pool, which could reorder lock commands; pass a single client from `createClient`'
       : 'an unsupported client; pass an ioredis Redis or Cluster, a node-redis client from `createClient`, `createCluster` or `createSentinel`';
   throw new LockConfigurationError(`redis() received ${what}, or the server address.`);
+}
+
+/** Version 5 added `isCluster` to clients of a single server. */
+export function isIoredis4(client: RedisClient): boolean {
+  return isCluster(client) ? client.nodes().some(isIoredis4) : client.isCluster === undefined;
 }
 
 export function isCluster(client: RedisClient): client is RedisCluster {

@@ -7,11 +7,11 @@ import { closeClient, createClient } from './own-client.js';
 import { clientOf, letGo, type GivenClient } from './given-client.js';
 import {
   isCluster,
+  isIoredis4,
   isSentinelClient,
   usesTls,
   type RedisClient,
   type RedisNode,
-  type RedisOptions,
 } from './redis-client.js';
 import { cannotStart, isDemoted, isMissingScript, notRunning, NotSent, redisError } from '../redis-error.js';
 import { FenceTime } from '../servers/fence-time.js';
@@ -25,7 +25,9 @@ import type { Step } from '../steps/step.js';
 import { settingsWarnings } from './risky-settings.js';
 import { SilenceWatch } from './silence-watch.js';
 import { within } from '../../time-limit.js';
-import { unreadableUrl } from '../../unreadable-url.js';
+import { reportWarning } from '../../connection-diagnostics.js';
+import { untestedDriver } from '../../driver-version.js';
+import type { RedisConfig } from './connection-config.js';
 import { nextTick } from '../../turns.js';
 
 /** A server that has not answered by then is said to be down. */
@@ -38,9 +40,7 @@ const GROUP = 16;
 type Stream = NonNullable<RedisNode['stream']>;
 
 /** What `redis()` was given. */
-export type RedisTarget =
-  | { readonly client: GivenClient }
-  | { readonly url?: string | undefined; readonly options?: RedisOptions | undefined };
+export type RedisTarget = { readonly client: GivenClient } | RedisConfig;
 
 /** What commands go through, whoever made the client, and however many servers are behind it. */
 export class RedisConnection {
@@ -76,13 +76,34 @@ export class RedisConnection {
     context: BackendContext,
     replicas: number,
   ): Promise<RedisConnection> {
-    const own = !('client' in target);
-    const client = own ? await makeClient(target.url, target.options) : clientOf(target.client);
-    const connection = new RedisConnection(client, context, own);
+    if ('client' in target)
+      return RedisConnection.start(new RedisConnection(clientOf(target.client), context, false), replicas);
+    const { url, options, login, diagnostics } = target;
+    const start = async (credentials?: object): Promise<RedisConnection> =>
+      RedisConnection.start(
+        new RedisConnection(await createClient(url, options, credentials), context, true),
+        replicas,
+      );
+    return diagnostics.connect(context, () =>
+      start(login).catch(async (error: unknown) => {
+        if (!login || !(error instanceof BackendError) || !/WRONGPASS|NOPERM|NOAUTH/.test(error.message))
+          throw error;
+        // Earlier releases ignored these options, so a working configuration may have stale ones.
+        const connection = await start().catch(() => Promise.reject(error));
+        reportWarning(
+          context,
+          'Redis rejected the `username` or `password` option, so the credentials in the URL are used. Correct or remove the option.',
+        );
+        return connection;
+      }),
+    );
+  }
+
+  private static async start(connection: RedisConnection, replicas: number): Promise<RedisConnection> {
     try {
       await connection.begin(replicas);
     } catch (error) {
-      const { servers } = connection;
+      const { client, servers } = connection;
       const cause = error instanceof BackendError ? error : await (servers.causeOf?.(error) ?? error);
       await connection.close();
       throw cause instanceof BackendError ? cause : cannotStart(servers.address, cause, usesTls(client));
@@ -212,6 +233,7 @@ export class RedisConnection {
   private async begin(replicas: number): Promise<void> {
     const { client, context, own, servers } = this;
     await this.connect();
+    if (isIoredis4(client)) reportWarning(context, untestedDriver('ioredis', '5'));
     const warnings = await this.inTime(servers.check());
     if (replicas > 0)
       await this.inTime(Promise.all(servers.primaries().map((node) => assertReplicated(node, replicas))));
@@ -262,14 +284,6 @@ export class RedisConnection {
 
   private inTime<T>(work: Promise<T>): Promise<T> {
     return within(this.context.clock, START_LIMIT_MS, work);
-  }
-}
-
-async function makeClient(url: string | undefined, options: RedisOptions | undefined): Promise<RedisClient> {
-  try {
-    return await createClient(url, options);
-  } catch (error) {
-    throw unreadableUrl('redis', 'redis://user:password@host:6379', error) ?? error;
   }
 }
 

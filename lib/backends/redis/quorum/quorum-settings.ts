@@ -1,6 +1,7 @@
 import { durationMs, type Duration } from '../../../seam/duration.js';
 import { LockConfigurationError, show } from '../../../seam/errors.js';
-import { wholeOptions, wholeUrl } from '../client/given-address.js';
+import { coerceBoolean } from '../../connection-options.js';
+import { redisConfig } from '../client/connection-config.js';
 import {
   assertNoClient,
   isRedisClient,
@@ -11,7 +12,7 @@ import type { RedisTarget } from '../client/redis-connection.js';
 import { lockSettingsOf, withoutLockSettings, type ResolvedLockSettings } from '../redis-settings.js';
 
 /** A Redlock node: a URL, `redis()` options, or an application-owned client. */
-export type RedlockNode = string | RedisOptions | RedisClient;
+export type RedlockNode = string | URL | RedisOptions | RedisClient;
 
 /** The options of `redlock()`. */
 export interface RedlockOptions {
@@ -86,17 +87,17 @@ function planOf(node: RedlockNode, nth: number): NodePlan {
     throw new LockConfigurationError(
       `Node ${nth + 1} of redlock() is ${show(node)}; check that the setting is defined, and pass a URL, options or a client.`,
     );
-  if (isText) return { target: { url: wholeUrl(node) }, settings: lockSettingsOf() };
-  const options = wholeOptions(node as RedisOptions);
+  const { options, ...config } = redisConfig(node);
   const settings = lockSettingsOf(options);
   if (settings.lockDelayMs > 0)
     throw new LockConfigurationError(
       'A node of redlock() has a lockDelay, which a quorum cannot enforce; remove it.',
     );
-  return { target: { options: withoutLockSettings(options) }, settings };
+  return { target: { ...config, options: withoutLockSettings(options) }, settings };
 }
 
-function flag(name: string, value: unknown): boolean {
+function flag(name: string, given: unknown): boolean {
+  const value = coerceBoolean(given);
   if (typeof value === 'boolean') return value;
   throw new LockConfigurationError(`${name} is ${show(value)}; pass true or false to redlock().`);
 }

@@ -1,0 +1,54 @@
+import { resolveConnection, type AddressSyntax, type ConnectionConfig } from '../connection-options.js';
+import { parametersOf, splitUrl } from '../connection-string.js';
+import { withValidPoolSize } from '../sql/pool-size.js';
+import { withoutLockSettings } from '../sql/sql-settings.js';
+import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
+import { ANSWER_LIMIT_MS } from './mysql-request.js';
+import { openSocket } from './mysql-socket.js';
+import { allowLocalKeyRetrieval } from './public-key.js';
+import { withTlsParameters } from './tls-parameters.js';
+
+const SYNTAX: AddressSyntax = {
+  factory: 'mysql',
+  example: 'mysql://user:password@host:3306/database',
+  foreignSchemes: /^(?:redis|valkey|postgres|mongodb|http|prisma|sqlserver)/,
+  schemeless: /^\w+:\/[\w-]*(?:\?|$)/,
+  urlOptions: ['uri', 'url', 'connectionString'],
+};
+
+/** Normalizes the arguments of `mysql()`. */
+export function mysqlConfig(target: unknown, more?: object): ConnectionConfig {
+  const config = resolveConnection(SYNTAX, target, more);
+  const { url = '', options, diagnostics } = config;
+  const { scheme, hosts, userInfo } = splitUrl(url);
+  const parameters = parametersOf(url);
+  // JDBC puts the credentials in the query, where mysql2 ignores them.
+  for (const name of userInfo === '' ? ['user', 'password'] : [])
+    if (parameters.has(name)) options[name] ||= parameters.get(name);
+  const hasEndpoint = options['host'] || options['socketPath'] || options['stream'];
+  if (!(scheme && hosts) && !hasEndpoint && !parameters.has('socketPath')) diagnostics.noteMissingHost();
+  return withTlsParameters(withValidPoolSize(config, 'connectionLimit'));
+}
+
+/** Creates a pool without connecting. */
+export async function createOwnPool(
+  { url, options }: ConnectionConfig,
+  connectionLimit?: number,
+): Promise<MysqlPool> {
+  const { createPool } = await loadMysql2();
+  const pool = createPool({
+    ...(url !== undefined && { uri: url }),
+    connectTimeout: ANSWER_LIMIT_MS,
+    enableKeepAlive: true,
+    // Firewalls drop idle connections long before the system's default of two hours.
+    keepAliveInitialDelay: 10_000,
+    // Capturing a stack for each call is slow, and our errors name the operation.
+    trace: false,
+    stream: openSocket,
+    ...withoutLockSettings(options),
+    ...(connectionLimit !== undefined && { connectionLimit }),
+  });
+  const option = 'allowPublicKeyRetrieval';
+  if (options[option] === undefined && !parametersOf(url).has(option)) allowLocalKeyRetrieval(coreOf(pool));
+  return pool;
+}

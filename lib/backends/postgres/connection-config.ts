@@ -1,0 +1,127 @@
+import {
+  isSet,
+  resolveConnection,
+  type AddressSyntax,
+  type ConnectionConfig,
+  type DriverOptions,
+} from '../connection-options.js';
+import { isUrlObject, parametersOf, splitUrl } from '../connection-string.js';
+import { withValidPoolSize } from '../sql/pool-size.js';
+import { loadPg } from './postgres-client.js';
+
+const SYNTAX: AddressSyntax = {
+  factory: 'postgres',
+  example: 'postgres://user:password@host:5432/database',
+  foreignSchemes: /^(?:redis|valkey|mysql|mariadb|mongodb|http|prisma|sqlserver)/,
+  schemeless: /^(?:\/|socket:|\w+:\/[\w-]*(?:\?|$))/,
+  urlOptions: ['connectionString', 'url', 'uri'],
+};
+
+/** The options that pg discards when it has a URL, even one that lacks them. */
+const URL_FIELDS: readonly string[] = ['host', 'port', 'database', 'user', 'password'];
+
+/** The normalized arguments of `postgres()`. */
+export interface PostgresConfig extends ConnectionConfig {
+  /** True if the URL came in a form that earlier releases ignored, such as `{ url }`. */
+  readonly wasUrlIgnored: boolean;
+}
+
+/** The values that pg connects with, after applying the URL, the environment and its defaults. */
+export interface ConnectionParameters extends DriverOptions {
+  readonly host: string;
+  readonly port: number;
+  readonly database?: string;
+}
+
+export function postgresConfig(target: unknown, more?: object): PostgresConfig {
+  const { url, options, diagnostics } = withValidPoolSize(resolveConnection(SYNTAX, target, more), 'max');
+  const { scheme, hosts } = splitUrl(url ?? '');
+  const hasHost = (scheme && hosts) || /^(?:\/|socket:)/.test(url ?? '') || parametersOf(url).get('host');
+  if (!hasHost && !options['host'] && !options['stream'] && !process.env['PGHOST'])
+    diagnostics.noteMissingHost();
+  if (hosts.includes(',')) diagnostics.reject('it lists several hosts, but pg connects to only one');
+  if (options['ssl'] === false && /[?&](?:sslmode=(?!disable)|ssl=(?:true|1))/.test(url ?? ''))
+    diagnostics.warn('`ssl: false` overrides the TLS setting in the PostgreSQL URL. Remove one of the two.');
+  const wasUrlIgnored =
+    isUrlObject(target) || (typeof target === 'object' && !(target as DriverOptions)['connectionString']);
+  // pg takes JDBC's ssl=false for a request to use TLS.
+  return {
+    url: url?.replace(/([?&]ssl=)false\b/, (_, name) => `${name}0`),
+    options,
+    diagnostics,
+    wasUrlIgnored,
+  };
+}
+
+/** Runs pg's own parser, without connecting. */
+export async function resolveParameters(options: DriverOptions): Promise<ConnectionParameters> {
+  const { Client } = await loadPg();
+  const client: object = new Client({ ...options, stream: undefined });
+  const { connectionParameters } = client as { connectionParameters: ConnectionParameters };
+  // The password is not enumerable.
+  return { ...connectionParameters, password: connectionParameters['password'] };
+}
+
+/** Combines a URL and options so that the options take precedence; pg gives it to the URL. */
+export async function mergeOptions(url: string | undefined, options: DriverOptions): Promise<DriverOptions> {
+  if (url === undefined) return options;
+  const parsed = await resolveParameters({ connectionString: url });
+  const query = parametersOf(url);
+  const given = Object.entries(options).filter(([name, value]) =>
+    URL_FIELDS.includes(name) ? Boolean(value) : isSet(value),
+  );
+  if (!given.some(([name]) => URL_FIELDS.includes(name) || name === 'ssl' || query.has(name)))
+    return { ...options, connectionString: url };
+  const fromUrl = Object.entries(parsed).filter(([name]) => URL_FIELDS.includes(name) || query.has(name));
+  const merged: DriverOptions = Object.fromEntries([...fromUrl, ...given]);
+  // The default database is named after the user, which an option may have changed.
+  if (!options['database'] && splitUrl(url).path.length <= 1) delete merged['database'];
+  return { ...merged, ssl: mergeTls(parsed['ssl'], options['ssl']) };
+}
+
+/**
+ * Returns the options for the `listen` URL. It inherits each option that it omits or has in common with the main
+ * URL. It keeps its other values, because a pooler and its database often have different credentials.
+ *
+ * @param main the options in effect for the other connections
+ */
+export async function listenOptions(
+  url: string,
+  mainUrl: string | undefined,
+  main: DriverOptions,
+): Promise<DriverOptions> {
+  const [own, ofMainUrl, defaults] = await Promise.all([
+    resolveParameters({ connectionString: url }),
+    resolveParameters({ connectionString: mainUrl }),
+    resolveParameters({}),
+  ]);
+  const { userInfo, path, query } = splitUrl(url);
+  const isOmitted = {
+    user: userInfo === '' && !parametersOf(url).has('user'),
+    password: own['password'] === defaults['password'],
+    database: path.length <= 1,
+  };
+  const effective = await resolveParameters(main);
+  const inherited: DriverOptions = {};
+  for (const [name, omitted] of Object.entries(isOmitted))
+    if (main[name] && (omitted || (mainUrl !== undefined && own[name] === ofMainUrl[name])))
+      inherited[name] = effective[name];
+  if ((inherited['user'] ?? own['user']) !== effective['user']) delete inherited['password'];
+  const hasOwnTls = /sslmode=(?:disable|no-verify)|sslrootcert=|ssl=0|uselibpqcompat=/.test(query);
+  if (main['ssl'] && (!hasOwnTls || query === splitUrl(mainUrl ?? '').query)) inherited['ssl'] = main['ssl'];
+  return mergeOptions(url, inherited);
+}
+
+/** Keeps the certificates that the URL names, unless the option replaces them. */
+function mergeTls(fromUrl: unknown, option: unknown): unknown {
+  if (!isSet(option)) return fromUrl;
+  if (!fromUrl || !option) return option;
+  if (option === 'no-verify') return mergeTls(fromUrl, { rejectUnauthorized: false });
+  if (typeof option !== 'object') return fromUrl;
+  const merged: DriverOptions = { ...option };
+  for (const name of ['ca', 'cert', 'key']) {
+    const value = (option as DriverOptions)[name] ?? (fromUrl as DriverOptions)[name];
+    if (value !== undefined) merged[name] = value;
+  }
+  return merged;
+}

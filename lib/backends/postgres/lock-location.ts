@@ -1,0 +1,196 @@
+// Earlier releases ignored `?schema=` and most options beside a URL. Applying them to a running deployment would
+// give old and new processes different lock tables, so existing tables take precedence.
+import { createHash } from 'node:crypto';
+import { BackendError } from '../../seam/backend-error.js';
+import { show } from '../../seam/errors.js';
+import type { DriverOptions } from '../connection-options.js';
+import { parametersOf } from '../connection-string.js';
+import { cannotStart } from '../sql/sql-error.js';
+import { withoutLockSettings } from '../sql/sql-settings.js';
+import {
+  mergeOptions,
+  resolveParameters,
+  type ConnectionParameters,
+  type PostgresConfig,
+} from './connection-config.js';
+import { ANSWER_LIMIT_MS, withClient } from './connections.js';
+import type { PostgresConnection } from './postgres-client.js';
+import { refusalOf } from './postgres-error.js';
+import { postgresNames, type PostgresNames } from './postgres-names.js';
+
+/** The database and schema of the lock tables. */
+export interface LockLocation {
+  /** Options for pg. */
+  readonly options: DriverOptions;
+  readonly names: PostgresNames;
+  /** Set if the options selected another database than the URL; see {@link pinLocation}. */
+  readonly pin?: string;
+}
+
+type Warn = (message: string) => void;
+
+interface Probe {
+  /** Set if the database rejected the login or does not exist. */
+  readonly refusal?: BackendError;
+  /** Whether a lock table exists that this user may write to. */
+  readonly hasTables?: boolean;
+  readonly mayCreate?: boolean;
+  readonly comment?: string | null;
+}
+
+const PROBE = `SELECT json_build_object(
+    'hasTables', has_schema_privilege(n.oid, 'USAGE') AND coalesce(has_table_privilege(c.oid, 'UPDATE'), false),
+    'mayCreate', c.oid IS NULL AND has_schema_privilege(n.oid, 'CREATE'),
+    'comment', obj_description(c.oid, 'pg_class'))::text
+  FROM pg_namespace AS n LEFT JOIN pg_class AS c ON c.relnamespace = n.oid AND c.relname = $2 WHERE n.nspname = $1`;
+
+/**
+ * Decides where the locks are. Connects only if the URL and the options disagree, or the URL names a schema.
+ *
+ * @throws BackendError if a database that may have the tables cannot be inspected
+ */
+export async function locateLocks(
+  config: PostgresConfig,
+  names: PostgresNames,
+  warn: Warn,
+): Promise<LockLocation> {
+  const location = await selectDatabase(config, names, warn);
+  const parameters = parametersOf(config.url);
+  const schema = parameters.get('schema') ?? parameters.get('currentSchema');
+  if (!schema || schema === 'public' || names.schema !== 'public' || config.options['schema'] !== undefined)
+    return location;
+  const usual = await probe(location.options, names);
+  if (usual.refusal) throw usual.refusal;
+  // `fenceGuard()` and `migration()` default to "public" and cannot see the URL, so it stays in use where it works.
+  const keepsDefault =
+    usual.hasTables || (usual.mayCreate && !(await probe(location.options, { ...names, schema })).hasTables);
+  if (!keepsDefault) return { ...location, names: postgresNames(schema, names.name) };
+  warn(
+    `The URL names the schema ${show(schema)}, but the lock tables are in "public". Set the schema option to "public" to confirm that; to use another schema, stop all instances before you set it.`,
+  );
+  return location;
+}
+
+/**
+ * Records the choice in the comment of the lock table, so that it stands if another application later creates
+ * lock tables in the URL's database. Only the table's owner can do that.
+ *
+ * @returns whether it is recorded
+ */
+export async function pinLocation(
+  connection: PostgresConnection,
+  { lock }: PostgresNames,
+  pin: string,
+): Promise<boolean> {
+  try {
+    await connection.query(`DO $pin$ BEGIN
+  LOCK TABLE ${lock} IN SHARE UPDATE EXCLUSIVE MODE;
+  EXECUTE format('COMMENT ON TABLE ${lock} IS %L',
+    replace(coalesce(obj_description('${lock}'::regclass, 'pg_class'), ''), '${pin}', '') || '${pin}');
+END $pin$`);
+    return true;
+  } catch (error) {
+    if (refusalOf(error) === undefined) throw error;
+    return false;
+  }
+}
+
+async function selectDatabase(
+  config: PostgresConfig,
+  names: PostgresNames,
+  warn: Warn,
+): Promise<LockLocation> {
+  const given = withoutLockSettings(config.options);
+  const options = await mergeOptions(config.url, given);
+  const legacy = legacyOptions(config, given);
+  if (!legacy) return { options, names };
+  const [now, before] = await Promise.all([resolveParameters(options), resolveParameters(legacy)]);
+  // A login that falls back to the URL never gives up the TLS settings of the options.
+  const fallback = { ...given, ...pickLogin(before), ...(Boolean(given['ssl']) && { ssl: now['ssl'] }) };
+  const previous = config.wasUrlIgnored ? legacy : await mergeOptions(config.url, fallback);
+
+  if (describe(now) === describe(before)) {
+    const differs = (name: string): boolean => Boolean(before[name]) && before[name] !== now[name];
+    if (!differs('user') && !differs('password') && !(before['ssl'] && !now['ssl']))
+      return { options, names };
+    const preferred = await probe(options, names);
+    if (preferred.hasTables || preferred.mayCreate) return { options, names };
+    const other = await probe(previous, names);
+    if (!other.hasTables && !other.mayCreate) return { options, names };
+    warn(
+      'The URL and the options of postgres() have different logins, and the preferred one cannot use the lock tables, so the other is used. Correct or remove `user`, `password` and `ssl`.',
+    );
+    return { options: previous, names };
+  }
+
+  const pin = `[interlock overrides ${createHash('sha256').update(describe(before)).digest('hex').slice(0, 16)}]`;
+  const isSameServer = serverOf(now) === serverOf(before);
+  const requested = await probe(options, names).catch((error: unknown): Probe => {
+    // An ignored `host` may never have been reachable.
+    if (isSameServer) throw error;
+    return {};
+  });
+  if (requested.comment?.includes(pin)) return { options, names };
+  const conflict = `postgres() is configured for the database ${describe(now)}, but earlier releases use ${describe(before)} with these settings`;
+  const remedy = 'Name the server and the database in one URL string, and in no option';
+  const withNewLogin = await mergeOptions(config.url, { ...given, database: before.database });
+  for (const candidate of isSameServer ? [previous, withNewLogin] : [previous]) {
+    const { hasTables } = await probe(candidate, names).catch((cause: unknown) => {
+      throw new BackendError(`${conflict}, which cannot be checked for lock tables. ${remedy}.`, 'unknown', {
+        cause,
+      });
+    });
+    if (!hasTables) continue;
+    warn(
+      `${conflict}. It has lock tables, so the locks stay there. ${remedy}; to move the locks, stop all instances first.`,
+    );
+    return { options: candidate, names };
+  }
+  return { options, names, pin };
+}
+
+/** Returns the options that earlier releases passed to pg, unless those named no database at all. */
+function legacyOptions(
+  { url, wasUrlIgnored }: PostgresConfig,
+  given: DriverOptions,
+): DriverOptions | undefined {
+  if (url === undefined) return undefined;
+  if (!wasUrlIgnored) return { ...given, connectionString: url };
+  return given['host'] || process.env['PGHOST'] || process.env['PGDATABASE'] ? given : undefined;
+}
+
+function pickLogin({ host, port, database, user, password, ssl }: ConnectionParameters): DriverOptions {
+  return { host, port, database, user, password, ssl };
+}
+
+function serverOf({ host, port }: ConnectionParameters): string {
+  return `${host}:${port}`;
+}
+
+function describe(parameters: ConnectionParameters): string {
+  return `${show(parameters.database)} at ${serverOf(parameters)}`;
+}
+
+/** @throws BackendError for a failure that may be temporary, and so says nothing about the tables */
+async function probe(options: DriverOptions, { schema, name }: PostgresNames): Promise<Probe> {
+  try {
+    const values = [schema, `${name}_lock`];
+    const { rows } = await withClient(options, (client) =>
+      client.query({ text: PROBE, values, rowMode: 'array', query_timeout: ANSWER_LIMIT_MS }),
+    );
+    const [[json = '{}'] = []] = rows as string[][];
+    return JSON.parse(json) as Probe;
+  } catch (error) {
+    const reason = refusalOf(error);
+    const server = `PostgreSQL at ${serverOf(await resolveParameters(options))}`;
+    const refusal = cannotStart(server, error, reason, 'postgres');
+    // PgBouncer has one SQLSTATE for all its errors.
+    const isRejected =
+      reason === 'password' ||
+      reason === 'database' ||
+      reason === 'permission' ||
+      /requires a password|authentication failed|no such (?:database|user)/.test(refusal.message);
+    if (isRejected) return { refusal };
+    throw refusal;
+  }
+}

@@ -1,0 +1,22 @@
+/** Extends to the last `@`, because an unescaped password may contain any character. */
+const USER_INFO = /(:\/+|\/\/).*@/s;
+/** A password in a query string or a `key=value` connection string. Its end is unknown. */
+const PASSWORD_PARAMETER = /((?:password|pwd)\s*=).*/is;
+/** `user:password@host:port` without a scheme. The port distinguishes it from a key with an email address. */
+const BARE_USER_INFO = /^[^:/]*:(?!\/).*@(?=[^@]*:\d)/s;
+/** `scheme://user:password` whose `@` is missing. */
+const INVALID_PORT = /(:\/\/[^:/@[]*:)(?!\d*(?:[/?,"']|$)).*/s;
+/** Bounds the cost of the patterns. Messages show far less of a value. */
+const MAX_LENGTH = 8_192;
+
+/** Masks the credentials in a value that may be a connection string, even a malformed one. */
+export function redact(value: string): string {
+  const text = value.slice(0, MAX_LENGTH);
+  const masked = text.replace(PASSWORD_PARAMETER, '$1***');
+  return masked.replace(USER_INFO, '$1***@').replace(BARE_USER_INFO, '***@').replace(INVALID_PORT, '$1***');
+}
+
+/** True unless an address has only schemes, hosts, ports and paths. If true, no part of it is safe to print. */
+export function mayContainSecret(address: string): boolean {
+  return /[@=]|:(?!\/\/|\d*(?:[/,]|$))/.test(address.replace(/\[[\da-f:.]*\]/gi, ''));
+}
