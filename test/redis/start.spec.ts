@@ -223,7 +223,7 @@ describe('starting on a Redis server', () => {
     ['redis://h:1/2/3', {}, 'ends in an invalid database number'],
     ['redis:///run/redis.sock', {}, 'or { path } for a Unix socket'],
     [{ db: Number(undefined) }, undefined, 'db is NaN; pass a database number to redis(), or omit it'],
-    [{ url: 'redis://h:1' }, undefined, 'has no option url'],
+    [{ socket: { host: 'h' } }, undefined, 'has no option socket'],
     [{ host: 'h', database: 3 }, undefined, 'has no option database'],
     [{ cluster: 'redis://h:1/2' }, undefined, 'a cluster only has database 0'],
     [{ cluster: ['redis://h:1/2'] }, undefined, 'a cluster only has database 0'],

@@ -16,6 +16,7 @@ import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { Departed } from '../departed.js';
 import { PendingReleases } from '../pending-releases.js';
+import { isCertificateError } from '../tls-error.js';
 import { isRefusal, Said } from './client/etcd-failure.js';
 import { isAboutSettings, stepFailed } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
@@ -53,7 +54,9 @@ export class EtcdBackend implements LockBackend {
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
     try {
-      this.starting ??= this.begin(this.users.asOne(context));
+      this.starting ??= this.settings.diagnostics.connect(context, () =>
+        this.begin(this.users.asOne(context)),
+      );
       this.site = await this.starting;
     } catch (error) {
       this.starting = undefined;
@@ -177,7 +180,8 @@ export class EtcdBackend implements LockBackend {
       const { message, cause, certainty } = stepFailed(this.where, 'accept the connection', error);
       // whatever else is wrong may be put right while the service waits for it
       const isFinal = error instanceof BackendError ? certainty === 'denied' : isAboutSettings(error);
-      throw new BackendError(message, isFinal ? 'denied' : 'unknown', { cause });
+      const isUntrusted = this.settings.addresses.length === 1 && isCertificateError(message);
+      throw new BackendError(message, isFinal || isUntrusted ? 'denied' : 'unknown', { cause });
     }
   }
 }

@@ -1,4 +1,7 @@
-import { LockConfigurationError, quote, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../seam/errors.js';
+import type { ConnectionDiagnostics } from '../connection-diagnostics.js';
+import { coerceBoolean, resolveServerList } from '../connection-options.js';
+import { quotePart } from '../connection-string.js';
 import type { EtcdCertificates, Login } from './client/etcd-client.js';
 
 /** The options of `etcd()`. */
@@ -20,6 +23,7 @@ export interface ResolvedEtcdSettings {
   readonly login: Login | undefined;
   readonly tls: EtcdCertificates | undefined;
   readonly folder: string;
+  readonly diagnostics: ConnectionDiagnostics;
 }
 
 const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'folder']);
@@ -27,7 +31,7 @@ const CERTIFICATES: ReadonlySet<string> = new Set(['ca', 'cert', 'key']);
 const USUAL_PORT = 2379;
 const USUAL_FOLDER = 'interlock';
 export const EXAMPLE = 'http://etcd1:2379,http://etcd2:2379';
-const ADDRESS = /^(?:(https?|etcds?):\/\/)?(?:([^@/]*)@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+)(?::(\d{1,5}))?(\/.*)?$/;
+const ADDRESS = /^(?:(https?|etcds?):\/\/)?(?:([^/]*)@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+)(?::(\d{1,5}))?(\/.*)?$/;
 const FOLDER = /^\/?[\w.@~-]+(?:\/[\w.@~-]+)*$/;
 
 interface Parts {
@@ -39,7 +43,7 @@ interface Parts {
 
 /** @throws LockConfigurationError that says what is wrong, and how to write it */
 export function settingsOf(
-  target: string | readonly string[],
+  target: string | URL | readonly (string | URL)[] | undefined,
   options: EtcdOptions = {},
 ): ResolvedEtcdSettings {
   for (const name of Object.keys(options))
@@ -47,32 +51,30 @@ export function settingsOf(
       throw new LockConfigurationError(
         `etcd() has no option ${show(name)}; valid options: ${[...OPTIONS].join(', ')}.`,
       );
-  const [first, ...others] = [target]
-    .flat()
-    .flatMap((text) => String(text).split(','))
-    .map(partsOf);
+  const { address: list, diagnostics } = resolveServerList('etcd', EXAMPLE, target);
+  const [first, ...others] = list === '' ? [] : list.split(',').map((text) => partsOf(text, list));
   if (!first) throw new LockConfigurationError(`etcd() needs an address, such as ${EXAMPLE}.`);
   const all = [first, ...others];
   const path = all.at(-1)?.path ?? '';
   const folder = options.folder ?? (path === '' ? USUAL_FOLDER : path);
   if (!FOLDER.test(folder))
     throw new LockConfigurationError(
-      `etcd() received the invalid folder ${show(folder)}; use a name such as interlock or /locks/shop, without a trailing slash.`,
+      `etcd() received the invalid folder ${folder === path ? quotePart(path, list) : show(folder)}; use a name such as interlock or /locks/shop, without a trailing slash.`,
     );
   return {
     addresses: [first.address, ...others.map(({ address }) => address)],
     login: loginOf(first.credentials, options),
-    tls: tlsOf(options.tls ?? all.some(({ isSecure }) => isSecure)),
+    tls: tlsOf(coerceBoolean(options.tls) ?? all.some(({ isSecure }) => isSecure)),
     folder,
+    diagnostics,
   };
 }
 
-function partsOf(text: string): Parts {
+function partsOf(text: string, list: string): Parts {
   const [, scheme = '', credentials, host, port = USUAL_PORT, path = ''] = ADDRESS.exec(text.trim()) ?? [];
-  // not the text itself: there may be a password in it
   if (host === undefined || Number(port) < 1 || Number(port) > 65_535)
     throw new LockConfigurationError(
-      `etcd() cannot parse the address ${quote(text.trim().replace(/^.*@/, ''))}; use the form ${EXAMPLE}.`,
+      `etcd() cannot parse the address ${quotePart(text.trim(), list)}; use the form ${EXAMPLE}.`,
     );
   const isSecure = ['https', 'etcds'].includes(scheme);
   return { isSecure, credentials, address: `${host}:${port}`, path: path === '/' ? '' : path };

@@ -15,9 +15,11 @@ export type { EtcdOptions } from './etcd-settings.js';
  * @example
  * LockModule.forRoot({ backend: etcd('http://etcd1:2379,http://etcd2:2379,http://etcd3:2379') })
  */
-export function etcd(address: string | readonly string[], options?: EtcdOptions): LockBackend;
-export function etcd(...given: [address?: string | readonly string[], options?: EtcdOptions]): LockBackend {
+export function etcd(address: string | URL | readonly (string | URL)[], options?: EtcdOptions): LockBackend;
+export function etcd(
+  ...given: [address?: string | URL | readonly (string | URL)[], options?: EtcdOptions]
+): LockBackend {
   checkTarget('etcd', EXAMPLE, given);
-  const [address = 'localhost:2379', options] = given;
+  const [address, options] = given;
   return new EtcdBackend(settingsOf(address, options));
 }

@@ -14,9 +14,9 @@ export type { ZookeeperOptions } from './zookeeper-settings.js';
  * @example
  * LockModule.forRoot({ backend: zookeeper('zk1:2181,zk2:2181,zk3:2181/app') })
  */
-export function zookeeper(address: string, options?: ZookeeperOptions): LockBackend;
-export function zookeeper(...given: [address?: string, options?: ZookeeperOptions]): LockBackend {
+export function zookeeper(address: string | URL, options?: ZookeeperOptions): LockBackend;
+export function zookeeper(...given: [address?: string | URL, options?: ZookeeperOptions]): LockBackend {
   checkTarget('zookeeper', EXAMPLE, given);
-  const [address = 'localhost:2181', options] = given;
+  const [address, options] = given;
   return new ZookeeperBackend(settingsOf(address, options));
 }

@@ -15,6 +15,7 @@ import type {
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { Departed } from '../departed.js';
+import { isCertificateError } from '../tls-error.js';
 import { nameOf } from './client/session.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';
 import { healthOf } from './server-words.js';
@@ -63,7 +64,9 @@ export class ZookeeperBackend implements LockBackend {
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
     try {
-      this.starting ??= this.begin(this.users.asOne(context));
+      this.starting ??= this.settings.diagnostics.connect(context, () =>
+        this.begin(this.users.asOne(context)),
+      );
       this.visits = await this.starting;
     } catch (error) {
       this.starting = undefined;
@@ -210,7 +213,8 @@ export class ZookeeperBackend implements LockBackend {
       const isAboutSettings = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
         isRefusal(error, code),
       );
-      throw new BackendError(message, isAboutSettings ? 'denied' : 'unknown', { cause });
+      const isUntrusted = this.settings.hosts.length === 1 && isCertificateError(message);
+      throw new BackendError(message, isAboutSettings || isUntrusted ? 'denied' : 'unknown', { cause });
     }
   }
 }

@@ -2,6 +2,7 @@ import type * as Grpc from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/proto-loader';
 import { BackendError } from '../../../seam/backend-error.js';
 import { Memo } from '../../../seam/memo.js';
+import { unusableDriver } from '../../driver-version.js';
 import { SCHEMA, type Methods } from './messages.js';
 
 export type Method = keyof Methods;
@@ -16,6 +17,7 @@ export interface Speech {
 export async function loadSpeech(): Promise<Speech> {
   try {
     const [grpc, loader] = await Promise.all([import('@grpc/grpc-js'), import('@grpc/proto-loader')]);
+    if (typeof loader.fromJSON !== 'function') throw unusableDriver('@grpc/proto-loader', '0.6');
     const services = loader.fromJSON(SCHEMA as Parameters<typeof loader.fromJSON>[0], {
       longs: String,
       enums: String,
@@ -28,6 +30,7 @@ export async function loadSpeech(): Promise<Speech> {
     });
     return { grpc, methodOf: (method) => methods.of(method) };
   } catch (cause) {
+    if (cause instanceof BackendError) throw cause;
     throw new BackendError(
       'nestjs-interlock/etcd needs two packages: install them with `npm install @grpc/grpc-js @grpc/proto-loader`.',
       'denied',
