@@ -34,9 +34,10 @@ function redactArguments(message: string, args: readonly string[]): string {
   for (const arg of args) {
     const masked = redact(arg);
     if (masked === arg) continue;
-    text = text.replaceAll(arg, () => masked);
     const [option = ''] = arg.split('=', 1);
-    if (/^--.*:/.test(option)) text = text.replaceAll(option, () => masked);
+    for (const part of /^--.*:/.test(option) ? [arg, option] : [arg])
+      for (const form of [part, JSON.stringify(part).slice(1, -1)])
+        text = text.replaceAll(form, () => masked);
   }
   return text;
 }
