@@ -50,9 +50,12 @@ export function parametersOf(url: string | undefined): URLSearchParams {
 }
 
 /** Removes query parameters and leaves the encoding of the others unchanged. */
-export function withoutParameters(url: string, isRemoved: (name: string) => boolean): string {
+export function withoutParameters(url: string, isRemoved: (name: string, value: string) => boolean): string {
   return url.replace(/\?([^#]*)/, (_, query: string) => {
-    const kept = query.split('&').filter((pair) => !isRemoved(pair.split('=', 1)[0] ?? ''));
+    const kept = query.split('&').filter((pair) => {
+      const [name = ''] = pair.split('=', 1);
+      return !isRemoved(name, pair.slice(name.length + 1));
+    });
     return kept.length > 0 ? `?${kept.join('&')}` : '';
   });
 }

@@ -1,5 +1,5 @@
 import { resolveConnection, type AddressSyntax, type ConnectionConfig } from '../connection-options.js';
-import { parametersOf, splitUrl } from '../connection-string.js';
+import { parametersOf, splitUrl, withoutParameters } from '../connection-string.js';
 import { withValidPoolSize } from '../sql/pool-size.js';
 import { withoutLockSettings } from '../sql/sql-settings.js';
 import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
@@ -16,6 +16,9 @@ const SYNTAX: AddressSyntax = {
   urlOptions: ['uri', 'url', 'connectionString'],
 };
 
+/** The parameters whose values may contain an @. */
+const TEXT_PARAMETER = /^(?:user|password|database|socketPath|connectAttributes|ssl)/i;
+
 /** Normalizes the arguments of `mysql()`. */
 export function mysqlConfig(target: unknown, more?: object): ConnectionConfig {
   const config = resolveConnection(SYNTAX, target, more);
@@ -27,7 +30,10 @@ export function mysqlConfig(target: unknown, more?: object): ConnectionConfig {
     if (parameters.has(name)) options[name] ||= parameters.get(name);
   const hasEndpoint = options['host'] || options['socketPath'] || options['stream'];
   if (!(scheme && hosts) && !hasEndpoint && !parameters.has('socketPath')) diagnostics.noteMissingHost();
-  return withTlsParameters(withValidPoolSize(config, 'connectionLimit'));
+  // mysql2 prints the names of unknown parameters, and one before an @ may be part of the password.
+  const isStray = (name: string, value: string): boolean => value.includes('@') && !TEXT_PARAMETER.test(name);
+  const safeUrl = config.url && withoutParameters(url, isStray);
+  return withTlsParameters(withValidPoolSize({ ...config, url: safeUrl }, 'connectionLimit'));
 }
 
 /** Creates a pool without connecting. */

@@ -185,11 +185,11 @@ export function cannotStart(address: string, cause: unknown, secure = false): Ba
   // A TLS port closes a plain connection without a reply, but so does a proxy whose server is still starting.
   const tlsHint =
     !secure && /ECONNRESET|EPIPE|Connection is closed|Protocol error/.test(detail)
-      ? ' If it requires TLS, use rediss://.'
+      ? '; if it requires TLS, use rediss://'
       : '';
   const message = remedy
     ? `Redis at ${address} cannot be used: ${remedy} (${detail}).`
-    : `Redis at ${address} cannot be reached (${detail}): start it, or correct ${addressOption('redis')}.${tlsHint}`;
+    : `Redis at ${address} cannot be reached (${detail}${tlsHint}): start it, or correct ${addressOption('redis')}.`;
   const mayPass = remedy === undefined || PASSING.has(codeOf(detail) ?? '');
   return new BackendError(message, mayPass ? 'unknown' : 'denied', { code, said: saidBy(detail) });
 }
