@@ -103,6 +103,8 @@ export interface Terms {
   readonly pattern: string | undefined;
   /** Whether a long hold is intended, as for leadership. */
   readonly lasting?: boolean;
+  /** Passed to the backend as `Claim.keyAgeMs`. */
+  readonly keyAgeMs?: number | undefined;
   /** The renewal interval, if shorter than a third of the TTL. */
   readonly renewEveryMs?: number;
   /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */

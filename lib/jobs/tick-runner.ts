@@ -157,16 +157,15 @@ export class TickRunner {
     let isLast = false;
     for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs *= 2) {
       try {
-        return await this.inTime(
-          await this.runner.contest(key, {
-            wait: 0,
-            ttl: settings.ttlMs,
-            pattern: `tick:${settings.job}`,
-            mode: settings.isShared ? 'shared' : 'exclusive',
-          }),
-          call,
-          tickMs,
-        );
+        const options = {
+          wait: 0,
+          ttl: settings.ttlMs,
+          pattern: `tick:${settings.job}`,
+          mode: settings.isShared ? 'shared' : 'exclusive',
+        } as const;
+        const keyAgeMs = Math.max(0, wallNowMs() - tickMs);
+        const lease = await this.runner.contest(key, options, identity, undefined, undefined, keyAgeMs);
+        return await this.inTime(lease, call, tickMs);
       } catch (error) {
         const isOver = isLast || clock.now() >= giveUpMs;
         if (error instanceof LockTimeoutError) {

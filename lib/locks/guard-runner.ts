@@ -200,6 +200,7 @@ export class GuardRunner {
    * Takes part in an election, or claims something; not re-entrant, and the lease is the caller's.
    *
    * @param renewEveryMs when a third of the ttl is too seldom
+   * @param keyAgeMs see `Claim.keyAgeMs`; not among the options, which an older copy of the library validates
    */
   async contest(
     key: string,
@@ -207,10 +208,11 @@ export class GuardRunner {
     identity: string = this.identity,
     renewEveryMs: number = Infinity,
     onQueued?: () => void,
+    keyAgeMs?: number,
   ): Promise<HeldLease> {
     const terms = this.host.terms({ ...options, reentrant: false });
     return leaseOf(
-      await this.host.request(key, { ...terms, identity, renewEveryMs, onQueued, lasting: true }),
+      await this.host.request(key, { ...terms, identity, renewEveryMs, onQueued, keyAgeMs, lasting: true }),
     );
   }
 

@@ -38,6 +38,11 @@ export interface Claim {
   readonly firm?: boolean;
   /** Time at which the caller started waiting, on the context's clock; may precede sending. Default: unknown. */
   readonly sinceMs?: number;
+  /**
+   * Time since the key could first be claimed by any process, as for the key of a cron tick. A server that lost
+   * its data before then has lost no claim on it. Default: unknown.
+   */
+  readonly keyAgeMs?: number;
 }
 
 /** A claim that was granted. */

@@ -172,9 +172,11 @@ export class HeldLocks implements LeaseHost {
     if (hold.loss) throw hold.loss;
     if (hold.state === 'released')
       throw new LockError(`The lock ${quote(hold.name)} has already been released.`, { key: hold.name });
+    const failure = hold.renewalFailure;
+    const remedy = failure?.isFinal ? failure.error.message : 'Try again.';
     throw new LockUnavailableError(
-      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. Try again.`,
-      { key: hold.name },
+      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. ${remedy}`,
+      { key: hold.name, ...(failure && { cause: failure.error }) },
     );
   }
 

@@ -3,6 +3,7 @@ import type { Link } from '../linked-list.js';
 import type { Clock } from '../../seam/clock.js';
 import { LockLostError, type LossReason, quote } from '../../seam/errors.js';
 import type { LockSubject } from '../events.js';
+import type { Failure } from '../outcome.js';
 import { outsideOfScopes } from '../scope-storage.js';
 import type { Legacy, Turns } from './turns.js';
 
@@ -53,6 +54,8 @@ export class Hold implements Link<Hold> {
   private wantedEveryMs: number | undefined;
   /** The renewal in flight; it never rejects. */
   renewal: Promise<unknown> | undefined;
+  /** Why the last renewal request failed, if it did. */
+  renewalFailure: Failure | undefined;
   /** Whether an ownership check is in flight. */
   looking = false;
   /** Whether revalidation was requested while a renewal or ownership check was in flight. */

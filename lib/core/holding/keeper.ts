@@ -219,6 +219,7 @@ export class Keeper {
       );
     batch.forEach((hold, index) => {
       hold.renewal = undefined;
+      hold.renewalFailure = outcome.ok ? undefined : outcome;
       this.settle(hold, grants[index] ?? hold.grant, answers[index] ?? 'unknown', sentAtMs);
     });
     for (const hold of batch) if (hold.doubted) this.lookAgain(hold);

@@ -251,6 +251,7 @@ class OneKey implements Asker {
 }
 
 function claimOf(key: string, owner: string, terms: Terms, queue: boolean, sinceMs: number): Claim {
-  const { mode, take, of, ttlMs, renew, lasting } = terms;
-  return { key, owner, mode, take, of, ttlMs, queue, firm: !renew || lasting === true, sinceMs };
+  const { mode, take, of, ttlMs, renew, lasting, keyAgeMs } = terms;
+  const claim = { key, owner, mode, take, of, ttlMs, queue, firm: !renew || lasting === true, sinceMs };
+  return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
 }

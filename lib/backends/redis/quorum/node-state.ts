@@ -14,6 +14,10 @@ export async function stateOf(
   const [first = isDown] = servers;
   const missing = servers.find(({ state }) => state === 'down');
   if (missing) return { ...missing, node };
+  for (const primary of seat.connection.servers.primaries()) {
+    const conflict = seat.tenure.identity.conflict(primary);
+    if (conflict) return { ...first, node, state: 'down', error: conflict.message };
+  }
   const waitS = Math.ceil(seat.tenure.waitMs / 1000);
   if (waitS === 0) return { ...first, node };
   const error = `it may have lost votes in a restart, so it does not vote for another ${waitS} s`;

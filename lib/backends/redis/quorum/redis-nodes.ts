@@ -6,6 +6,7 @@ import { RedisConnection } from '../client/redis-connection.js';
 import type { Nodes, OpenNodes } from './quorum-backend.js';
 import type { NodePlan, ResolvedRedlock } from './quorum-settings.js';
 import { RedisVoter } from './redis-voter.js';
+import type { ServerIdentity } from './server-identity.js';
 import { Tenure } from './tenure.js';
 import { VoteAcks } from './vote-acks.js';
 import { voteScripts } from './vote-scripts.js';
@@ -50,6 +51,7 @@ class Opening implements OpenNodes {
   readonly panel: Panel;
   private readonly voters: readonly RedisVoter[];
   private readonly timers = new Set<Timer>();
+  private readonly identities: ServerIdentity[] = [];
   private isClosed = false;
   /** That two nodes are one server. */
   private twin: BackendError | undefined;
@@ -115,7 +117,7 @@ class Opening implements OpenNodes {
     ];
     if (waitMs)
       this.report(
-        `Too few nodes of redlock() have been up for ${this.longestTtlMs} ms, so no locks are granted until ${new Date(Date.now() + waitMs).toISOString()}: a restarted node may have lost its votes. If every node syncs each write to disk, set \`durable: true\` to skip the wait.`,
+        `Too few nodes of redlock() have been up for ${this.longestTtlMs} ms, so no locks are granted until ${new Date(Date.now() + waitMs).toISOString()}: a restarted node may have lost its votes. Cron ticks due before then are refused, and an unrenewed lock longer than maxTtl needs nodes that have been up for its whole ttl. If every node syncs each write to disk, set \`durable: true\` to skip the wait.`,
       );
   }
 
@@ -137,7 +139,13 @@ class Opening implements OpenNodes {
       const own: BackendContext = { ...context, clock: context.clock, doubt };
       const connection = await RedisConnection.open(target, own, settings.replicas);
       const isReplicated = settings.replicas > 0;
-      const tenure = new Tenure(connection, this.longestTtlMs, this.settings.isDurable, isReplicated);
+      const tenure = new Tenure(
+        connection,
+        this.longestTtlMs,
+        this.settings.isDurable,
+        isReplicated,
+        () => this.identities,
+      );
       try {
         const primaries = connection.servers.primaries();
         await Promise.all(primaries.flatMap((node) => voteScripts.map((script) => script.load(node))));
@@ -151,6 +159,7 @@ class Opening implements OpenNodes {
       const acks = isReplicated ? new VoteAcks(connection, settings) : undefined;
       // what somebody else passes on is known to no replica, and a cluster does not tell whether anybody hears a message
       const handsOver = !acks && !connection.servers.isDivided && !canFailOver(connection.client);
+      this.identities.push(tenure.identity);
       voter.sit({ connection, tenure, handsOver, acks });
       this.warnOfFailover(connection, isReplicated);
       return true;
@@ -167,7 +176,7 @@ class Opening implements OpenNodes {
     if (isReached) return this.context.doubt();
     if (trouble && !isKnown) this.context.report(trouble);
     const plan = this.settings.nodes[nth];
-    if (!plan || (trouble && trouble === this.twin)) return;
+    if (!plan) return;
     this.after(RETRY_MS, () => void this.reach(plan, nth).then((isThere) => this.goOn(nth, isThere, true)));
   }
 

@@ -40,6 +40,8 @@ export class RedisVoter implements Voter {
   trouble: Error | undefined;
   private seat: Seat | undefined;
   private readonly ghosts: Ghosts;
+  /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
+  private readonly unsentWithdrawals = new Set<Promise<void>>();
   /** What is claimed or given back is often what was last. */
   private latest = { key: '', keys: new StepKeys([]) };
 
@@ -70,9 +72,9 @@ export class RedisVoter implements Voter {
 
   vote(attempt: Try, ticket: string | undefined): Promise<Vote> {
     const { claim } = attempt;
-    const { key, owner, ttlMs } = claim;
+    const { key, owner, ttlMs, keyAgeMs } = claim;
     const { seat } = this;
-    const obstacle = seat?.tenure.obstacle(key, ttlMs);
+    const obstacle = seat?.tenure.obstacle(key, ttlMs, keyAgeMs);
     if (obstacle) return Promise.reject(obstacle);
     const confirm = seat?.acks?.of(`voted for ${owner}`, key, owner);
     const given = this.wishOf(attempt);
@@ -86,10 +88,10 @@ export class RedisVoter implements Voter {
   }
 
   pass(released: Claim, nextFence: number, attempt: Try, ticket: string | undefined): Passing {
-    const { key, ttlMs } = attempt.claim;
+    const { key, ttlMs, keyAgeMs } = attempt.claim;
     const { seat } = this;
     // a release needs less than a vote
-    if (!seat || seat.acks || seat.tenure.obstacle(key, ttlMs))
+    if (!seat || seat.acks || seat.tenure.obstacle(key, ttlMs, keyAgeMs))
       return { released: this.release(released, 0, nextFence), vote: this.vote(attempt, ticket) };
     const given = [...this.wishOf(attempt), ticket ?? '-', released.owner, String(nextFence), this.fenceMs];
     const both = this.run('hand off', key, passScript, given, (reply) => {
@@ -110,10 +112,10 @@ export class RedisVoter implements Voter {
   }
 
   /** @throws BackendError when it does not count */
-  private hearVote({ claim: { key, ttlMs }, fence }: Try, reply: unknown): Vote {
+  private hearVote({ claim: { key, ttlMs, keyAgeMs }, fence }: Try, reply: unknown): Vote {
     const vote = readVote(reply, fence);
     // a client may have sent it on, or again, to a server that has forgotten votes
-    const late = vote.kind === 'yes' ? this.seat?.tenure.obstacle(key, ttlMs) : undefined;
+    const late = vote.kind === 'yes' ? this.seat?.tenure.obstacle(key, ttlMs, keyAgeMs) : undefined;
     if (late) throw new BackendError(late.message, 'unknown');
     return vote;
   }
@@ -124,8 +126,10 @@ export class RedisVoter implements Voter {
     });
   }
 
-  writeFence({ key, owner }: Claim, fence: number): Promise<number> {
-    return this.run('write the fencing token of', key, fenceScript, [owner, String(fence), FENCE_MS], Number);
+  async writeFence({ key, owner }: Claim, fence: number): Promise<number> {
+    if (this.unsentWithdrawals.size > 0) await Promise.allSettled(this.unsentWithdrawals);
+    const given = [owner, String(fence), FENCE_MS];
+    return this.countOnce(key, this.run('write the fencing token of', key, fenceScript, given, Number));
   }
 
   withdraw({ claim, round }: Try, ticket: string | undefined, isSplit = false): void {
@@ -139,11 +143,22 @@ export class RedisVoter implements Voter {
   /** Of a try that may have its vote, or may arrive yet: now, or when there is a connection again. */
   private takeBack({ claim: { key, owner, ttlMs }, round }: Try): void {
     const given = [owner, round, '', REMEMBERED_MS];
-    const withdraw = (): Promise<unknown> => this.run('withdraw', key, withdrawScript, given);
+    const withdraw = async (): Promise<void> => {
+      // on the server of another node, this would remove a vote that counts
+      const check = this.opened.tenure.assertDistinct(key);
+      this.unsentWithdrawals.add(check);
+      try {
+        await check;
+      } finally {
+        this.unsentWithdrawals.delete(check);
+      }
+      await this.run('withdraw', key, withdrawScript, given);
+    };
     withdraw().catch(() => this.ghosts.owe(`${key} ${owner} ${round}`, ttlMs, withdraw));
   }
 
   async renew(grants: readonly Grant[]): Promise<readonly boolean[]> {
+    if (this.unsentWithdrawals.size > 0) await Promise.allSettled(this.unsentWithdrawals);
     const { servers } = this.opened.connection;
     const batches = batchesOf(grants, ({ claim }) => servers.slotOf(claim.key));
     const renewed = new Map<Grant, boolean>();
@@ -161,6 +176,7 @@ export class RedisVoter implements Voter {
         read: String,
       });
       await confirm?.();
+      await this.seat?.tenure.assertDistinct(key);
       batch.forEach((grant, nth) => renewed.set(grant, digits[nth] === '1'));
     });
     await Promise.all(work);
@@ -186,7 +202,7 @@ export class RedisVoter implements Voter {
   }
 
   inspect(key: string): Promise<Sight> {
-    return this.run('inspect', key, inspectScript, [], readSight);
+    return this.countOnce(key, this.run('inspect', key, inspectScript, [], readSight));
   }
 
   async *list(prefix: string): AsyncGenerator<readonly string[]> {
@@ -245,6 +261,13 @@ export class RedisVoter implements Voter {
     return this.isFenced ? FENCE_MS : '';
   }
 
+  /** A request can reach a new server before that is identified, so the response waits for the check. */
+  private async countOnce<T>(key: string, request: Promise<T>): Promise<T> {
+    const response = await request;
+    await this.seat?.tenure.assertDistinct(key);
+    return response;
+  }
+
   private run<T = unknown>(
     verb: string,
     key: string,
@@ -252,6 +275,8 @@ export class RedisVoter implements Voter {
     given: readonly string[],
     read: (reply: unknown) => T = (reply) => reply as T,
   ): Promise<T> {
+    const conflict = this.seat?.tenure.conflict(key);
+    if (conflict) return Promise.reject(conflict);
     if (key !== this.latest.key) this.latest = { key, keys: new StepKeys([voteName(key)]) };
     return this.send({ verb, key, script, keys: this.latest.keys, given, read });
   }

@@ -2,12 +2,14 @@ import { BackendError } from '../../../seam/backend-error.js';
 import type { Clock } from '../../../seam/clock.js';
 import { canFailOver, type RedisNode } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
+import { ServerIdentity } from './server-identity.js';
 
 /**
  * What a node remembers. One that was restarted, or replaced in a fail-over, may have forgotten votes that count still. So it
  * votes for a claim only when nothing that it may have forgotten can last any longer.
  */
 export class Tenure {
+  readonly identity: ServerIdentity;
   /**
    * Since when a server has forgotten nothing, as far as that can be seen from here. By socket: one that is restarted, or
    * replaced, is behind another connection.
@@ -29,7 +31,10 @@ export class Tenure {
     private readonly longestTtlMs: number,
     private readonly isDurable: boolean,
     private readonly isReplicated: boolean,
-  ) {}
+    peers: () => Iterable<ServerIdentity> = () => [],
+  ) {
+    this.identity = new ServerIdentity(connection, peers);
+  }
 
   private get clock(): Clock {
     return this.connection.clock;
@@ -51,8 +56,30 @@ export class Tenure {
     this.begin().catch(() => undefined);
   }
 
-  /** Why there is no vote on this key yet; undefined when there is. */
-  obstacle(key: string, ttlMs: number): BackendError | undefined {
+  /** Returns an error if the server of this key is known to count for another node. */
+  conflict(key: string): BackendError | undefined {
+    return this.identity.conflict(this.connection.servers.nodeOf(key));
+  }
+
+  /** Identifies the server of this key if the connection is new, and rejects if it counts for another node. */
+  async assertDistinct(key: string): Promise<void> {
+    const node = this.connection.servers.nodeOf(key);
+    if (!node?.stream) return;
+    // twice, because a client with an offline queue may send the first request over its next socket
+    for (let n = 0; n < 2 && !this.sinceMs.has(node.stream); n++)
+      await this.look(node).catch(() => undefined);
+    if (!this.sinceMs.has(node.stream))
+      throw new BackendError('its server could not be identified', 'unknown');
+    const conflict = this.identity.conflict(node);
+    if (conflict) throw new BackendError(conflict.message, 'unknown');
+  }
+
+  /**
+   * Returns why the node cannot vote on this key, or undefined if it can.
+   *
+   * @param keyAgeMs no vote on the key can be older, apart from clock skew of up to `maxTtl`
+   */
+  obstacle(key: string, ttlMs: number, keyAgeMs = Infinity): BackendError | undefined {
     const node = this.connection.servers.nodeOf(key);
     const stream = node?.stream;
     // who cannot be reached says so himself
@@ -62,14 +89,22 @@ export class Tenure {
       this.look(node).catch(() => undefined);
       return new BackendError('its uptime is being checked', 'denied');
     }
+    const conflict = this.identity.conflict(node);
+    if (conflict) return conflict;
     const nowMs = this.clock.now();
-    const leftMs = this.leftMs(sinceMs, ttlMs, nowMs);
-    if (leftMs <= 0) {
+    if (this.leftMs(sinceMs, Math.min(ttlMs, keyAgeMs + this.longestTtlMs), nowMs) <= 0) {
       this.heardMs = nowMs;
       return undefined;
     }
+    const leftMs = this.leftMs(sinceMs, ttlMs, nowMs);
+    const isLong = ttlMs > this.longestTtlMs;
+    const scope = !isLong
+      ? ''
+      : keyAgeMs === Infinity
+        ? ' on a lock longer than maxTtl'
+        : ' on a tick that was due before its quarantine ended';
     return new BackendError(
-      `it may have lost votes in a restart, so it does not vote for another ${Math.ceil(leftMs / 1000)} s`,
+      `it may have lost votes in a restart, so it does not vote for another ${Math.ceil(leftMs / 1000)} s${scope}`,
       'denied',
     );
   }
@@ -118,6 +153,7 @@ export class Tenure {
     const isTrusted = this.isDurable && keepsLog && (!mayBeAnother || isRestarted);
     // one that was replaced, and takes over again, has missed votes
     if (isNew && this.hasBegun) this.known.clear();
+    this.identity.record(stream, runId);
     this.known.add(runId);
     this.heardMs = Math.max(this.heardMs, askedAtMs);
     this.sinceMs.set(stream, isTrusted ? -Infinity : mayBeAnother ? askedAtMs : startedMs);
