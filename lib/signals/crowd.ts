@@ -6,6 +6,8 @@ export interface Waiting {
   readonly pattern: string;
   /** Whether it waits for all of them, until it leaves; else for one. */
   readonly lasts: boolean;
+  /** Whether a unicast should go to another subscriber for now. */
+  declinesUnicast?(): boolean;
   /** @returns whether it was of use */
   hear(letter: Letter): boolean;
   /** The server has answered for the first time, and what it remembered has been heard. */
@@ -69,7 +71,8 @@ export class Crowd {
   room(name: string): number {
     let room = 0;
     for (const pattern of patternsOf(name))
-      for (const { lasts } of this.groups.get(pattern) ?? []) room += lasts ? Infinity : 1;
+      for (const one of this.groups.get(pattern) ?? [])
+        if (!one.declinesUnicast?.()) room += one.lasts ? Infinity : 1;
     return room;
   }
 
@@ -84,7 +87,8 @@ export class Crowd {
     const groups: Waiting[][] = [];
     for (const pattern of patternsOf(letter.name)) {
       const group = this.groups.get(pattern);
-      if (group) groups.push([...group]);
+      if (group)
+        groups.push(letter.isForOne ? [...group].filter((one) => !one.declinesUnicast?.()) : [...group]);
     }
     for (const group of groups) for (const one of group) if (reached < most && one.hear(letter)) reached++;
     return reached;

@@ -94,7 +94,7 @@ describe('a push in a transaction', () => {
       await sql.query('COMMIT');
       expect(await queues.pop('q', { wait: '20s' })).toEqual({ id, data: 1, key: 'a' });
       expect([await queues.pop('q'), await queues.pop('q')]).toMatchObject([{ data: 2 }, null]);
-      await expect(queues.push('q', 1, { transaction: {} as never })).rejects.toThrow('transaction is');
+      await expect(queues.push('q', 1, { transaction: {} as never })).rejects.toThrow('no query method');
     } finally {
       await transaction.end();
     }

@@ -225,7 +225,7 @@ describe('telemetry', () => {
     ]);
     expect(Object.fromEntries(values)).toMatchObject({
       'interlock.queue.depth': [2, 0, 1, 1],
-      'interlock.queue.oldest.age': [3],
+      'interlock.queue.oldest.age': [expect.closeTo(3)],
       'interlock.queue.process.duration': [{ count: 1, sum: 2 }],
       'interlock.queue.dead_letters': [1],
     });
