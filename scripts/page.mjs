@@ -2,7 +2,7 @@
  * Builds the three files of the console page from `lib/console/page`.
  * Usage: `node scripts/page.mjs [folder] [compiled library to embed them in]`.
  */
-import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { rolldown } from 'rolldown';
@@ -30,8 +30,7 @@ export async function buildPage(folder) {
     platform: 'browser',
     tsconfig: join(source, 'tsconfig.json'),
   });
-  await build.write({
-    file: join(folder, 'app.js'),
+  const { output } = await build.generate({
     format: 'es',
     minify: false,
     postBanner: await licences(),
@@ -39,8 +38,17 @@ export async function buildPage(folder) {
   await build.close();
   const styles = (await readdir(join(source, 'styles'))).sort();
   const texts = await Promise.all(styles.map((name) => readFile(join(source, 'styles', name), 'utf8')));
-  await writeFile(join(folder, 'app.css'), texts.join('\n'));
-  await copyFile(join(source, 'index.html'), join(folder, 'index.html'));
+  const files = {
+    'app.js': output[0].code,
+    'app.css': texts.join('\n'),
+    'index.html': await readFile(join(source, 'index.html'), 'utf8'),
+  };
+  for (const [name, text] of Object.entries(files)) {
+    // replaced atomically, because concurrent tests build and serve the same folder
+    const draft = join(folder, `${name}.${process.pid}`);
+    await writeFile(draft, text);
+    await rename(draft, join(folder, name));
+  }
 }
 
 /**

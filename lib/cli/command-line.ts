@@ -15,6 +15,9 @@ const COMMAND_NAMES = [
   'cancel',
   'doctor',
   'console',
+  'dead',
+  'retry-dead',
+  'delete-dead',
   'sql',
 ] as const;
 export type CommandName = (typeof COMMAND_NAMES)[number];
@@ -30,6 +33,10 @@ export interface CommandCall {
   readonly command: CommandName;
   /** What stands behind the command, where it takes something. */
   readonly subject: string | undefined;
+  /** The dead letter to retry or delete. */
+  readonly messageId: string | undefined;
+  /** The page of dead letters to list. */
+  readonly cursor: string | undefined;
   readonly url: string | undefined;
   readonly prefix: string | undefined;
   readonly tables: Tables;
@@ -63,6 +70,9 @@ export const USAGE = `nestjs-interlock <command> [options]
   console               Serve the web console on localhost
   sql DATABASE          Print the migration SQL for postgres, mysql or mariadb;
                           with --url, only the changes that database needs
+  dead QUEUE            List the dead letters of a queue with their errors, oldest first
+  retry-dead QUEUE ID   Move one dead letter back to its queue
+  delete-dead QUEUE ID  Delete one dead letter after confirmation
 
   --url URL             Lock server URL; default: $INTERLOCK_URL
                           redis://[user:password@]host[:port][/db]   rediss:// with TLS
@@ -77,7 +87,8 @@ export const USAGE = `nestjs-interlock <command> [options]
   --schema SCHEMA       Schema of the tables, as passed to postgres() or mysql(); also for \`sql\`
   --name NAME           Prefix of the table names, also for \`sql\`; default: interlock
   --json                Print JSON; \`watch\` prints one line per change
-  --yes                 Skip the confirmation of \`release\`
+  --yes                 Skip the confirmation
+  --cursor CURSOR       Continue \`dead\` after the previous page
   --interval DURATION   Poll interval of \`watch\`; default: 1s
   --for DURATION        Stop \`watch\` or \`console\` after this time
   --port PORT           Port of \`console\`, 0 for any free port; default: 4680
@@ -102,7 +113,14 @@ const SUBJECTS: Readonly<
   doctor: undefined,
   console: undefined,
   sql: { what: 'DATABASE', isNeeded: true },
+  dead: { what: 'QUEUE', isNeeded: true },
+  'retry-dead': { what: 'QUEUE', isNeeded: true },
+  'delete-dead': { what: 'QUEUE', isNeeded: true },
 };
+
+const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['retry-dead', 'delete-dead']);
+/** About one generated message ID in 64 starts with a dash. No option has this form. */
+const DASHED_MESSAGE_ID = /^-[\w-]{11}-[\da-z]+$/;
 
 const OPTIONS = {
   url: { type: 'string' },
@@ -111,6 +129,7 @@ const OPTIONS = {
   name: { type: 'string' },
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
+  cursor: { type: 'string' },
   interval: { type: 'string', default: '1s' },
   for: { type: 'string' },
   port: { type: 'string', default: '4680' },
@@ -136,6 +155,8 @@ export function parseCommandLine(
   return {
     command: name,
     subject: SUBJECTS[name]?.what === 'PREFIX' ? beginningOf(name, subject) : subject,
+    messageId: more[0],
+    cursor: values.cursor,
     // whoever asks for the whole SQL need not know that there is a server
     url: values.url ?? (name === 'sql' ? undefined : environment['INTERLOCK_URL']),
     prefix: values.prefix,
@@ -162,17 +183,26 @@ type Parsed = ReturnType<typeof parseArgs<{ options: typeof OPTIONS; allowPositi
 
 function parse(args: readonly string[]): Parsed {
   try {
-    return parseArgs({ args: [...args], options: OPTIONS, allowPositionals: true });
+    return parseArgs({ args: withIdsLast(args), options: OPTIONS, allowPositionals: true });
   } catch (error) {
     throw new WrongUsage(errorMessage(error));
   }
+}
+
+/** Moves message IDs that look like options behind `--`. */
+function withIdsLast(args: readonly string[]): string[] {
+  if (args.includes('--') || !args.some((arg) => TAKES_MESSAGE_ID.has(arg))) return [...args];
+  const ids = args.filter((arg) => DASHED_MESSAGE_ID.test(arg));
+  return [...args.filter((arg) => !ids.includes(arg)), '--', ...ids];
 }
 
 function checkSubject(command: CommandName, subject: string | undefined, more: readonly string[]): void {
   const wanted = SUBJECTS[command];
   if (!wanted && subject !== undefined) throw new WrongUsage(`${command} takes no arguments.`);
   if (wanted?.isNeeded && !subject) throw new WrongUsage(`${command} needs a ${wanted.what}.`);
-  if (more.length > 0)
+  if (TAKES_MESSAGE_ID.has(command)) {
+    if (more.length !== 1) throw new WrongUsage(`${command} needs a QUEUE and one ID.`);
+  } else if (more.length > 0)
     throw new WrongUsage(`${command} takes one ${wanted?.what ?? 'argument'}, not several.`);
 }
 

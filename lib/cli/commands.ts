@@ -39,7 +39,16 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
     console.say({ database: subject, sql }, () => sql.trimEnd() || '-- nothing is missing');
     return 0;
   },
+  dead: deadLetters,
+  'retry-dead': deadLetters,
+  'delete-dead': deadLetters,
 };
+
+/** Imported on demand, because it loads Nest. */
+async function deadLetters(call: CommandCall, console: Console): Promise<number> {
+  const { runDeadLetterCommand } = await import('./dead-letter-commands.js');
+  return runDeadLetterCommand(await backendAt(call.url, call.tables), settingsOf(call), call, console);
+}
 
 async function withLocks(call: CommandCall, work: (locks: Locks) => Promise<number>): Promise<number> {
   const locks = new Locks(await backendAt(call.url, call.tables), settingsOf(call));

@@ -3,6 +3,7 @@ import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { QueueService } from '../queues/queue.service.js';
 import { errorMessage, LockError } from '../seam/errors.js';
+import { DetailReader } from './detail-reader.js';
 import { EventStreams } from './event-streams.js';
 import { readingObjection, writingObjection } from './gate.js';
 import { Lookout, type Picture } from './lookout.js';
@@ -45,6 +46,7 @@ type Route = (visit: Visit) => Promise<Reply>;
 export class ConsoleDesk {
   private readonly title: string;
   private readonly lookout: Lookout;
+  private readonly details: DetailReader;
   private readonly steering: Steering;
   private readonly streams: EventStreams;
   private readonly responses: OpenResponses;
@@ -63,6 +65,7 @@ export class ConsoleDesk {
     const known = queues ?? new QueueService(locks);
     this.ownQueues = queues ? undefined : known;
     this.lookout = new Lookout(locks, known);
+    this.details = new DetailReader(this.lookout, known, clock);
     this.steering = new Steering(locks, known, this.lookout);
     this.responses = new OpenResponses(clock);
     this.streams = new EventStreams(this.lookout, clock, this.responses);
@@ -72,6 +75,8 @@ export class ConsoleDesk {
       ['events', ['GET', (visit) => this.tellEvents(visit)]],
       ['locks', ['GET', (visit) => this.tellLocks(visit)]],
       ['runs', ['GET', (visit) => this.tellRuns(visit)]],
+      ['run', ['GET', (visit) => this.readRun(visit)]],
+      ['dead-letters', ['GET', (visit) => this.readDeadLetters(visit)]],
       ['csrf', ['GET', csrfReply]],
       ['act', ['POST', (visit) => this.act(visit)]],
     ]);
@@ -150,6 +155,16 @@ export class ConsoleDesk {
     const job = queryOf(request).get('job') ?? '';
     await this.lookout.look();
     return json(this.lookout.jobs.runs(job));
+  }
+
+  private async readRun({ request }: Visit): Promise<Reply> {
+    return json(await this.details.run(queryOf(request).get('id') ?? ''));
+  }
+
+  private async readDeadLetters(visit: Visit): Promise<Reply> {
+    const query = queryOf(visit.request);
+    const [queue, cursor] = [query.get('queue') ?? '', query.get('after') ?? undefined];
+    return json(await this.details.deadLetters(queue, cursor, (await visit.writes()) === true));
   }
 
   private async act(visit: Visit): Promise<Reply> {

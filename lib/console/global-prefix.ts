@@ -1,6 +1,6 @@
 import { Logger, RequestMethod } from '@nestjs/common';
 import type { ApplicationConfig } from '@nestjs/core';
-import { middlewarePaths } from './route-syntax.js';
+import { middlewarePath } from './route-syntax.js';
 
 /**
  * Widens a global-prefix exclusion that names the console to all of its routes. Nest matches each route
@@ -23,10 +23,10 @@ export function widenPrefixExclusion(config: ApplicationConfig, consolePath: str
   }
   // in place, because Nest already holds this array to decide where middleware applies
   for (const route of matching) exclude.splice(exclude.indexOf(route), 1);
-  for (const path of middlewarePaths(base))
-    exclude.push({
-      path,
-      requestMethod: RequestMethod.ALL,
-      pathRegex: new RegExp(`^/${base.replaceAll('.', '\\.')}(?:[/{]|$)`, 'i'),
-    });
+
+  exclude.push({
+    path: middlewarePath(base),
+    requestMethod: RequestMethod.ALL,
+    pathRegex: new RegExp(`^/${base.replaceAll('.', '\\.')}(?:[/{]|$)`, 'i'),
+  });
 }

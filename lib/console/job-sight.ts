@@ -1,10 +1,10 @@
 import type { ServerAccess } from '../core/server-access.js';
 import { JOURNAL_KINDS } from '../jobs/journal-kinds.js';
-import { recordOf, type JobRecord } from '../jobs/records/job-records.js';
-import { nameOf, runId, type JobState } from '../jobs/records/job-state.js';
+import { JobRecords, pendingOf, recordOf, type JobRecord } from '../jobs/records/job-records.js';
+import { firstAttemptId, nameOf, runId, type JobState } from '../jobs/records/job-state.js';
 import { Ledger } from '../jobs/records/ledger.js';
 import { GRACE_MS } from '../jobs/records/missed-ticks.js';
-import type { ConsoleState, JobRow, ReplicaRow, RunRow } from './state.js';
+import type { ConsoleState, JobRow, PendingRunRow, ReplicaRow, RunDetails, RunRow } from './state.js';
 import { cut } from './text.js';
 
 const KINDS: ReadonlySet<string> = new Set(JOURNAL_KINDS);
@@ -15,16 +15,19 @@ const MOST_RUNS = 1_500;
 const LONGEST_STRIP = 20;
 const SHORTEST_STRIP = 3;
 const MOST_MISSED = 50;
+const MAX_PENDING = 5;
 const DAY_MS = 86_400_000;
 
 /** Jobs, their runs and the replicas that have them, as they are recorded. */
 export class JobSight {
   readonly ledger: Ledger;
+  readonly records: JobRecords;
   private looks = 0;
   private readAtMs = 0;
 
   constructor(private readonly access: ServerAccess) {
     this.ledger = new Ledger(access);
+    this.records = new JobRecords(access, this.ledger);
   }
 
   /** Whether such records are kept beside these locks. */
@@ -43,6 +46,28 @@ export class JobSight {
   runs(job: string): readonly RunRow[] {
     const state = this.states.find(({ seen }) => seen.plan?.job === job);
     return state ? this.rowsOf(state).reverse() : [];
+  }
+
+  /** Queries only known runs, because the ledger retains every job name that it is asked for. */
+  async details(id: string): Promise<RunDetails | undefined> {
+    const state = this.states.find((one) => one.run(id) ?? one.order(id));
+    const run = state && (await this.records.run(id));
+    if (!run) return undefined;
+    const { job, error, stack, log, droppedLines } = run;
+    return {
+      ...this.rowsOf(this.ledger.job(job)).find((row) => row.id === id),
+      ...rowOf(run),
+      ...(error !== undefined && { error }),
+      ...(stack !== undefined && { stack }),
+      log: log.map(({ at, message }) => ({ atMs: at.getTime(), message })),
+      droppedLines,
+    };
+  }
+
+  /** Asks the server whether a live replica has the job. */
+  async isInUse(job: string): Promise<boolean> {
+    await this.ledger.readNews();
+    return this.ledger.replicas.with(job, this.ledger.nowMs).length > 0;
   }
 
   /**
@@ -102,6 +127,7 @@ export class JobSight {
       paused: paused !== undefined,
       replicas: replicas.with(job, nowMs).map(nameOf),
       runs: this.rowsOf(state).slice(-length),
+      ...(state.seen.orders.length > 0 && { pending: pendingRowsOf(state) }),
       ...(timeZone !== undefined && { timeZone: cut(timeZone) }),
       ...(nextMs !== undefined && { nextMs }),
       ...(paused && { pausedBy: cut(paused.by) }),
@@ -111,7 +137,16 @@ export class JobSight {
   private rowsOf({ seen }: JobState): RunRow[] {
     const { replicas, nowMs } = this.lastRead;
     const job = seen.plan?.job ?? '';
-    return seen.runs.map((run) => rowOf(recordOf(job, run, replicas, nowMs)));
+    const open = [...seen.orders, ...seen.runs.filter(({ outcome }) => outcome === undefined)];
+    const openByTick = new Map(open.map(({ id }) => [firstAttemptId(id), id]));
+    const hasReplica = replicas.with(job, nowMs).length > 0;
+    return seen.runs.map((run): RunRow => {
+      const row = rowOf(recordOf(job, run, replicas, nowMs));
+      if (run.outcome === undefined || run.outcome === 'done' || run.resolvedBy !== undefined) return row;
+      const nextAttempt = openByTick.get(firstAttemptId(run.id));
+      if (nextAttempt !== undefined) return { ...row, nextAttempt };
+      return hasReplica && !run.shards ? { ...row, canRerun: true } : row;
+    });
   }
 
   /** What had no run, unless that was long ago and the job has run since; and what is due, with nobody to run it. */
@@ -124,7 +159,8 @@ export class JobSight {
       ...rows.filter(({ outcome }) => outcome === 'done').map(({ tickMs }) => tickMs),
     );
     const missed = rows.filter(
-      ({ outcome, tickMs }) => outcome === 'missed' && (tickMs > lastGoodMs || tickMs > nowMs - DAY_MS),
+      ({ outcome, tickMs, resolvedBy }) =>
+        outcome === 'missed' && resolvedBy === undefined && (tickMs > lastGoodMs || tickMs > nowMs - DAY_MS),
     );
     if (!plan?.isOncePerTick || paused || nextMs === undefined || nextMs > nowMs - GRACE_MS) return missed;
     const isKnown = replicas.with(plan.job, nowMs).length > 0;
@@ -147,7 +183,7 @@ export class JobSight {
 
 function rowOf(record: JobRecord): RunRow {
   const { id, job, tick, cause, attempt, replica, startedAt, endedAt } = record;
-  const { outcome, error, by, cancelledBy } = record;
+  const { outcome, error, by, cancelledBy, resolvedBy } = record;
   return {
     id,
     job,
@@ -161,5 +197,19 @@ function rowOf(record: JobRecord): RunRow {
     ...(error !== undefined && { error: cut(error) }),
     ...(by !== undefined && { by: cut(by) }),
     ...(cancelledBy !== undefined && { cancelledBy: cut(cancelledBy) }),
+    ...(resolvedBy !== undefined && { resolvedBy }),
   };
+}
+
+function pendingRowsOf(state: JobState): PendingRunRow[] {
+  return pendingOf(state)
+    .slice(0, MAX_PENDING)
+    .map(({ id, tick, cause, attempt, by, dueAt }) => ({
+      id,
+      tickMs: tick.getTime(),
+      cause,
+      attempt,
+      dueMs: dueAt.getTime(),
+      ...(by !== undefined && { by: cut(by) }),
+    }));
 }

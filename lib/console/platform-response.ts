@@ -43,7 +43,7 @@ function ignoreLateHeaders(response: ServerResponse): void {
     const original: unknown = Reflect.get(response, name);
     if (typeof original === 'function')
       Reflect.set(response, name, (...args: unknown[]): unknown =>
-        response.headersSent ? response : original.apply(response, args),
+        response.headersSent ? response : (original.apply(response, args) as unknown),
       );
   }
 }

@@ -16,7 +16,7 @@ export function wildcardOf(params: RouteParams): string | undefined {
   return typeof part === 'object' ? part.join('/') : part;
 }
 
-/** The middleware paths that match `base` and everything below it. */
-export function middlewarePaths(base: string): string[] {
-  return HAS_NAMED_WILDCARDS ? [`${base}{/*path}`] : [base, `${base}/:path*`];
+/** The middleware path that matches `base` and everything below it. */
+export function middlewarePath(base: string): string {
+  return HAS_NAMED_WILDCARDS ? `${base}{/*path}` : `${base}/:path(.*)?`;
 }

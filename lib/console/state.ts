@@ -63,6 +63,27 @@ export interface RunRow {
   readonly error?: string;
   readonly by?: string;
   readonly cancelledBy?: string;
+  /** The id of the successful run that made up for this one. */
+  readonly resolvedBy?: string;
+  /** The id of a pending or running attempt of the same tick. */
+  readonly nextAttempt?: string;
+  /** Set if the tick has not succeeded, has no open attempt, and a live replica can run it. */
+  readonly canRerun?: true;
+}
+
+/** `GET run?id=…`. */
+export interface RunDetails extends RunRow {
+  readonly stack?: string;
+  /** The latest lines that the job wrote, oldest first. */
+  readonly log: readonly { readonly atMs: number; readonly message: string }[];
+  /** The number of earlier lines that were discarded. */
+  readonly droppedLines: number;
+}
+
+/** A run that has not started, such as a retry. */
+export interface PendingRunRow extends Pick<RunRow, 'id' | 'tickMs' | 'cause' | 'attempt' | 'by'> {
+  /** The earliest start. */
+  readonly dueMs: number;
 }
 
 export interface JobRow {
@@ -75,6 +96,8 @@ export interface JobRow {
   readonly replicas: readonly string[];
   /** The most recent runs, oldest first. */
   readonly runs: readonly RunRow[];
+  /** The next five runs that wait to start, earliest first; undefined if none. */
+  readonly pending?: readonly PendingRunRow[];
 }
 
 export interface LeaderRow {
@@ -99,6 +122,24 @@ export interface QueueRow {
   readonly dead: number;
   readonly oldestMs?: number;
   readonly paused: boolean;
+}
+
+export interface DeadLetterRow {
+  readonly id: string;
+  readonly key?: string;
+  readonly reason: string;
+  readonly deliveries: number;
+  readonly diedMs: number;
+  readonly error?: string;
+  /** The beginning of the payload's JSON. Sent only to users with write access. */
+  readonly data?: string;
+}
+
+/** `GET dead-letters?queue=mail&after=…`, oldest first. */
+export interface DeadLetterList {
+  readonly rows: readonly DeadLetterRow[];
+  /** Cursor for the next page; undefined on the last page. */
+  readonly next?: string;
 }
 
 export interface LockRow {
@@ -127,8 +168,9 @@ export interface LockPage {
 export type ConsoleAction =
   | { readonly type: 'release-lock'; readonly key: string }
   | { readonly type: 'resign-leader'; readonly group: string }
-  | { readonly type: 'trigger-job' | 'pause-job' | 'resume-job'; readonly job: string }
-  | { readonly type: 'cancel-run'; readonly run: string }
+  | { readonly type: 'trigger-job' | 'pause-job' | 'resume-job' | 'delete-job'; readonly job: string }
+  | { readonly type: 'cancel-run' | 'rerun-tick'; readonly run: string }
+  | { readonly type: 'retry-dead-letter' | 'delete-dead-letter'; readonly queue: string; readonly id: string }
   | { readonly type: 'redrive-queue' | 'pause-queue' | 'resume-queue'; readonly queue: string };
 
 /** The result of an admin action: whether it took effect (`done`) and a message for the user (`says`). */

@@ -1,5 +1,5 @@
 import { jobDeskOf } from '../jobs/job-desk.js';
-import { JobRecords } from '../jobs/records/index.js';
+import type { JobRecords } from '../jobs/records/index.js';
 import { leaderKey } from '../leadership/leadership-settings.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
@@ -12,6 +12,13 @@ import { cut } from './text.js';
 
 type ActionType = ConsoleAction['type'];
 
+interface ParsedAction {
+  readonly type: ActionType;
+  readonly subject: string;
+  /** The id of the dead letter; empty for other actions. */
+  readonly messageId: string;
+}
+
 /** What each action is about. */
 const SUBJECTS: Readonly<Record<ActionType, string>> = {
   'release-lock': 'key',
@@ -19,7 +26,11 @@ const SUBJECTS: Readonly<Record<ActionType, string>> = {
   'trigger-job': 'job',
   'pause-job': 'job',
   'resume-job': 'job',
+  'delete-job': 'job',
   'cancel-run': 'run',
+  'rerun-tick': 'run',
+  'retry-dead-letter': 'queue',
+  'delete-dead-letter': 'queue',
   'redrive-queue': 'queue',
   'pause-queue': 'queue',
   'resume-queue': 'queue',
@@ -35,7 +46,7 @@ export class Steering {
     private readonly queues: QueueService,
     private readonly lookout: Lookout,
   ) {
-    this.jobs = new JobRecords(runnerOf(locks).server, lookout.jobs.ledger);
+    this.jobs = lookout.jobs.records;
   }
 
   /**
@@ -44,17 +55,18 @@ export class Steering {
    * @throws WrongAction when it is none
    */
   async act(given: unknown, by: string): Promise<ConsoleAnswer> {
-    const [type, subject] = actionOf(given);
+    const action = actionOf(given);
+    const { type, subject } = action;
     const runner = runnerOf(this.locks);
-    const answer = await this.try(type, subject, by);
+    const answer = await this.try(action, by);
     runner.announce({ type: 'steered', by, action: type, subject, done: answer.done, says: answer.says });
     this.lookout.hurry();
     return answer;
   }
 
-  private async try(type: ActionType, subject: string, by: string): Promise<ConsoleAnswer> {
+  private async try(action: ParsedAction, by: string): Promise<ConsoleAnswer> {
     try {
-      return await this.carryOut(type, subject, by);
+      return await this.carryOut(action, by);
     } catch (error) {
       if (error instanceof LockConfigurationError || error instanceof LockKeyError)
         throw new WrongAction(error.message);
@@ -63,7 +75,7 @@ export class Steering {
     }
   }
 
-  private async carryOut(type: ActionType, subject: string, by: string): Promise<ConsoleAnswer> {
+  private async carryOut({ type, subject, messageId }: ParsedAction, by: string): Promise<ConsoleAnswer> {
     const name = quote(subject);
     switch (type) {
       case 'release-lock': {
@@ -88,6 +100,28 @@ export class Steering {
       case 'resume-job':
         await this.jobs.resume(subject, { by });
         return { done: true, says: `Resumed ${name}; it will run at its next tick.` };
+      case 'delete-job':
+        // `remove` would also stop a live job that was registered at run time
+        if (await this.lookout.jobs.isInUse(subject))
+          return {
+            done: false,
+            says: `${name} was not deleted, because a live replica has it. Pause it instead.`,
+          };
+        await this.jobs.remove(subject, { by });
+        return { done: true, says: `Deleted ${name} and its history.` };
+      case 'rerun-tick': {
+        const run = await this.jobs.rerun(subject, { by });
+        this.lookForWork();
+        return { done: true, says: `Requested a rerun; a replica will start it within seconds: ${run}` };
+      }
+      case 'retry-dead-letter':
+        return (await this.queues.retryDead(subject, messageId))
+          ? { done: true, says: `Moved ${quote(messageId)} back to ${name}.` }
+          : noDeadLetter(subject, messageId);
+      case 'delete-dead-letter':
+        return (await this.queues.deleteDead(subject, messageId))
+          ? { done: true, says: `Deleted the dead letter ${quote(messageId)} of ${name}.` }
+          : noDeadLetter(subject, messageId);
       case 'cancel-run': {
         const done = await this.jobs.cancel(subject, { by });
         this.lookForWork();
@@ -120,14 +154,24 @@ export class Steering {
   }
 }
 
-function actionOf(given: unknown): readonly [ActionType, string] {
+function noDeadLetter(queue: string, id: string): ConsoleAnswer {
+  return { done: false, says: `${quote(queue)} has no dead letter ${quote(id)}, or a consumer holds it.` };
+}
+
+function actionOf(given: unknown): ParsedAction {
   const action = (typeof given === 'object' && given !== null ? given : {}) as Readonly<
     Record<string, unknown>
   >;
   const type = (Object.keys(SUBJECTS) as ActionType[]).find((known) => known === action['type']);
   if (!type) throw new WrongAction(`Unknown action; expected one of ${Object.keys(SUBJECTS).join(', ')}.`);
-  const subject = action[SUBJECTS[type]];
-  if (typeof subject === 'string' && subject !== '' && subject.length <= LONGEST_SUBJECT)
-    return [type, subject];
-  throw new WrongAction(`${type} needs a ${SUBJECTS[type]}: a string of 1 to ${LONGEST_SUBJECT} characters.`);
+  const field = (name: string, label = name): string => {
+    const value = action[name];
+    if (typeof value === 'string' && value !== '' && value.length <= LONGEST_SUBJECT) return value;
+    throw new WrongAction(`${type} needs a ${label}: a string of 1 to ${LONGEST_SUBJECT} characters.`);
+  };
+  return {
+    type,
+    subject: field(SUBJECTS[type]),
+    messageId: type.endsWith('-dead-letter') ? field('id', 'message id') : '',
+  };
 }

@@ -8,7 +8,20 @@ import { LockModule, LockService, type LockEvent } from 'nestjs-interlock';
 import { LockConsoleModule, type ConsoleState } from 'nestjs-interlock/console';
 import { consoleApp, isAdmin, OWN_PAGE, PLATFORMS, StaffGuard } from '../support/console-app.js';
 
-const ROUTES = ['', '/', '/app.js', '/app.css', '/state', '/events', '/locks', '/runs?job=a', '/nothing'];
+const ROUTES = [
+  '',
+  '/',
+  '/app.js',
+  '/app.css',
+  '/state',
+  '/events',
+  '/locks',
+  '/runs?job=a',
+  '/run?id=a',
+  '/dead-letters?queue=a',
+  '/csrf',
+  '/nothing',
+];
 const guarded = { guards: [StaffGuard], write: isAdmin };
 const locks = { imports: [LockModule.forRoot()] };
 

@@ -60,7 +60,10 @@ describe('many console viewers', () => {
     const waiting: (() => void)[] = [];
     const { responses, stall, answered } = await start(
       'Express',
-      () => new Promise((resolve) => void waiting.push(() => resolve(false))),
+      () =>
+        new Promise((resolve) => {
+          waiting.push(() => resolve(false));
+        }),
     );
     for (let viewer = 0; viewer < 205; viewer++) stall('events');
     await until(() => waiting.length === 205, 'all wait');

@@ -5,13 +5,15 @@ import {
   type INestApplication,
   type ModuleMetadata,
 } from '@nestjs/common';
-import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { LockConsoleModule, type ConsoleExtras, type ConsoleOptions } from 'nestjs-interlock/console';
 import { closeLater } from './http-app.js';
 
-export const PLATFORMS = ['Express', 'Fastify'] as const;
-export type Platform = (typeof PLATFORMS)[number];
+declare const NEST_MAJOR: number;
+
+export type Platform = 'Express' | 'Fastify';
+/** The Fastify adapter is installed only for the latest Nest. */
+export const PLATFORMS: readonly Platform[] = NEST_MAJOR >= 12 ? ['Express', 'Fastify'] : ['Express'];
 
 /** Lets in whoever says that he is somebody, and leaves who that is. */
 @Injectable()
@@ -39,8 +41,8 @@ export interface ConsoleApp {
   readonly app: INestApplication;
   /** Without a slash at its end. */
   readonly url: string;
-  ask(path: string, init?: RequestInit & { readonly staff?: string }): Promise<Response>;
-  act(staff: string, action: object, headers?: Record<string, string>): Promise<Response>;
+  ask(path: string, init?: RequestInit & { readonly staff?: string | undefined }): Promise<Response>;
+  act(staff: string | undefined, action: object, headers?: Record<string, string>): Promise<Response>;
 }
 
 /** An application with a console, which is closed after the test. */
@@ -59,7 +61,7 @@ export async function consoleApp(
   const app = closeLater<INestApplication>(
     platform === 'Express'
       ? module.createNestApplication(quiet)
-      : module.createNestApplication<NestFastifyApplication>(new FastifyAdapter(), quiet),
+      : module.createNestApplication(new (await import('@nestjs/platform-fastify')).FastifyAdapter(), quiet),
   );
   await prepare(app);
   await app.listen(0, '127.0.0.1');

@@ -11,9 +11,14 @@ import { Leaders } from './parts/leaders.js';
 import { Locks } from './parts/locks.js';
 import { Queues } from './parts/queues.js';
 import { Replicas } from './parts/replicas.js';
+import { RunPage } from './parts/run-page.js';
 import { Servers } from './parts/servers.js';
 import { Shards } from './parts/shards.js';
-import { AskContext, StepDialog } from './step-dialog.js';
+import { StaleNotice } from './parts/stale-notice.js';
+import { useLinkedRun } from './run-link.js';
+import { StaleContext } from './stale-context.js';
+import { ActionCountContext, AskContext, StepDialog } from './step-dialog.js';
+import { warningOf } from './steps.js';
 import { Text } from './text.js';
 import { Trails, TrailsContext } from './trails.js';
 import { Wire } from './wire.js';
@@ -39,10 +44,30 @@ function Parts({ state }: { readonly state: ConsoleState }): JSX.Element {
   );
 }
 
+/** The overview stays mounted behind a run page, so that its open lists and filters survive. */
+function Main({ state, isLost }: { readonly state: ConsoleState; readonly isLost: boolean }): JSX.Element {
+  const run = useLinkedRun();
+  const { stale, atMs, jobs = [] } = state;
+  useEffect(() => document.getElementById(location.hash.slice(1))?.focus(), [run]);
+  return (
+    <>
+      {stale && <StaleNotice reason="The lock server cannot be read." sinceMs={stale.sinceMs} />}
+      {!stale && isLost && <StaleNotice reason="This page is disconnected." sinceMs={atMs} />}
+      {run !== undefined && <RunPage key={run} id={run} jobs={jobs} nowMs={atMs} />}
+      <div class="overview" hidden={run !== undefined}>
+        <Parts state={state} />
+      </div>
+    </>
+  );
+}
+
 export function App(): JSX.Element {
   const [state, setState] = useState<ConsoleState>();
   const [link, setLink] = useState<Link>({ is: 'opening' });
   const [action, setAction] = useState<ConsoleAction>();
+  const [actionCount, setActionCount] = useState(0);
+  const isLost = link.is === 'lost';
+  const isStale = isLost || state?.stale !== undefined;
   const crew = useMemo(() => new Crew(), []);
   const trails = useMemo(() => new Trails(), []);
   const feed = useMemo(() => {
@@ -72,10 +97,21 @@ export function App(): JSX.Element {
         <AskContext.Provider value={state?.write === true ? setAction : undefined}>
           <header class="top">
             <h1>{state ? <Text text={state.title} /> : 'Console'}</h1>
-            <Wire link={link} onRetry={() => feed.open()} />
+            <Wire link={link} isStale={isStale} onRetry={() => feed.open()} />
           </header>
-          <main>{state && <Parts state={state} />}</main>
-          {action && <StepDialog action={action} onClose={() => setAction(undefined)} />}
+          <StaleContext.Provider value={isStale}>
+            <ActionCountContext.Provider value={actionCount}>
+              <main>{state && <Main state={state} isLost={isLost} />}</main>
+            </ActionCountContext.Provider>
+            {action && (
+              <StepDialog
+                action={action}
+                warning={warningOf(action, state?.jobs)}
+                onAnswer={() => setActionCount((count) => count + 1)}
+                onClose={() => setAction(undefined)}
+              />
+            )}
+          </StaleContext.Provider>
         </AskContext.Provider>
       </TrailsContext.Provider>
     </CrewContext.Provider>

@@ -1,4 +1,12 @@
-import type { ConsoleAction, ConsoleAnswer, ConsoleState, LockPage, RunRow } from '../state.js';
+import type {
+  ConsoleAction,
+  ConsoleAnswer,
+  ConsoleState,
+  DeadLetterList,
+  LockPage,
+  RunDetails,
+  RunRow,
+} from '../state.js';
 
 const LIMIT_MS = 15_000;
 const STEP_LIMIT_MS = 30_000;
@@ -15,6 +23,14 @@ function reasonOf(status: number): string {
   return `The console returned an error (${status}).`;
 }
 
+/** Undefined if the response is not from the console, but from a guard or proxy, for example. */
+async function answerOf(response: Response): Promise<ConsoleAnswer | undefined> {
+  const answer = (await response.json().catch(() => undefined)) as Partial<ConsoleAnswer> | undefined;
+  return typeof answer?.says === 'string'
+    ? { done: response.ok && answer.done === true, says: answer.says }
+    : undefined;
+}
+
 async function read<T>(address: string): Promise<T> {
   const response = await fetch(address, {
     headers: { accept: 'application/json' },
@@ -23,7 +39,7 @@ async function read<T>(address: string): Promise<T> {
   }).catch((cause: unknown) => {
     throw new CallError('The console is not responding.', { cause });
   });
-  if (!response.ok) throw new CallError(reasonOf(response.status));
+  if (!response.ok) throw new CallError((await answerOf(response))?.says ?? reasonOf(response.status));
   try {
     return (await response.json()) as T;
   } catch (cause) {
@@ -39,9 +55,24 @@ export function readRuns(job: string): Promise<readonly RunRow[]> {
   return read(`runs?${new URLSearchParams({ job }).toString()}`);
 }
 
-export function readLocks(pattern: string, after: string | undefined): Promise<LockPage> {
+export function readRun(id: string): Promise<RunDetails> {
+  return read(`run?${new URLSearchParams({ id }).toString()}`);
+}
+
+export function readDeadLetters(queue: string, after: string | undefined): Promise<DeadLetterList> {
+  return read(
+    `dead-letters?${new URLSearchParams({ queue, ...(after !== undefined && { after }) }).toString()}`,
+  );
+}
+
+export function readLocks(
+  pattern: string,
+  after: string | undefined,
+  showsTicks: boolean,
+): Promise<LockPage> {
   const query = new URLSearchParams({
     ...(pattern !== '' && { pattern }),
+    ...(!showsTicks && !pattern.startsWith('tick:') && { ticks: 'hide' }),
     ...(after !== undefined && { after }),
   });
   return read(`locks?${query.toString()}`);
@@ -65,9 +96,8 @@ export async function act(action: ConsoleAction): Promise<ConsoleAnswer> {
       says: 'No response, so the outcome is unknown. Check the current state before retrying.',
     };
   }
-  const answer = (await response.json().catch(() => undefined)) as Partial<ConsoleAnswer> | undefined;
-  if (typeof answer?.says === 'string')
-    return { done: response.ok && answer.done === true, says: answer.says };
+  const answer = await answerOf(response);
+  if (answer) return answer;
   if (response.status === 401 || response.status === 403)
     return {
       done: false,

@@ -1,5 +1,6 @@
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useContext, useEffect, useState } from 'preact/hooks';
+import { StaleContext } from './stale-context.js';
 import { exact, span } from './words.js';
 
 const TICK_MS = 1_000;
@@ -72,6 +73,8 @@ export function Since({ atMs }: TimeProps): JSX.Element {
 /** As in `in 4 min`, and `now` once it is there. */
 export function Until({ atMs }: TimeProps): JSX.Element {
   const leftMs = atMs - useNowMs();
+  const isStale = useContext(StaleContext);
+  if (isStale && leftMs <= 0) return <Time atMs={atMs} says="unknown" />;
   const says = leftMs > 0 ? `in ${span(leftMs)}` : 'now';
   return <Time atMs={atMs} says={leftMs < -LATE_MS ? `overdue by ${span(-leftMs)}` : says} />;
 }

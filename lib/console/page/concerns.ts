@@ -23,7 +23,9 @@ function* concernsIn(state: ConsoleState): Generator<Concern> {
     if (!isUp) yield { part: 'servers', says: `The server ${node} is not responding` };
   for (const { job, runs, paused } of jobs) {
     const last = runs.findLast(({ outcome }) => outcome !== 'running' && outcome !== 'skipped');
-    if (!paused && last && hasFailed(last)) yield { part: 'jobs', says: `${job} failed on its last run` };
+    if (paused || !last || !hasFailed(last) || last.resolvedBy !== undefined) continue;
+    const retry = last.nextAttempt === undefined ? '' : ' and is being retried';
+    yield { part: 'jobs', says: `${job} failed on its last run${retry}` };
   }
   for (const { group, leader, candidates } of leaders)
     if (leader === undefined && candidates > 0) yield { part: 'leaders', says: `${group} has no leader` };

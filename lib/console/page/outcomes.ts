@@ -2,7 +2,7 @@ import type { RunRow } from '../state.js';
 
 const FAILURES: ReadonlySet<string> = new Set(['failed', 'timed-out', 'died']);
 
-const WORDS: Readonly<Record<string, string>> = {
+export const OUTCOME_NAMES: Readonly<Record<string, string>> = {
   done: 'Succeeded',
   failed: 'Failed',
   running: 'Running',
@@ -10,6 +10,14 @@ const WORDS: Readonly<Record<string, string>> = {
   died: 'Replica died',
   missed: 'Missed',
   skipped: 'Skipped',
+};
+
+const CAUSES: Readonly<Record<string, string>> = {
+  cron: '',
+  manual: 'triggered manually',
+  retry: 'retry',
+  misfire: 'catch-up',
+  after: 'after another job',
 };
 
 export function hasFailed({ outcome }: RunRow): boolean {
@@ -24,5 +32,17 @@ export function lookOf(run: RunRow): 'done' | 'failed' | 'missed' | 'skipped' | 
 }
 
 export function outcomeInWords({ outcome }: RunRow): string {
-  return WORDS[outcome] ?? outcome;
+  return OUTCOME_NAMES[outcome] ?? outcome;
+}
+
+/** Empty for the first attempt of a scheduled run. */
+export function causeInWords(run: Pick<RunRow, 'cause' | 'attempt' | 'by' | 'cancelledBy'>): string {
+  const { cause, attempt, by, cancelledBy } = run;
+  return [
+    (CAUSES[cause] ?? cause) + (by === undefined ? '' : ` by ${by}`),
+    attempt > 1 ? `attempt ${attempt}` : '',
+    cancelledBy === undefined ? '' : `cancelled by ${cancelledBy}`,
+  ]
+    .filter((part) => part !== '')
+    .join(', ');
 }

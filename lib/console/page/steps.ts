@@ -1,4 +1,4 @@
-import type { ConsoleAction } from '../state.js';
+import type { ConsoleAction, JobRow } from '../state.js';
 
 /** What an operator is asked before a step. */
 export interface Question {
@@ -51,8 +51,36 @@ export function questionOf(action: ConsoleAction): Question {
       return {
         title: 'Cancel this run?',
         what: action.run,
-        says: 'The run is signalled to abort. It is shown as running until it ends.',
+        says: 'A pending run does not start. A run in progress is signalled to abort, and is shown as running until it ends.',
         button: 'Cancel run',
+      };
+    case 'rerun-tick':
+      return {
+        title: 'Run this tick now?',
+        what: action.run,
+        says: 'One replica runs the job once for this tick, with its original scheduled time. Success clears the alarm.',
+        button: 'Run tick',
+      };
+    case 'delete-job':
+      return {
+        title: 'Delete this job?',
+        what: action.job,
+        says: 'No live replica has this job. Its schedule, history and logs are deleted permanently.',
+        button: 'Delete job',
+      };
+    case 'retry-dead-letter':
+      return {
+        title: 'Retry this dead letter?',
+        what: `${action.queue}: ${action.id}`,
+        says: 'The message moves to the end of its queue and is delivered again.',
+        button: 'Retry',
+      };
+    case 'delete-dead-letter':
+      return {
+        title: 'Delete this dead letter?',
+        what: `${action.queue}: ${action.id}`,
+        says: 'The message is deleted permanently.',
+        button: 'Delete',
       };
     case 'redrive-queue':
       return {
@@ -76,4 +104,14 @@ export function questionOf(action: ConsoleAction): Question {
         button: 'Resume',
       };
   }
+}
+
+/** Warns if the action may do the same work twice. */
+export function warningOf(action: ConsoleAction, jobs: readonly JobRow[] = []): string | undefined {
+  const row = action.type === 'trigger-job' ? jobs.find(({ job }) => job === action.job) : undefined;
+  if (row?.pending)
+    return 'A run of this job is already pending. Cancel it first, or the work may be done twice.';
+  return row?.runs.some(({ outcome }) => outcome === 'running')
+    ? 'This job is running now. Another run may do the work twice.'
+    : undefined;
 }

@@ -14,14 +14,16 @@ function Countdown({ toMs }: { readonly toMs: number }): JSX.Element {
 
 interface WireProps {
   readonly link: Link;
+  readonly isStale: boolean;
   readonly onRetry: () => void;
 }
 
 /** Whether what is shown is of now. */
-export function Wire({ link, onRetry }: WireProps): JSX.Element {
+export function Wire({ link, isStale, onRetry }: WireProps): JSX.Element {
+  const status = link.is === 'live' && isStale ? 'stale' : link.is;
   return (
-    <div class={`wire ${link.is}`}>
-      <span role="status">{link.is === 'lost' ? link.why : link.is === 'live' ? 'live' : 'connecting…'}</span>
+    <div class={`wire ${status}`}>
+      <span role="status">{link.is === 'lost' ? link.why : link.is === 'live' ? status : 'connecting…'}</span>
       {link.is === 'lost' && (
         <>
           <Countdown toMs={link.againAtMs} />

@@ -10,6 +10,7 @@ const date = new Intl.DateTimeFormat('en-GB', {
   dateStyle: 'medium',
   timeStyle: 'medium',
 });
+const time = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const zone = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' });
 
 export function number(value: number): string {
@@ -42,4 +43,8 @@ export function took(ms: number): string {
 export function exact(atMs: number): string {
   const name = zone.formatToParts(atMs).find(({ type }) => type === 'timeZoneName')?.value;
   return `${date.format(atMs)} ${name ?? ''}`.trim();
+}
+
+export function timeOfDay(atMs: number): string {
+  return time.format(atMs);
 }

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { describe, expect, it } from '@jest/globals';
 import type { AxeResults } from 'axe-core';
 import type { Page } from 'playwright-core';
-import { calm, locks, troubled } from './scene.js';
+import { calm, deadLetters, failedRun, locks, troubled } from './scene.js';
 import type { Stage } from './stage.js';
 import { useBrowser, visit } from './visit.js';
 
@@ -11,6 +11,8 @@ useBrowser();
 
 const prepare = (stage: Stage): void => {
   stage.locks = locks;
+  stage.run = failedRun;
+  stage.deadLetters = deadLetters;
   stage.runs = troubled.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
 };
 const WIDE = { width: 1280, height: 900 };
@@ -35,14 +37,30 @@ describe('The console', () => {
     ['on a phone by day', 'light', PHONE],
     ['on a phone by night', 'dark', PHONE],
   ] as const)('has no barriers %s', async (_when, colorScheme, viewport) => {
-    const { page } = await visit(troubled, { prepare, colorScheme, viewport, reducedMotion: 'reduce' });
+    const { page, stage } = await visit(troubled, {
+      prepare,
+      colorScheme,
+      viewport,
+      reducedMotion: 'reduce',
+    });
     await page.getByRole('button', { name: 'Runs of Invoices.send' }).click();
     await page.getByText('connect ETIMEDOUT').first().waitFor();
     await page.getByText('seat:018').waitFor();
+    await page.getByRole('button', { name: 'Dead letters of mail' }).click();
+    await page.getByText('Mailbox full').waitFor();
 
     expect(await barriers(page)).toEqual([]);
     await page.getByRole('button', { name: 'Release…: seat:002' }).click();
     await page.getByRole('dialog').waitFor();
+    expect(await barriers(page)).toEqual([]);
+
+    await page.keyboard.press('Escape');
+    stage.show({ ...troubled, stale: {} });
+    await page
+      .getByRole('link', { name: /^Failed/ })
+      .first()
+      .click();
+    await page.getByText('Stack trace').waitFor();
     expect(await barriers(page)).toEqual([]);
   });
 

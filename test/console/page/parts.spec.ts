@@ -25,6 +25,28 @@ describe('The page of the console', () => {
     await page.getByRole('heading', { name: 'No missed runs.' }).waitFor();
   });
 
+  it('keeps "Run now" beside the job when a reason is shown, and banner styles out of the run list', async () => {
+    const runs = troubled.jobs?.flatMap((job) => job.runs) ?? [];
+    const { page } = await visit(troubled, { prepare: (stage) => (stage.runs = runs) });
+    const button = await page.getByRole('button', { name: /^Run now/ }).boundingBox();
+    await page.getByRole('button', { name: 'Runs of Reports.nightly' }).click();
+    const missed = await page.locator('.outcome.missed').boundingBox();
+    const done = await page.locator('.outcome.done').first().boundingBox();
+    expect([(button?.width ?? Infinity) < 150, missed?.height]).toEqual([true, done?.height]);
+  });
+
+  it('marks stale data, and neither reassures nor offers to run a job', async () => {
+    const { page, stage } = await visit({ ...calm, stale: { sinceMs: AT_MS - 180_000 } });
+    const run = page.getByRole('button', { name: 'Run…: Carts.sweep' });
+    expect(await run.isDisabled()).toBe(true);
+    expect(await textOf(page, 'This data is stale')).toContain('Last updated 3 min ago.');
+    expect(await page.getByText(/^(live|No missed runs\.)$/).count()).toBe(0);
+
+    stage.show(calm);
+    await page.getByText('No missed runs.').waitFor();
+    expect(await run.isDisabled()).toBe(false);
+  });
+
   it('names what else needs somebody, and counts it in its title', async () => {
     const { page, stage } = await visit(troubled);
 

@@ -1,4 +1,11 @@
-import type { ConsoleState, JobRow, LockRow, RunRow } from '../../../lib/console/state.js';
+import type {
+  ConsoleState,
+  DeadLetterRow,
+  JobRow,
+  LockRow,
+  RunDetails,
+  RunRow,
+} from '../../../lib/console/state.js';
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
@@ -22,8 +29,16 @@ function runs(job: string, story: string, everyMs: number, tookMs: number, lastM
     const endedMs = tickMs + 40 + lengthMs;
     if (letter === '>') return { ...common, replica, outcome: 'running' };
     if (letter === 'x')
-      return { ...common, replica, endedMs, outcome: 'failed', error: 'connect ETIMEDOUT 10.2.0.7:587' };
-    if (letter === 'o') return { ...common, replica: '', endedMs: tickMs + 40, outcome: 'missed' };
+      return {
+        ...common,
+        replica,
+        endedMs,
+        outcome: 'failed',
+        error: 'connect ETIMEDOUT 10.2.0.7:587',
+        canRerun: true,
+      };
+    if (letter === 'o')
+      return { ...common, replica: '', endedMs: tickMs + 40, outcome: 'missed', canRerun: true };
     if (letter === '-')
       return { ...common, replica, endedMs, outcome: 'skipped', error: 'the last run goes on' };
     return { ...common, replica, endedMs, outcome: 'done' };
@@ -148,7 +163,7 @@ export const calm: ConsoleState = {
     { queue: 'photos', waiting: 0, delayed: 0, taken: 1, dead: 0, paused: false },
     { queue: 'refunds', waiting: 0, delayed: 0, taken: 0, dead: 0, paused: false },
   ],
-  locks: { count: 1_284, waitedFor: 2, ageMs: 900 },
+  locks: { count: 1_299, waitedFor: 2, ticks: 15, ageMs: 900 },
   problems: [],
 };
 
@@ -162,6 +177,63 @@ const missed: readonly RunRow[] = [
     replica: '',
     startedMs: AT_MS - 6.69 * HOUR_MS,
     outcome: 'missed',
+    error: 'No replica ran it.',
+    canRerun: true,
+  },
+];
+
+const FAILED_TICK_MS = Date.UTC(2026, 2, 2, 9);
+const FAILED_ID = 'Invoices.send@2026-03-02T09:00:00Z';
+const retry = {
+  id: `${FAILED_ID}#2`,
+  tickMs: FAILED_TICK_MS,
+  cause: 'retry',
+  attempt: 2,
+  dueMs: AT_MS + 4 * MINUTE_MS,
+};
+
+export const failedRun: RunDetails = {
+  id: FAILED_ID,
+  job: 'Invoices.send',
+  tickMs: FAILED_TICK_MS,
+  cause: 'cron',
+  attempt: 1,
+  replica: FIRST,
+  startedMs: FAILED_TICK_MS,
+  endedMs: FAILED_TICK_MS + 34 * SECOND_MS,
+  outcome: 'failed',
+  nextAttempt: retry.id,
+  error: 'Could not send invoice 88213: connect ETIMEDOUT 10.2.0.7:587',
+  stack: [
+    'Error: Could not send invoice 88213',
+    '    at Mailer.deliver (/app/dist/mail/mailer.js:41:13)',
+    '    at async Invoices.send (/app/dist/invoices/invoices.js:27:7)',
+    'Caused by: Error: connect ETIMEDOUT 10.2.0.7:587',
+    '    at TCPConnectWrap.afterConnect (node:net:1611:16)',
+  ].join('\n'),
+  log: ['Found 212 unsent invoices', 'Sent 100 of 212', 'Sent 200 of 212'].map((message, index) => ({
+    atMs: FAILED_TICK_MS + index * 2 * SECOND_MS,
+    message,
+  })),
+  droppedLines: 0,
+};
+
+export const deadLetters: readonly DeadLetterRow[] = [
+  {
+    id: 'q3ZkV0x1bGFi-2f',
+    key: 'customer:17',
+    reason: 'rejected',
+    deliveries: 5,
+    diedMs: AT_MS - 2 * HOUR_MS,
+    error: '552 Mailbox full',
+    data: '{"template":"receipt","order":88213}',
+  },
+  {
+    id: 'q3ZkV0x1bGFi-3a',
+    reason: 'unknown template',
+    deliveries: 1,
+    diedMs: AT_MS - 9 * MINUTE_MS,
+    data: '{"template":"reminder-v2","order":88240}',
   },
 ];
 
@@ -189,7 +261,7 @@ export const troubled: ConsoleState = {
     },
   ],
   missed,
-  jobs,
+  jobs: jobs.map((job) => (job.job === failedRun.job ? { ...job, pending: [retry] } : job)),
   leaders: [...(calm.leaders ?? []), { group: 'exchange-rates', candidates: 2 }],
   shards: [
     {

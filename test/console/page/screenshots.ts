@@ -10,7 +10,7 @@ import type { ConsoleState } from '../../../lib/console/state.js';
 import { buildPage } from '../../../scripts/page.mjs';
 import { root, script } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/browser.js';
-import { AT_MS, calm, locks, troubled } from './scene.js';
+import { AT_MS, calm, failedRun, locks, troubled } from './scene.js';
 import { Stage } from './stage.js';
 
 const FOLDER = join(root, 'docs/images');
@@ -63,6 +63,15 @@ const SHOTS: readonly Shot[] = [
     arrange: (page) => page.evaluate(`document.getElementById('locks').scrollIntoView()`),
   },
   {
+    name: 'console-run',
+    state: troubled,
+    options: { viewport: { width: 1_200, height: 860 }, colorScheme: 'light' },
+    arrange: async (page) => {
+      await page.goto(`${page.url()}#run=${encodeURIComponent(failedRun.id)}`);
+      await page.getByText('Stack trace').waitFor();
+    },
+  },
+  {
     name: 'console-phone',
     state: troubled,
     options: { viewport: { width: 390, height: 844 }, deviceScaleFactor: 1.5, colorScheme: 'light' },
@@ -76,6 +85,7 @@ async function take(
 ): Promise<void> {
   await using stage = await Stage.open(folder, state);
   stage.locks = locks;
+  stage.run = failedRun;
   const context = await browser.newContext({ ...options, reducedMotion: 'reduce' });
   const page = await context.newPage();
   await page.clock.setFixedTime(AT_MS);

@@ -8,8 +8,10 @@ import type {
   ConsoleAction,
   ConsoleAnswer,
   ConsoleState,
+  DeadLetterRow,
   LockPage,
   LockRow,
+  RunDetails,
   RunRow,
 } from '../../../lib/console/state.js';
 
@@ -26,6 +28,8 @@ export class Stage implements AsyncDisposable {
   answer: ConsoleAnswer = { done: true, says: 'It is done.' };
   locks: readonly LockRow[] = [];
   runs: readonly RunRow[] = [];
+  run: RunDetails | undefined;
+  deadLetters: readonly DeadLetterRow[] = [];
   /** Instead of an answer. */
   refuse: number | undefined;
   /** Hears a step, and does not say what became of it. */
@@ -84,6 +88,8 @@ export class Stage implements AsyncDisposable {
     response.setHeader('content-security-policy', POLICY);
     if (this.refuse !== undefined) response.writeHead(this.refuse).end();
     else if (route === 'state') json(response, this.state);
+    else if (route === 'run') json(response, this.run);
+    else if (route === 'dead-letters') json(response, { rows: this.deadLetters });
     else if (route === 'csrf') json(response, {});
     else if (route === 'events') this.listen(response);
     else if (route === 'locks') json(response, this.pageOf(searchParams));

@@ -25,9 +25,9 @@ const STEPS: readonly [button: string, asks: string, yes: string, action: Consol
   ['Run…: Carts.sweep', 'Run this job now?', 'Run job', { type: 'trigger-job', job: 'Carts.sweep' }],
   [
     'Run now…: Reports.nightly',
-    'Run this job now?',
-    'Run job',
-    { type: 'trigger-job', job: 'Reports.nightly' },
+    'Run this tick now?',
+    'Run tick',
+    { type: 'rerun-tick', run: 'Reports.nightly@today' },
   ],
   ['Pause…: Carts.sweep', 'Pause this job?', 'Pause', { type: 'pause-job', job: 'Carts.sweep' }],
   [

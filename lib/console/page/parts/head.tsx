@@ -1,8 +1,10 @@
 import type { JSX } from 'preact';
+import { useContext } from 'preact/hooks';
 import type { ConsoleState, RunRow } from '../../state.js';
 import { Ago } from '../clock.js';
 import { concernsOf } from '../concerns.js';
 import { Rows } from '../section.js';
+import { StaleContext } from '../stale-context.js';
 import { Step } from '../step-dialog.js';
 import { Text } from '../text.js';
 import { count, exact } from '../words.js';
@@ -17,23 +19,28 @@ function MissedRun({ run }: { readonly run: RunRow }): JSX.Element {
         was due <Ago atMs={run.tickMs} />
         <small>{exact(run.tickMs)}</small>
       </span>
+      <span class="steps">
+        {run.canRerun && <Step action={{ type: 'rerun-tick', run: run.id }} says="Run now…" of={run.job} />}
+        {run.nextAttempt !== undefined && <span class="label">rerun in progress</span>}
+      </span>
       {run.error !== undefined && (
         <span class="why">
           <Text text={run.error} limit={120} />
         </span>
       )}
-      <Step action={{ type: 'trigger-job', job: run.job }} says="Run now…" of={run.job} />
     </li>
   );
 }
 
 /** What was due and did not run, before all else. A change of its heading is read out. */
-function Missed({ state }: { readonly state: ConsoleState }): JSX.Element {
+function Missed({ state }: { readonly state: ConsoleState }): JSX.Element | null {
+  const isStale = useContext(StaleContext);
   const { missed = [] } = state;
   const isCalm = missed.length === 0;
+  if (isCalm && isStale) return null;
   const calm = state.missed ? 'No missed runs.' : 'The console is up to date.';
   return (
-    <section class={isCalm ? 'calm' : 'missed'} aria-labelledby="missed-title">
+    <section class={isCalm ? 'calm' : 'banner'} aria-labelledby="missed-title">
       <h2 id="missed-title" aria-live="polite">
         {isCalm ? calm : count(missed.length, 'missed run')}
       </h2>

@@ -8,7 +8,7 @@ import { Step } from '../step-dialog.js';
 import { Strip } from '../strip.js';
 import { Text } from '../text.js';
 import { count } from '../words.js';
-import { Runs } from './runs.js';
+import { PendingRun, Runs } from './runs.js';
 
 function Schedule({ pattern, timeZone }: JobRow): JSX.Element {
   const words = useMemo(() => scheduleInWords(pattern), [pattern]);
@@ -40,7 +40,6 @@ function Next({ paused, pausedBy, replicas, nextMs }: JobRow): JSX.Element | nul
 
 function Job({ job, nowMs }: { readonly job: JobRow; readonly nowMs: number }): JSX.Element {
   const [isOpen, setOpen] = useState(false);
-  const last = job.runs.at(-1);
   const id = `runs-of-${job.job}`;
   return (
     <li>
@@ -62,16 +61,23 @@ function Job({ job, nowMs }: { readonly job: JobRow; readonly nowMs: number }): 
         <Next {...job} />
       </span>
       <span class="steps">
-        <Step action={{ type: 'trigger-job', job: job.job }} says="Run…" of={job.job} />
+        {job.replicas.length === 0 ? (
+          <Step action={{ type: 'delete-job', job: job.job }} says="Delete…" of={job.job} />
+        ) : (
+          <Step action={{ type: 'trigger-job', job: job.job }} says="Run…" of={job.job} />
+        )}
         {job.paused ? (
           <Step action={{ type: 'resume-job', job: job.job }} says="Resume…" of={job.job} />
         ) : (
           <Step action={{ type: 'pause-job', job: job.job }} says="Pause…" of={job.job} />
         )}
       </span>
+      {job.pending?.map((run) => (
+        <PendingRun key={run.id} run={run} />
+      ))}
       {isOpen && (
         <div id={id} class="inside">
-          <Runs job={job.job} version={`${last?.id} ${last?.outcome}`} />
+          <Runs job={job} />
         </div>
       )}
     </li>

@@ -77,11 +77,13 @@ function Lock({ row }: { readonly row: LockRow }): JSX.Element {
 export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element {
   const { locks, atMs } = state;
   const [pattern, setPattern] = useState('');
-  const found = useLocks(pattern, atMs - locks.ageMs);
+  const [showsTicks, setShowsTicks] = useState(false);
+  const { ticks = 0 } = locks;
+  const found = useLocks(pattern, showsTicks, atMs - locks.ageMs);
   const { page, problem } = found;
   const sum = (
     <>
-      {number(locks.count)} in use
+      {number(locks.count - (showsTicks ? 0 : ticks))} in use
       {locks.waitedFor > 0 && `, ${number(locks.waitedFor)} contended`}
       {locks.ageMs > OLD_MS && (
         <>
@@ -108,6 +110,12 @@ export function Locks({ state }: { readonly state: ConsoleState }): JSX.Element 
         </label>
         <output>{pattern !== '' && page && `${number(page.count)} found`}</output>
       </form>
+      {(ticks > 0 || showsTicks) && (
+        <label class="filter">
+          <input type="checkbox" checked={showsTicks} onChange={() => setShowsTicks(!showsTicks)} />
+          Show {count(ticks, 'internal tick claim')}
+        </label>
+      )}
       {problem !== undefined && <p role="alert">{problem}</p>}
       {page?.rows.length === 0 && (
         <p class="quiet">

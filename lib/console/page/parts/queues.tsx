@@ -1,4 +1,5 @@
 import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
 import type { QueueRow } from '../../state.js';
 import { Since } from '../clock.js';
 import { Rows, Section } from '../section.js';
@@ -6,6 +7,7 @@ import { Step } from '../step-dialog.js';
 import { Text } from '../text.js';
 import { Trail } from '../trails.js';
 import { number } from '../words.js';
+import { DeadLetters } from './dead-letters.js';
 
 /** What fills the picture of a length. */
 const NOTABLE_LENGTH = 10;
@@ -20,6 +22,7 @@ function Figure({ value, of, look = '' }: { value: number; of: string; look?: st
 
 function Queue({ row }: { readonly row: QueueRow }): JSX.Element {
   const { queue, waiting, delayed, taken, dead, oldestMs, paused } = row;
+  const [isOpen, setOpen] = useState(false);
   return (
     <li>
       <span class="name">
@@ -49,6 +52,18 @@ function Queue({ row }: { readonly row: QueueRow }): JSX.Element {
           <Step action={{ type: 'pause-queue', queue }} says="Pause…" of={queue} />
         )}
       </span>
+      {(dead > 0 || isOpen) && (
+        <button
+          type="button"
+          class="disclosure"
+          aria-expanded={isOpen}
+          aria-label={`Dead letters of ${queue}`}
+          onClick={() => setOpen(!isOpen)}
+        >
+          Dead letters
+        </button>
+      )}
+      {isOpen && <DeadLetters {...row} />}
     </li>
   );
 }

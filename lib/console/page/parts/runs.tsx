@@ -1,39 +1,55 @@
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
-import type { RunRow } from '../../state.js';
-import { CallError, readRuns } from '../call.js';
-import { Ago } from '../clock.js';
+import { useState } from 'preact/hooks';
+import type { JobRow, PendingRunRow, RunRow } from '../../state.js';
+import { readRuns } from '../call.js';
+import { Ago, Until } from '../clock.js';
 import { Replica } from '../crew.js';
-import { lookOf, outcomeInWords } from '../outcomes.js';
+import { causeInWords, lookOf, OUTCOME_NAMES, outcomeInWords } from '../outcomes.js';
+import { runLink } from '../run-link.js';
 import { Step } from '../step-dialog.js';
 import { Text } from '../text.js';
+import { useResource } from '../use-resource.js';
 import { exact, took } from '../words.js';
 
-const CAUSES: Readonly<Record<string, string>> = {
-  cron: '',
-  manual: 'triggered manually',
-  retry: 'retry',
-  misfire: 'catch-up',
-  after: 'after another job',
-};
+export function RunActions({ run }: { readonly run: RunRow }): JSX.Element {
+  const { id, outcome, cancelledBy, canRerun } = run;
+  return (
+    <span class="steps">
+      {canRerun && <Step action={{ type: 'rerun-tick', run: id }} says="Rerun…" of={id} />}
+      {outcome === 'running' && cancelledBy === undefined && (
+        <Step action={{ type: 'cancel-run', run: id }} says="Cancel…" of={id} />
+      )}
+    </span>
+  );
+}
 
-function storyOf({ cause, attempt, by, cancelledBy }: RunRow): string {
-  const why = CAUSES[cause] ?? cause;
-  return [
-    why + (by === undefined ? '' : ` by ${by}`),
-    attempt > 1 ? `attempt ${attempt}` : '',
-    cancelledBy === undefined ? '' : `cancelled by ${cancelledBy}`,
-  ]
-    .filter((part) => part !== '')
-    .join(', ');
+export function PendingRun({ run }: { readonly run: PendingRunRow }): JSX.Element {
+  const { id, cause, tickMs, dueMs } = run;
+  return (
+    <p class="pending">
+      <span>
+        <span class="label">pending</span>
+        <Text text={causeInWords(run) || 'scheduled run'} limit={120} />
+        {cause === 'retry' && (
+          <>
+            , <Until atMs={dueMs} />
+          </>
+        )}{' '}
+        <small>· tick {exact(tickMs)}</small>
+      </span>
+      <Step action={{ type: 'cancel-run', run: id }} says="Cancel…" of={id} />
+    </p>
+  );
 }
 
 function Run({ run }: { readonly run: RunRow }): JSX.Element {
-  const { id, tickMs, startedMs, endedMs, outcome, replica, error, cancelledBy } = run;
-  const story = storyOf(run);
+  const { id, tickMs, startedMs, endedMs, outcome, replica, error, resolvedBy } = run;
+  const note = [causeInWords(run), resolvedBy && 'resolved by a later run'].filter(Boolean).join(', ');
   return (
     <li>
-      <span class={`outcome ${lookOf(run)}`}>{outcomeInWords(run)}</span>
+      <a class={`outcome ${lookOf(run)}`} href={runLink(id)} aria-label={`${outcomeInWords(run)}: ${id}`}>
+        {outcomeInWords(run)}
+      </a>
       <span>
         <Ago atMs={tickMs} /> <small>{exact(tickMs)}</small>
       </span>
@@ -41,58 +57,47 @@ function Run({ run }: { readonly run: RunRow }): JSX.Element {
         {endedMs !== undefined && replica !== '' && outcome !== 'skipped' && took(endedMs - startedMs)}
       </span>
       <span>{replica !== '' && <Replica replica={replica} />}</span>
-      {(story !== '' || error !== undefined) && (
+      <RunActions run={run} />
+      {(note !== '' || error !== undefined) && (
         <span class="why">
-          {story !== '' && (
+          {note !== '' && (
             <span class="quiet">
-              <Text text={story} limit={120} />{' '}
+              <Text text={note} limit={120} />{' '}
             </span>
           )}
           {error !== undefined && <Text text={error} limit={200} />}
         </span>
       )}
-      {outcome === 'running' && cancelledBy === undefined && (
-        <Step action={{ type: 'cancel-run', run: id }} says="Cancel…" of={id} />
-      )}
     </li>
   );
 }
 
-interface RunsProps {
-  readonly job: string;
-  /** Another one means that there is something new. */
-  readonly version: string;
-}
-
-/** What became of a job lately, the newest first. */
-export function Runs({ job, version }: RunsProps): JSX.Element {
-  const [runs, setRuns] = useState<readonly RunRow[]>();
-  const [problem, setProblem] = useState<string>();
-  useEffect(() => {
-    let isWanted = true;
-    readRuns(job).then(
-      (rows) => {
-        if (!isWanted) return;
-        setRuns(rows);
-        setProblem(undefined);
-      },
-      (error: unknown) => {
-        if (isWanted) setProblem(error instanceof CallError ? error.message : 'Could not load the runs.');
-      },
-    );
-    return () => {
-      isWanted = false;
-    };
-  }, [job, version]);
+/** The recorded runs of a job, newest first. */
+export function Runs({ job }: { readonly job: JobRow }): JSX.Element {
+  const { value: runs, problem } = useResource(() => readRuns(job.job), JSON.stringify(job));
+  const [filter, setFilter] = useState('');
 
   if (problem !== undefined) return <p role="alert">{problem}</p>;
   if (!runs) return <p class="quiet">Loading…</p>;
   if (runs.length === 0) return <p class="quiet">No runs yet.</p>;
+  const matching = (outcome: string): readonly RunRow[] =>
+    runs.filter((run) => outcome === '' || run.outcome === outcome);
   return (
-    <ul class="runs">
-      {runs.map((run) => (
-        <Run key={run.id} run={run} />
-      ))}
-    </ul>
+    <>
+      <label class="filter">
+        Outcome
+        <select value={filter} onChange={(event) => setFilter(event.currentTarget.value)}>
+          {Object.entries({ '': 'All', ...OUTCOME_NAMES }).map(([outcome, name]) => (
+            <option key={outcome} value={outcome}>{`${name} (${matching(outcome).length})`}</option>
+          ))}
+        </select>
+      </label>
+      {matching(filter).length === 0 && <p class="quiet">No runs have this outcome.</p>}
+      <ul class="runs">
+        {matching(filter).map((run) => (
+          <Run key={run.id} run={run} />
+        ))}
+      </ul>
+    </>
   );
 }

@@ -21,7 +21,7 @@ export interface FoundLocks {
 }
 
 /** @param version another one means that the server has looked again */
-export function useLocks(wanted: string, version: number): FoundLocks {
+export function useLocks(wanted: string, showsTicks: boolean, version: number): FoundLocks {
   const [{ pattern, starts }, setPlace] = useState<Place>({ pattern: '', starts: [undefined] });
   const [page, setPage] = useState<LockPage>();
   const [problem, setProblem] = useState<string>();
@@ -34,10 +34,12 @@ export function useLocks(wanted: string, version: number): FoundLocks {
     return () => clearTimeout(timer);
   }, [wanted, pattern]);
 
+  useEffect(() => setPlace((place) => ({ ...place, starts: [undefined] })), [showsTicks]);
+
   useEffect(() => {
     let isWanted = true;
     setLoading(true);
-    readLocks(pattern, after)
+    readLocks(pattern, after, showsTicks)
       .then(
         (found) => {
           if (!isWanted) return;
@@ -54,7 +56,7 @@ export function useLocks(wanted: string, version: number): FoundLocks {
     return () => {
       isWanted = false;
     };
-  }, [pattern, after, version]);
+  }, [pattern, after, showsTicks, version]);
 
   const next = page?.next;
   return {
