@@ -76,6 +76,8 @@ it.each(variants([1, 2, 3, 4, 5]))(
       pending.push(async () => {
         if (!isGrant(grant)) return claim.queue && backend.abandon(claim);
         if (end === 'abandon') return backend.abandon(claim);
+        // An eviction also removes co-holders. Their process finds out at its next renewal.
+        if ((await backend.renew([grant]))[0] === 'gone') return undefined;
         const last = end === 'adopt' || end === 'releaseElsewhere' ? other : backend;
         if (end === 'extend' || end === 'adopt') await last.renew([withTtl(grant, nextTtlMs)]);
         if (end === 'evict') await other.evict(claim.key).then(() => backend.renew([grant]));

@@ -48,7 +48,10 @@ export class Overview {
     }
   }
 
-  /** The owners whom the key was taken from. */
+  /**
+   * Returns the evicted owners. Their leases are left to them: a waiter that had just become the holder
+   * queues again with the same lease, and a delayed revocation would end that lock.
+   */
   async evict(key: string): Promise<string[]> {
     const holders = holdersOf(await this.lines.all(key));
     const removed = await Promise.all(holders.map((entry) => this.lines.remove(entry)));
