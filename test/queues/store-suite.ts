@@ -448,9 +448,9 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
 
         it('hands a message to who waits, as if he had taken it', async () => {
           await b.serve(WAITS);
-          const id = await a.push('1');
+          const id = await a.push('1', { metadata: 'trace' });
           const delivery = await handedTo(b);
-          expect(delivery).toMatchObject({ id, data: '1', deliveries: 1, key: '' });
+          expect(delivery).toMatchObject({ id, data: '1', deliveries: 1, key: '', metadata: 'trace' });
           expect(b.woken).toEqual([]);
           expect(await a.take()).toBeUndefined();
           expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 1 });

@@ -1,0 +1,181 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import mysql2 from 'mysql2';
+import pg from 'pg';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
+import type { Arrival, QueueTransaction } from '../../lib/queues/queue-store.js';
+import { storeOn } from '../../lib/queues/workshop.js';
+import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import { BackendTrial } from '../support/backend-trial.js';
+import { AS_MYSQL, MYSQL_WORLDS } from '../support/mysql-by-url.js';
+import { PostgresServer } from '../support/postgres-server.js';
+import { until } from '../support/until.js';
+import { Peer } from './store-suite.js';
+
+interface Connection {
+  query(sql: string, values?: string[]): Promise<unknown>;
+  end(): Promise<void>;
+}
+
+interface Database {
+  readonly name: string;
+  readonly start: () => Promise<{ readonly url: string; stop(): Promise<void> }>;
+  readonly backend: (url: string) => LockBackend;
+  readonly pool: (url: string) => Connection;
+  readonly begin: (url: string, isolation: string) => Promise<Connection>;
+}
+
+const DATABASES: readonly Database[] = [
+  {
+    name: 'PostgreSQL',
+    start: () => PostgresServer.start(),
+    backend: postgres,
+    pool: (connectionString) => new pg.Pool({ connectionString }),
+    begin: async (url, isolation) => {
+      const client = new pg.Client(url);
+      await client.connect();
+      await client.query(`BEGIN ISOLATION LEVEL ${isolation}; SELECT 1`);
+      return client;
+    },
+  },
+  ...MYSQL_WORLDS.map((world): Database => ({
+    name: world.name,
+    start: () => world.start(...AS_MYSQL),
+    backend: mysql,
+    pool: (url) => mysql2.createPool(url).promise(),
+    begin: async (url, isolation) => {
+      const connection = mysql2.createConnection(url).promise();
+      await connection.query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`);
+      await connection.query('START TRANSACTION WITH CONSISTENT SNAPSHOT');
+      return connection;
+    },
+  })),
+];
+
+describe.each(DATABASES)('a push in a transaction on $name', (database) => {
+  const trial = new BackendTrial();
+  const connections: Connection[] = [];
+  let server: Awaited<ReturnType<Database['start']>>;
+  let backend: LockBackend;
+  let queues = 0;
+  let queue: string;
+  let peer: Peer;
+
+  beforeAll(async () => {
+    server = await database.start();
+    ({ backend } = await trial.start(database.backend(server.url)));
+  });
+  afterAll(async () => {
+    await trial.stopAll();
+    await server.stop();
+  });
+  beforeEach(async () => {
+    queue = `outbox-${++queues}`;
+    peer = new Peer(queue);
+    const ignore = (): void => undefined;
+    peer.store = storeOn(backend.link!()!, 'test', {
+      wake: (name) => void peer.woken.push(name),
+      wakeAll: ignore,
+      hand: ignore,
+    });
+    await peer.store.open?.();
+  });
+  afterEach(async () => {
+    peer.store.close();
+    await Promise.all(connections.splice(0).map((connection) => connection.end()));
+  });
+
+  const begin = async (isolation = 'REPEATABLE READ'): Promise<Connection> => {
+    const connection = await database.begin(server.url, isolation);
+    connections.push(connection);
+    return connection;
+  };
+  const push = (transaction: QueueTransaction, data: string, options?: Partial<Arrival>) =>
+    peer.store.pushInTransaction!(transaction, peer.rules(), [peer.arrival(data, options)]);
+
+  it('is delivered if and only if it commits', async () => {
+    const [committed, aborted] = [await begin(), await begin()];
+    await push(aborted, 'a');
+    await push(committed, '1');
+    await committed.query('SAVEPOINT s');
+    await push(committed, 'b');
+    await committed.query('ROLLBACK TO SAVEPOINT s');
+    await push(committed, '2');
+    expect(await peer.data()).toBe('');
+    await aborted.query('ROLLBACK');
+    await committed.query('COMMIT');
+    expect(await peer.store.count(queue)).toMatchObject({ waiting: 2, oldestAgeMs: expect.any(Number) });
+    const names: string[] = [];
+    for await (const page of peer.store.names()) names.push(...page);
+    expect(names).toContain(queue);
+    expect(await peer.data()).toBe('12');
+  });
+
+  it.each(['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'])(
+    'neither blocks nor conflicts with other users of its key under %s',
+    async (isolation) => {
+      const [first, second] = [await begin(isolation), await begin(isolation)];
+      const options = (id: string) => ({ key: 'k', dedupe: { id, ttlMs: 60_000 } });
+      const consume = async (): Promise<string> => {
+        const delivery = await peer.take();
+        return delivery && (await peer.end(delivery)) ? delivery.data + (await consume()) : '';
+      };
+      await push(first, 'x', options('x'));
+      await push(second, 'y', options('y'));
+      await peer.push('1', { key: 'k' });
+      expect(await consume()).toBe('1');
+      // in opposite orders, which would deadlock if deduplication took locks
+      await push(first, 'y', options('y'));
+      await push(second, 'x', options('x'));
+      await second.query('COMMIT');
+      expect(await consume()).toBe('yx');
+      await push(first, '2', { key: 'k' });
+      await first.query('COMMIT');
+      await peer.push('3', { key: 'k' });
+      expect(await consume()).toBe('23');
+    },
+  );
+
+  it('keeps the order and content of a batch that needs several statements', async () => {
+    const payloads = ['\'\\"?$1\0🔒', 'é'.repeat(400_000), 'last'];
+    const arrivals = payloads.map((payload) => peer.arrival(JSON.stringify(payload), { metadata: 'trace' }));
+    const transaction = await begin();
+    await peer.store.pushInTransaction!(transaction, peer.rules(), arrivals);
+    await transaction.query('COMMIT');
+    const { taken } = await peer.serve({ take: 9 });
+    expect(taken.map(({ data, metadata }) => [JSON.parse(data) as string, metadata])).toEqual(
+      payloads.map((payload) => [payload, 'trace']),
+    );
+  });
+
+  it('refuses a pool and other objects that cannot join a transaction', async () => {
+    const pool = database.pool(server.url);
+    connections.push(pool);
+    await expect(push(pool, '1')).rejects.toThrow('is a pool');
+    await expect(push(null as never, '1')).rejects.toThrow('has no query method');
+    await expect(push({ query: () => undefined }, '1')).rejects.toThrow('did not return a promise');
+    expect(await peer.data()).toBe('');
+  });
+
+  if (database.name === 'PostgreSQL')
+    it('wakes a waiting consumer on commit, which then polls for further commits', async () => {
+      expect(await peer.serve({ take: 1, waits: true })).toMatchObject({ nextMs: Infinity });
+      const transaction = await begin();
+      await push(transaction, '1');
+      await transaction.query('COMMIT');
+      await until(() => peer.woken.includes(queue), 'the consumer is notified');
+      expect(await peer.serve({ take: 2, waits: true })).toMatchObject({
+        taken: [{ data: '1' }],
+        nextMs: 250,
+      });
+    });
+  else
+    it('accepts a connection with the callback API', async () => {
+      const connection = mysql2.createConnection(server.url);
+      connections.push(connection.promise());
+      await connection.promise().beginTransaction();
+      await push(connection, '1');
+      await connection.promise().commit();
+      expect(await peer.data()).toBe('1');
+    });
+});
