@@ -40,12 +40,15 @@ describe.each([
   });
 
   async function current(queue: string, name = NAME, create = true): Promise<Peer> {
-    const { backend } = await trial.start(
-      kind === 'redis' ? redis(server.url) : { postgres, mysql }[kind](server.url, { name, create }),
-    );
+    const backends = {
+      redis: () => redis(server.url),
+      postgres: () => postgres(server.url, { name, create }),
+      mysql: () => mysql(server.url, { name, create }),
+    };
+    const { backend } = await trial.start(backends[kind]());
     const ignore = (): void => undefined;
     const peer = new Peer(queue);
-    peer.store = storeOn(backend.link!()!, name, { wake: ignore, wakeAll: ignore, hand: ignore });
+    peer.store = storeOn(backend.link!(), name, { wake: ignore, wakeAll: ignore, hand: ignore });
     await peer.store.open?.();
     return peer;
   }

@@ -16,7 +16,7 @@ it('drains a queue on a Redis at maxmemory, and refuses pushes', async () => {
   const { backend } = await trial.start(redis(server.url));
   const ignore = (): void => undefined;
   const peer = new Peer('full');
-  const store = (peer.store = storeOn(backend.link!()!, 'test', {
+  const store = (peer.store = storeOn(backend.link!(), 'test', {
     wake: ignore,
     wakeAll: ignore,
     hand: ignore,

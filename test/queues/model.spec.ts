@@ -27,7 +27,7 @@ describe.each(VIRTUAL_TIME_STORES)('the queue store on $name', ({ start, isSql =
     'matches the reference model for %s',
     async (_, scenarios, numRuns) => {
       const property = fc.asyncProperty(scenarios, (scenario) => new ModelRun(fixture, scenario).run());
-      await fc.assert(property, { seed, numRuns, unbiased: true, includeErrorInReport: true });
+      await fc.assert(property, { seed, numRuns, plugins: [fc.unbiased()], includeErrorInReport: true });
     },
     120_000 + RUNS * 2_000,
   );

@@ -73,7 +73,7 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     queue = `outbox-${++queues}`;
     peer = new Peer(queue);
     const ignore = (): void => undefined;
-    peer.store = storeOn(backend.link!()!, 'test', {
+    peer.store = storeOn(backend.link!(), 'test', {
       wake: (name) => void peer.woken.push(name),
       wakeAll: ignore,
       hand: ignore,

@@ -20,8 +20,8 @@ describe('the tables and routines of a database', () => {
   );
 
   it.each([
-    ['PostgreSQL', 'postgres', '519857ccd655bd6f'],
-    ['MySQL and MariaDB', 'mysql', '3cd0a353b90b5bdd'],
+    ['PostgreSQL', 'postgres', '14e02cadd26be6c7'],
+    ['MySQL and MariaDB', 'mysql', 'df81d52b9697e9a5'],
   ] as const)('of %s keep the text of queues as well', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
     // after a change: the next number in lib/queues/sql/definitions.ts and in docs/upgrading.md, and then what this says it is
