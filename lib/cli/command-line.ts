@@ -13,6 +13,10 @@ const COMMAND_NAMES = [
   'pause',
   'resume',
   'cancel',
+  'show',
+  'rerun',
+  'reschedule',
+  'remove',
   'doctor',
   'console',
   'dead',
@@ -40,6 +44,8 @@ export interface CommandCall {
   readonly url: string | undefined;
   readonly prefix: string | undefined;
   readonly tables: Tables;
+  /** For `reschedule`; absent with `--reset`. */
+  readonly schedule?: { readonly cron: string; readonly timeZone: string | undefined };
   readonly json: boolean;
   /** Not to be asked. */
   readonly yes: boolean;
@@ -66,6 +72,10 @@ export const USAGE = `nestjs-interlock <command> [options]
   pause JOB             Stop all replicas from starting new runs of a job
   resume JOB            Resume a paused job
   cancel RUN            Signal the run with this ID to stop
+  show RUN              Print the error, stack trace and log of a run
+  rerun RUN             Run the tick of a failed or missed run again
+  reschedule JOB        Override a schedule with --cron EXPRESSION [--time-zone ZONE], or undo that with --reset
+  remove JOB            Delete a registered or retired job and its history after confirmation
   doctor                Check the connection, every server, locking and handoff
   console               Serve the web console on localhost
   sql DATABASE          Print the migration SQL for postgres, mysql or mariadb;
@@ -110,6 +120,10 @@ const SUBJECTS: Readonly<
   pause: { what: 'JOB', isNeeded: true },
   resume: { what: 'JOB', isNeeded: true },
   cancel: { what: 'RUN', isNeeded: true },
+  show: { what: 'RUN', isNeeded: true },
+  rerun: { what: 'RUN', isNeeded: true },
+  reschedule: { what: 'JOB', isNeeded: true },
+  remove: { what: 'JOB', isNeeded: true },
   doctor: undefined,
   console: undefined,
   sql: { what: 'DATABASE', isNeeded: true },
@@ -126,6 +140,9 @@ const OPTIONS = {
   url: { type: 'string' },
   prefix: { type: 'string' },
   schema: { type: 'string' },
+  cron: { type: 'string' },
+  'time-zone': { type: 'string' },
+  reset: { type: 'boolean', default: false },
   name: { type: 'string' },
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
@@ -152,8 +169,11 @@ export function parseCommandLine(
   if (!name)
     throw new WrongUsage(`Unknown command ${show(command)}; valid commands: ${COMMAND_NAMES.join(', ')}.`);
   checkSubject(name, subject, more);
+  if (name === 'reschedule' && values.reset === (values.cron !== undefined))
+    throw new WrongUsage('reschedule needs either --cron or --reset.');
   return {
     command: name,
+    ...(values.cron !== undefined && { schedule: { cron: values.cron, timeZone: values['time-zone'] } }),
     subject: SUBJECTS[name]?.what === 'PREFIX' ? beginningOf(name, subject) : subject,
     messageId: more[0],
     cursor: values.cursor,

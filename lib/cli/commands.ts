@@ -8,7 +8,7 @@ import type { JobRecords } from '../jobs/records/job-records.js';
 import type { CommandCall, CommandName } from './command-line.js';
 import { msText, oneLine, table, type Console } from './console.js';
 import { doctor } from './doctor.js';
-import { listJobs, listRuns, step, type Steering } from './job-commands.js';
+import { listJobs, listRuns, removeJob, reschedule, showRun, step, type Steering } from './job-commands.js';
 import { backendAt, migrationOf, warningsAt } from './lock-url.js';
 import { modeText, waitingText } from './mode-text.js';
 import { watch } from './watch.js';
@@ -30,6 +30,10 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
   pause: steer('pause'),
   resume: steer('resume'),
   cancel: steer('cancel'),
+  show: (call, console) => withJobs(call, (jobs) => showRun(jobs, call.subject ?? '', console)),
+  rerun: steer('rerun'),
+  reschedule: (call, console) => withJobs(call, (jobs) => reschedule(jobs, call, console)),
+  remove: (call, console) => withJobs(call, (jobs) => removeJob(jobs, call, console)),
   doctor: (call, console) =>
     withLocks(call, (locks) => doctor(locks, console, () => warningsAt(call.url, call.tables))),
   console: async (call, console) =>

@@ -1,9 +1,11 @@
-import type { JobRecord, JobRecords } from '../jobs/records/job-records.js';
+import type { JobInfo, JobRecord, JobRecords } from '../jobs/records/job-records.js';
 import { quote } from '../seam/errors.js';
-import { msText, table, type Console } from './console.js';
+import type { CommandCall } from './command-line.js';
+import { msText, oneLine, table, type Console } from './console.js';
+import { installedCronTime } from './installed-cron.js';
 
 /** How somebody steps in. */
-export type Steering = 'trigger' | 'pause' | 'resume' | 'cancel';
+export type Steering = 'trigger' | 'rerun' | 'pause' | 'resume' | 'cancel';
 
 export async function listJobs(jobs: JobRecords, console: Console): Promise<number> {
   const found = await jobs.list();
@@ -12,12 +14,12 @@ export async function listJobs(jobs: JobRecords, console: Console): Promise<numb
       ? 'No replica has recorded a job under this prefix.'
       : table(
           ['JOB', 'PATTERN', 'TIME ZONE', 'NEXT', 'STATE', 'REPLICAS', 'LAST RUN', 'OUTCOME'],
-          found.map(({ job, pattern, timeZone = '', nextTick, pausedBy, replicas, last }) => [
+          found.map(({ job, pattern, timeZone = '', nextTick, replicas, last, ...state }) => [
             job,
             pattern,
             timeZone,
             dateText(nextTick),
-            pausedBy === undefined ? '' : `paused by ${pausedBy}`,
+            stateText(state),
             `${replicas.length}`,
             dateText(last?.startedAt),
             last?.outcome ?? '',
@@ -39,13 +41,54 @@ export async function listRuns(jobs: JobRecords, job: string, console: Console):
             run.by === undefined ? run.cause : `${run.cause} by ${run.by}`,
             dateText(run.startedAt),
             tookText(run),
-            run.cancelledBy === undefined ? run.outcome : `${run.outcome}, cancelled by ${run.cancelledBy}`,
+            outcomeText(run),
             run.replica,
             run.error ?? '',
           ]),
         ),
   );
   return 0;
+}
+
+export async function showRun(jobs: JobRecords, id: string, console: Console): Promise<number> {
+  const run = await jobs.run(id);
+  console.say(run ?? null, () => {
+    if (!run) return `${quote(id)} has not started or is no longer recorded.`;
+    const lines = [
+      `${oneLine(run.id)}  ${outcomeText(run)}  ${run.replica}`,
+      run.droppedLines > 0 && `(${run.droppedLines} earlier lines were discarded)`,
+      ...run.log.map(({ at, message }) => `${at.toISOString()}  ${oneLine(message)}`),
+      run.stack ?? run.error,
+    ];
+    return lines.filter(Boolean).join('\n');
+  });
+  return run ? 0 : 1;
+}
+
+export async function reschedule(
+  jobs: JobRecords,
+  { subject: job = '', schedule }: CommandCall,
+  console: Console,
+): Promise<number> {
+  await jobs.reschedule(job, schedule ?? null, installedCronTime);
+  console.say(
+    { job, schedule: schedule ?? null },
+    () =>
+      `Rescheduled ${job}; its replicas follow ${schedule ? quote(schedule.cron) : 'its declared schedule'} within seconds.`,
+  );
+  return 0;
+}
+
+export async function removeJob(
+  jobs: JobRecords,
+  { subject: job = '', yes }: CommandCall,
+  console: Console,
+): Promise<number> {
+  const removed =
+    yes || (await console.confirm(`Stop ${quote(job)} on all replicas and delete its history?`));
+  if (removed) await jobs.remove(job);
+  console.say({ job, removed }, () => (removed ? `Removed ${job}.` : 'Nothing was removed.'));
+  return removed ? 0 : 1;
 }
 
 export async function step(
@@ -61,6 +104,11 @@ export async function step(
         { job: subject, run },
         () => `Triggered ${subject}; a replica will run it within seconds: ${run}`,
       );
+      return 0;
+    }
+    case 'rerun': {
+      const run = await jobs.rerun(subject);
+      console.say({ run }, () => `A replica will run the tick again within seconds: ${run}`);
       return 0;
     }
     case 'pause':
@@ -84,6 +132,25 @@ export async function step(
       return cancelled ? 0 : 1;
     }
   }
+}
+
+function stateText({ pausedBy, rescheduledBy, pending = [] }: Partial<JobInfo>): string {
+  const [next] = pending;
+  const parts = [
+    pausedBy !== undefined && `paused by ${pausedBy}`,
+    rescheduledBy !== undefined && `rescheduled by ${rescheduledBy}`,
+    next && `${pending.length} pending (${next.cause} at ${dateText(next.dueAt)})`,
+  ];
+  return parts.filter(Boolean).join(', ');
+}
+
+function outcomeText({ outcome, cancelledBy, resolvedBy }: JobRecord): string {
+  const parts = [
+    outcome,
+    cancelledBy !== undefined && `cancelled by ${cancelledBy}`,
+    resolvedBy !== undefined && 'resolved',
+  ];
+  return parts.filter(Boolean).join(', ');
 }
 
 function dateText(date: Date | undefined): string {

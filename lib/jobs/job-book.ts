@@ -81,7 +81,7 @@ export class JobBook {
 
   /** Adds the disabled jobs whose timers the user has started. */
   async activate(): Promise<void> {
-    if (!this.start) return;
+    if (!this.start || this.jobs.size + this.disabled.size === 0) return;
     this.times.observeTimers();
     for (const job of this.disabled.values()) {
       if (!job.isStarted()) continue;

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { redis } from 'nestjs-interlock/redis';
@@ -32,6 +32,7 @@ describe('the command line', () => {
     await ledger.add(JOB, { type: 'begin', order, replica, nextMs: TICK_MS + 86_400_000 });
     await ledger.add(JOB, { type: 'end', id: order.id, replica, outcome: 'failed', error: 'no paper' });
   });
+  beforeEach(() => ledger.tell({ type: 'alive', replica: 'web-1~0123456789' }, []));
   afterAll(async () => {
     await locks.stop();
     await server.stop();
@@ -77,6 +78,40 @@ describe('the command line', () => {
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
     expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has already ended.\n' });
     expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
+  });
+
+  it('shows and reruns a failed run', async () => {
+    const id = `${JOB}@2099-06-01T03:00:00Z`;
+    await ledger.addOutput(JOB, { type: 'output', id, lines: [[0, TICK_MS, 'page 1']], stack: 'at print' });
+    expect((await run('show', id)).output).toMatch(/failed.*\n2099\S+ {2}page 1\nat print\n$/);
+    expect(await run('show', `${id}#9`)).toMatchObject({ code: 1 });
+    expect(JSON.parse((await run('rerun', id, '--json')).output)).toEqual({ run: `${id}#2` });
+    expect((await run('jobs')).output).toContain('1 pending (manual at ');
+  });
+
+  it('validates, stores and resets a schedule', async () => {
+    await ledger.add('sync', {
+      type: 'plan',
+      plan: { job: 'sync', pattern: '0 3 * * *', isOncePerTick: true },
+    });
+    const override = () => ledger.read('sync').then(() => ledger.control('sync').override);
+    expect(await run('reschedule', 'sync')).toMatchObject({ code: 2 });
+    expect((await run('reschedule', 'sync', '--cron', 'daily')).notes).toContain('is invalid');
+    expect(await run('reschedule', 'sync', '--cron', '0 4 * * *', '--time-zone', 'UTC')).toMatchObject({
+      code: 0,
+    });
+    expect(await override()).toMatchObject({ pattern: '0 4 * * *', timeZone: 'UTC' });
+    await run('reschedule', 'sync', '--reset');
+    expect(await override()).toBeUndefined();
+  });
+
+  it('refuses to trigger a job without replicas, and removes it after confirmation', async () => {
+    await ledger.add('retired', { type: 'plan', plan: { job: 'retired', pattern: '0 3 * * *' } });
+    expect(await run('trigger', 'retired')).toMatchObject({ code: 1 });
+    expect((await ledger.read('retired')).seen.orders).toEqual([]);
+    expect(await run('remove', 'retired')).toMatchObject({ code: 1 });
+    expect(await run('remove', 'retired', '--yes')).toMatchObject({ code: 0 });
+    expect((await run('jobs')).output).not.toContain('retired');
   });
 
   it('says in a sentence that nobody has a job, and what is no run', async () => {

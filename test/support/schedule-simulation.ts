@@ -28,6 +28,7 @@ type Schedule = (typeof SCHEDULES)[number];
 
 interface Instance {
   readonly app: LeaderApp;
+  readonly startedAt: number;
   schedule: Schedule;
 }
 
@@ -49,6 +50,7 @@ export class ScheduleSimulation implements AsyncDisposable {
   private override: Schedule | undefined;
   /** The instance whose runtime change is in force. */
   private setter: Instance | undefined;
+  private setAt = 0;
   private isPaused = false;
 
   constructor(private seed: number) {
@@ -111,6 +113,7 @@ export class ScheduleSimulation implements AsyncDisposable {
     }
     const instance = {
       schedule,
+      startedAt: this.second,
       app: await this.apps.start(Alerts, ...(this.isRegistered ? [] : [Release])),
     };
     this.live.push(instance);
@@ -125,8 +128,7 @@ export class ScheduleSimulation implements AsyncDisposable {
     this.live = this.live.filter((other) => other !== instance);
     if (isCrash) this.apps.cut(instance.app);
     else await this.apps.stop(instance.app);
-    if (!this.setter || this.setter === instance) await this.failOver();
-    else await this.pass(FAILOVER);
+    await this.failOver();
   }
 
   private crash(): Promise<void> {
@@ -156,7 +158,8 @@ export class ScheduleSimulation implements AsyncDisposable {
       this.apps.holdTimers(instance.app);
     }
     await this.apps.pass(0);
-    if (this.override) return;
+    if (this.override || schedule === this.inForce) return;
+    this.setAt = this.second;
     this.setter = instance;
     this.inForce = schedule;
   }
@@ -189,10 +192,10 @@ export class ScheduleSimulation implements AsyncDisposable {
   /** The newest instance's schedule comes into force at some point during the failover. */
   private async failOver(): Promise<void> {
     const before = this.inForce;
-    this.inForce = this.override ?? this.live.at(-1)?.schedule ?? before;
-    // if nothing changes, the record still names the setter
+    const newest = this.live.at(-1) as Instance;
+    const isHeld = this.setter && this.live.includes(this.setter) && this.setAt >= newest.startedAt;
+    if (!isHeld) this.inForce = this.override ?? newest.schedule;
     if (this.inForce !== before) this.setter = undefined;
-    else if (this.setter) this.setter = this.live.at(-1);
     await this.pass(FAILOVER, before);
   }
 

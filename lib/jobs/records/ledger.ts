@@ -97,7 +97,7 @@ export class Ledger {
     await this.exchange(`record ${entry.type} of the job ${job}`, postOf(known, entry), [
       this.controlOf(job).mark,
     ]);
-    return known.state;
+    return this.job(job);
   }
 
   control(job: string): ControlState['seen'] {
@@ -168,13 +168,12 @@ export class Ledger {
   }
 
   async read(job: string): Promise<JobState> {
-    const known = this.knownOf(job);
-    await this.exchange('read the job records', undefined, [
-      known.mark,
-      this.controlOf(job).mark,
-      this.fleet.mark,
-    ]);
-    return known.state;
+    const marks = (): Mark[] => [this.knownOf(job).mark, this.controlOf(job).mark];
+    await this.exchange('read the job records', undefined, [...marks(), this.fleet.mark]);
+    const state = this.job(job);
+    // names may come from requests, so unknown ones are not cached
+    if (marks().every(({ no, length }) => no === 0 && length === 0)) this.forget(job);
+    return state;
   }
 
   private async exchange(

@@ -15,6 +15,7 @@ export function standingOf(state: JobState, tickMs: number): 'open' | 'done' | '
   // it was not due since it was deployed
   if (parts.length === 0) return 'done';
   if (parts.some(({ outcome }) => outcome === undefined)) return 'open';
-  if (parts.at(-1)?.resolvedBy !== undefined) return 'done';
+  const isRerun = parts.some(({ rerunMs, outcome }) => rerunMs !== undefined && outcome === 'done');
+  if (isRerun || parts.at(-1)?.resolvedBy !== undefined) return 'done';
   return state.partsOf(lastMs) ?? (parts.at(-1)?.outcome === 'done' ? 'done' : 'failed');
 }

@@ -1,0 +1,112 @@
+import { afterAll, describe, expect, it, jest } from '@jest/globals';
+import { join } from 'node:path';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlock';
+import { redis } from 'nestjs-interlock/redis';
+import { JobState } from '../../lib/jobs/records/job-state.js';
+import { journalAt } from '../../lib/jobs/records/journal-at.js';
+import { runnerOf } from '../../lib/locks/runner-of.js';
+import { RedisServer } from '../support/redis-server.js';
+import { ScheduleSimulation } from '../support/schedule-simulation.js';
+import { until } from '../support/until.js';
+import { AppProcess } from './app-process.js';
+
+const RELEASE = 'ae6d43f';
+const JOB = 'Reports.failing';
+const server = await RedisServer.start();
+afterAll(() => server.stop());
+
+class Reports {
+  @Cron('0 3 29 2 *')
+  @OncePerTick()
+  async failing(): Promise<void> {
+    throw new Error('out of ink');
+  }
+}
+
+async function startCurrent(...providers: (typeof Reports)[]) {
+  const locks = LockModule.forRoot({ backend: redis(server.url), prefix: 'mixed', callTimeout: '10s' });
+  const module = await Test.createTestingModule({
+    imports: [locks, ScheduleModule.forRoot()],
+    providers,
+  }).compile();
+  module.useLogger(false);
+  await module.init();
+  const link = await runnerOf(module.get(LockService)).server.link('Job records', ['redis']);
+  return {
+    jobs: module.get(JobService),
+    journal: journalAt(link, 'mixed'),
+    [Symbol.asyncDispose]: () => module.close(),
+  };
+}
+
+describe(`job records shared with ${RELEASE}`, () => {
+  it('lead both versions to the same decision after every entry', async () => {
+    const path = join(
+      import.meta.dirname,
+      `../../.tmp/compat/${RELEASE}/package/dist/jobs/records/job-state.js`,
+    );
+    const released = (await import(path)) as { JobState: typeof JobState };
+    const annotations = ['unaudited', 'resolvedBy', 'error'];
+    const decisions = ({ seen }: JobState): unknown =>
+      JSON.parse(
+        JSON.stringify(seen, (key, value: unknown) => (annotations.includes(key) ? undefined : value)),
+      );
+    const pairs: unknown[][] = [];
+    const { apply } = JobState.prototype;
+    const spy = jest.spyOn(JobState.prototype, 'apply').mockImplementation(function (
+      this: JobState,
+      ...entry
+    ) {
+      const old = new released.JobState(this.base);
+      old.apply(...entry);
+      apply.apply(this, entry);
+      pairs.push([decisions(this), decisions(old)]);
+    });
+    for (let seed = 0; seed < 4; seed++) {
+      await using simulation = new ScheduleSimulation(seed);
+      await simulation.run();
+    }
+    spy.mockRestore();
+    expect(pairs.length).toBeGreaterThan(100);
+    for (const [current, old] of pairs) expect(current).toEqual(old);
+  });
+
+  it('keep stacks, reruns and overrides when the old version compacts the log', async () => {
+    await using admin = await startCurrent();
+    const { jobs, journal } = admin;
+    const info = async () => (await jobs.list()).find(({ job }) => job === JOB);
+    const compactions = async () =>
+      (await journal.exchange(undefined, 'all')).pages.find(({ log }) => log === JOB)?.no;
+    await using worker = await startCurrent(Reports);
+    await until(async () => (await info()) !== undefined, 'the job is listed');
+    const id = await worker.jobs.trigger(JOB);
+    await until(async () => (await info())?.last?.outcome === 'failed', 'the run has failed');
+    await worker.jobs.reschedule(JOB, { cron: '0 4 29 2 *' });
+    await worker.jobs.register('tenant', { cron: '0 4 29 2 *' }, () => undefined);
+    await worker[Symbol.asyncDispose]();
+
+    await using old = await AppProcess.start(
+      'features',
+      RELEASE,
+      { kind: 'redis', url: server.url },
+      'mixed',
+    );
+    await until(async () => (await info())?.pattern === '0 3 29 2 *', 'it has written its plan');
+    await jobs.rerun(id);
+    const before = await compactions();
+    while ((await compactions()) === before) await old.do('resumeJob', JOB);
+    await until(async () => (await info())?.last?.error === 'out of paper', 'it has done the rerun');
+
+    await using _upgraded = await startCurrent(Reports);
+    await until(async () => (await info())?.pattern === '0 4 29 2 *', 'the override is back');
+    const first = await jobs.run(id);
+    expect(first?.stack).toContain('out of ink');
+    expect(await old.do('runs', JOB)).toMatchObject([{ id: `${id}#2` }, { id }]);
+    expect(await jobs.run(`${id}#2`)).toMatchObject({ tick: first?.tick });
+    expect(await old.do('listJobs')).toHaveLength(3);
+    await jobs.remove('tenant');
+    expect(await old.do('listJobs')).toHaveLength(2);
+  }, 120_000);
+});
