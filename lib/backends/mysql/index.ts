@@ -39,7 +39,7 @@ import { mysqlConfig } from './connection-config.js';
  * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
- * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop') })
+ * LockModule.forRoot({ backend: mysql('mysql://app@localhost/shop', { schema: 'locks' }) })
  */
 export function mysql(url: string | URL, options?: MysqlOptions): LockBackend;
 /** @param options lock settings and any mysql2 connection options */

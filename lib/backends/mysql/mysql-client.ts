@@ -122,8 +122,8 @@ export function coreOf(pool: MysqlPool): CorePool {
   return (pool as unknown as { readonly pool: CorePool }).pool;
 }
 
-/** Pools have had `maxIdle` since version 3.0. */
-export function isVersion2({ config }: CorePool): boolean {
+/** Versions 2 and 3.0 of mysql2 lack `maxIdle`. */
+export function isOldDriver({ config }: CorePool): boolean {
   return config !== undefined && !('maxIdle' in config);
 }
 

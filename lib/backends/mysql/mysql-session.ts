@@ -23,7 +23,7 @@ import {
   coreOf,
   hangUp,
   isReadOnly,
-  isVersion2,
+  isOldDriver,
   optionsOf,
   readingOf,
   replyIn,
@@ -126,7 +126,7 @@ export class MysqlSession implements SqlSession {
   }
 
   private async start(): Promise<this> {
-    if (isVersion2(this.core)) reportWarning(this.context, untestedDriver('mysql2', '3'));
+    if (isOldDriver(this.core)) reportWarning(this.context, untestedDriver('mysql2', '3.9'));
     try {
       await this.checkSchema(this.settings.create);
     } catch (error) {

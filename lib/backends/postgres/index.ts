@@ -35,7 +35,7 @@ import { postgresConfig } from './connection-config.js';
  * @throws LockConfigurationError synchronously, if a lock setting is invalid or the URL is undefined or empty
  *
  * @example
- * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop') })
+ * LockModule.forRoot({ backend: postgres('postgres://app@localhost/shop', { schema: 'locks' }) })
  */
 export function postgres(url: string | URL, options?: PostgresOptions): LockBackend;
 /** @param options lock settings and any pg connection options */
