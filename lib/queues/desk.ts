@@ -196,7 +196,9 @@ export class Desk {
   /** Resolves when the server has all settlements and cancellations; undefined if nothing is pending. */
   flush(): Promise<void> | undefined {
     if (!this.isBusy && this.retries.length === 0) return undefined;
-    return new Promise((resolve) => void this.flushListeners.push(resolve));
+    return new Promise((resolve) => {
+      this.flushListeners.push(resolve);
+    });
   }
 
   /** Rejects pending receives. */

@@ -110,7 +110,10 @@ export class HandlerRunner {
 
   private settle(message: Message, outcome: Outcome, error: unknown): Promise<boolean> | undefined {
     if (outcome === 'completed') return message.settle('ack');
-    if (outcome === 'skipped' || outcome === 'interrupted') return void message.handBack();
+    if (outcome === 'skipped' || outcome === 'interrupted') {
+      message.handBack();
+      return undefined;
+    }
     const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (message.deliveries - 1), MAX_BACKOFF_MS);
     return message.settle('nack', Math.round(this.runner.spread(backoffMs)), error);
   }

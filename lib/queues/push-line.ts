@@ -71,7 +71,10 @@ export class PushLine {
 
   /** Resolves when no push is pending; undefined if none is now. */
   flush(): Promise<void> | undefined {
-    return this.isBusy ? new Promise((resolve) => void this.idleListeners.push(resolve)) : undefined;
+    if (!this.isBusy) return undefined;
+    return new Promise((resolve) => {
+      this.idleListeners.push(resolve);
+    });
   }
 
   private readonly work = (): void => {
