@@ -13,6 +13,7 @@ const floors = [
   ['locks'],
   ['core'],
   ['backends'],
+  ['sql'],
   ['seam'],
 ];
 const spec = '\\.spec\\.ts$';

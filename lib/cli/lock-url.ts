@@ -1,5 +1,4 @@
 import { cleanUrl } from '../backends/connection-string.js';
-import { tableText, type FeatureTable } from '../backends/sql/feature-table.js';
 import type { LockBackend } from '../seam/lock-backend.js';
 import { show } from '../seam/errors.js';
 import { WrongUsage, type Tables } from './command-line.js';
@@ -65,8 +64,7 @@ interface Care {
   /** What will slow the locks down, each as a sentence. */
   warningsAt(url: string, tables: Tables): Promise<readonly string[]>;
   /** The SQL of what the database lacks; '' when it has all. */
-  differenceAt(url: string, tables: Tables, features: readonly FeatureTable[]): Promise<string>;
-  featureName(tables: Tables, table: FeatureTable): string;
+  differenceAt(url: string, tables: Tables): Promise<string>;
 }
 
 const postgresCare = (): Promise<Care> => import('../backends/postgres/care.js');
@@ -124,21 +122,7 @@ export async function migrationOf(database: string, tables: Tables, url?: string
   const care = CARE[url === undefined ? database : schemeOf(url)];
   if (care === undefined || care !== CARE[database])
     throw new WrongUsage(`The --url scheme "${schemeOf(url ?? '')}:" does not match ${database}.`);
-  const features = await featuresBesideLocks();
-  const { differenceAt, featureName } = await care();
-  if (url !== undefined) return differenceAt(url, tables, features);
-  const kind = make === mysqlSql ? 'mysql' : 'postgres';
-  const texts = features.map((table) => `${tableText(featureName(tables, table), table, kind)};\n`);
-  return [await make(tables), ...texts].join('\n');
-}
-
-/** Records of jobs, and latches with their kin: whoever may not make them has to find them there. */
-async function featuresBesideLocks(): Promise<readonly FeatureTable[]> {
-  const [{ JOBS }, { CELLS }] = await Promise.all([
-    import('../jobs/records/sql-journal.js'),
-    import('../latches/sql/cell-table.js'),
-  ]);
-  return [JOBS, CELLS];
+  return url === undefined ? make(tables) : (await care()).differenceAt(url, tables);
 }
 
 async function redisNodes(url: string): Promise<LockBackend> {

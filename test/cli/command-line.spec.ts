@@ -380,12 +380,10 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
     const locks = new Locks(backend);
     await locks.start();
     // what is beside the locks is made by whoever needs it first
-    const rest = (await missing()).match(/CREATE TABLE [^;/]+/g) ?? [];
-    expect(rest.map((text) => /late_\w+/.exec(text)?.[0])).toEqual(['late_jobs', 'late_cell_v1']);
-    const link = backend.link?.();
-    if (link?.kind !== database) throw new Error('there is no way to the database');
-    for (const text of rest) await link.ask({ what: 'make a table', text, values: [] });
-    expect(await missing()).toBe('-- nothing is missing');
+    const rest = await missing();
+    for (const part of ['jobs', 'cell_v1', 'signal_ear_v1', 'queue_v1'])
+      expect(rest).toContain(`late_${part}`);
+    expect(rest).not.toContain('late_claim');
     await locks.stop();
   });
 

@@ -3,7 +3,7 @@ import { fenceGuard, migrationStatements } from '../../lib/backends/mysql/index.
 import { keysStatement, listStatement } from '../../lib/backends/mysql/listing.js';
 import { mysqlNames } from '../../lib/backends/mysql/mysql-names.js';
 import { quickTexts } from '../../lib/backends/mysql/quick-texts.js';
-import { queueDefinitions } from '../../lib/queues/sql/definitions.js';
+import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
 
 /**
  * The keywords and functions of our statements. Each is in the manual of MySQL 8.0, in this meaning: look a new one up

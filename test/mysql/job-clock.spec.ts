@@ -2,7 +2,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import { createConnection } from 'mysql2/promise';
 import { JOBS, SqlJournal } from '../../lib/jobs/records/sql-journal.js';
 import type { SqlLink } from '../../lib/seam/server-link.js';
-import { tableText } from '../../lib/backends/sql/feature-table.js';
+import { tableText } from '../../lib/sql/schema/feature-table.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 
 const CLOCKS_GO_BACK = Date.parse('2026-10-25T01:00:00Z') / 1_000;

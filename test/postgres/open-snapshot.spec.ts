@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { isGrant } from 'nestjs-interlock';
 import pg from 'pg';
-import { STEADY_PLANS } from '../../lib/backends/postgres/by-index.js';
-import { latest } from '../../lib/backends/postgres/latest.js';
+import { STEADY_PLANS } from '../../lib/sql/postgres/planner-settings.js';
+import { latest } from '../../lib/sql/postgres/latest.js';
 import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
 import { quickTexts } from '../../lib/backends/postgres/quick-texts.js';
 import { PostgresTrial } from '../support/postgres-trial.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { BY_INDEX, STEADY_PLANS } from '../../lib/backends/postgres/by-index.js';
+import { BY_INDEX, STEADY_PLANS } from '../../lib/sql/postgres/planner-settings.js';
 import { PostgresServer } from '../support/postgres-server.js';
 
 /** It has to sort, which is switched off, and so looks very expensive. */

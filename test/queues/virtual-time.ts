@@ -6,7 +6,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore, QueueTransaction } from '../../lib/queues/queue-store.js';
-import { DIALECTS } from '../../lib/queues/sql/routine.js';
+import { DIALECTS } from '../../lib/sql/schema/queues/routine.js';
 import { storeOn } from '../../lib/queues/workshop.js';
 import { systemClock } from '../../lib/seam/clock.js';
 import type { LockBackend } from '../../lib/seam/lock-backend.js';

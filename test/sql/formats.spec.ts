@@ -1,9 +1,13 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from '@jest/globals';
-import { migration as mysql } from 'nestjs-interlock/mysql';
-import { migration as postgres } from 'nestjs-interlock/postgres';
-import { queueDefinitions } from '../../lib/queues/sql/definitions.js';
+import * as mysqlSchema from '../../lib/backends/mysql/migration.js';
+import { mysqlNames } from '../../lib/backends/mysql/mysql-names.js';
+import * as postgresSchema from '../../lib/backends/postgres/migration.js';
+import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
+import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
 
+const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
+const mysql = (): string => mysqlSchema.scriptOf(mysqlSchema.migrationOf(mysqlNames()));
 const fingerprintOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 16);
 
 describe('the tables and routines of a database', () => {
@@ -24,7 +28,7 @@ describe('the tables and routines of a database', () => {
     ['MySQL and MariaDB', 'mysql', 'df81d52b9697e9a5'],
   ] as const)('of %s keep the text of queues as well', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
-    // after a change: the next number in lib/queues/sql/definitions.ts and in docs/upgrading.md, and then what this says it is
+    // after a change: the next number in lib/sql/schema/queues/definitions.ts and in docs/upgrading.md, and then what this says it is
     expect(fingerprintOf(text)).toBe(fingerprint);
   });
 });

@@ -1,11 +1,10 @@
-import { tableText, type FeatureTable } from '../sql/feature-table.js';
 import type { SqlLockSettings } from '../sql/sql-settings.js';
 import { cannotStart } from '../sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
-import { migrationOf, scriptOf } from './migration.js';
+import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import { optionsOf, coreOf, type MysqlConnection, type MysqlPool } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { mysqlNames, namedIn, PROCEDURES, TABLES } from './mysql-names.js';
+import { mysqlNames, PROCEDURES, TABLES } from './mysql-names.js';
 import { bare, dueChanges } from './table-changes.js';
 
 type Where = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
@@ -17,14 +16,8 @@ export function warningsAt(): Promise<readonly string[]> {
 
 /**
  * The SQL of what a database lacks, for the command line client; '' when it has all.
- *
- * @param features tables that it should have beside those of the locks
  */
-export async function differenceAt(
-  url: string,
-  { schema, name }: Where,
-  features: readonly FeatureTable[] = [],
-): Promise<string> {
+export async function differenceAt(url: string, { schema, name }: Where): Promise<string> {
   const pool = await connect(url);
   try {
     const connection = await pool.getConnection();
@@ -43,20 +36,15 @@ export async function differenceAt(
     const statements = migrationOf(names).filter((sql) =>
       missing.some((one) => sql.split('\n', 1)[0]?.includes(one)),
     );
-    const texts = features
-      .map((table) => [namedIn(names, table.part), table] as const)
-      .flatMap(([full, table]) => (has.has(bare(full)) ? [] : [tableText(full, table, 'mysql')]));
+    const texts = featuresOf(names).flatMap((object) =>
+      has.has(bare(object.name)) ? [] : [object.definition],
+    );
     const all = [...(await dueChanges(connection, names, place)), ...statements, ...texts];
     connection.release();
     return all.length > 0 ? scriptOf(all) : '';
   } finally {
     await pool.end();
   }
-}
-
-/** Full and quoted. */
-export function featureName({ schema, name }: Where, { part }: FeatureTable): string {
-  return namedIn(mysqlNames(schema, name), part);
 }
 
 /** Returns a pool that has connected once, or fails as the backend's startup would. */

@@ -1,7 +1,7 @@
 import { checkTarget, refuseTarget } from '../given-target.js';
 import type { LockBackend } from '../../seam/lock-backend.js';
 import { SqlBackend } from '../sql/sql-backend.js';
-import { migrationOf, scriptOf } from './migration.js';
+import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import {
   coreOf,
   isPool,
@@ -74,7 +74,7 @@ function backendOf(target: MysqlTarget, given: MysqlLockSettings | undefined): L
 }
 
 /**
- * Returns idempotent SQL that creates the lock tables and procedures, for the `mysql` or `mariadb`
+ * Returns idempotent SQL that creates the tables and procedures of all features, for the `mysql` or `mariadb`
  * command-line client.
  *
  * @param settings `schema` (default: the database of the connection) and `name` (default 'interlock')
@@ -92,5 +92,6 @@ export function migration(settings: Pick<MysqlLockSettings, 'schema' | 'name'> =
 export function migrationStatements(
   settings: Pick<MysqlLockSettings, 'schema' | 'name'> = {},
 ): readonly string[] {
-  return migrationOf(mysqlNames(settings.schema, settings.name));
+  const names = mysqlNames(settings.schema, settings.name);
+  return [...migrationOf(names), ...featuresOf(names).map(({ definition }) => definition)];
 }

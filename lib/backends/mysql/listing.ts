@@ -1,5 +1,6 @@
 import type { MysqlNames } from './mysql-names.js';
-import { NOW, SILENCE_US } from './procedures/procedure.js';
+import { NOW } from '../../sql/mysql/fragments.js';
+import { SILENCE_US } from './procedures/procedure.js';
 
 const SILENT = `${NOW} - ${SILENCE_US}`;
 

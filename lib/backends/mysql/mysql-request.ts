@@ -9,7 +9,7 @@ import {
   type MysqlReading,
 } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { COMMIT, ROLLBACK } from './procedures/procedure.js';
+import { COMMIT, ROLLBACK } from '../../sql/mysql/fragments.js';
 
 /** A server that has not answered by then is said to be down, and a connection that has not is closed. */
 export const ANSWER_LIMIT_MS = 5_000;

@@ -1,6 +1,6 @@
 import type { QuickVerb } from '../sql/quick-steps.js';
 import type { MysqlNames } from './mysql-names.js';
-import { NOW } from './procedures/procedure.js';
+import { NOW } from '../../sql/mysql/fragments.js';
 
 /** What the client reads of a larger number would be rounded. */
 const EXACT = `fence < ${Number.MAX_SAFE_INTEGER}`;

@@ -1,4 +1,3 @@
-import { tableText, type FeatureTable } from '../sql/feature-table.js';
 import type { SqlLockSettings } from '../sql/sql-settings.js';
 import { cannotStart } from '../sql/sql-error.js';
 import { postgresConfig } from './connection-config.js';
@@ -70,14 +69,8 @@ export function warningsAt(url: string, given: Where): Promise<readonly string[]
 
 /**
  * The SQL of what a database lacks; '' when it has all.
- *
- * @param features tables that it should have beside those of the locks
  */
-export function differenceAt(
-  url: string,
-  given: Where,
-  features: readonly FeatureTable[] = [],
-): Promise<string> {
+export function differenceAt(url: string, given: Where): Promise<string> {
   return over(url, given, async (client, where) => {
     const names = postgresNames(where.schema, where.name);
     const found = await rowsOf(
@@ -89,18 +82,8 @@ export function differenceAt(
     );
     const has = new Set(found.map(([name]) => name));
     const isDue = (await changesOf(client, where)).length > 0;
-    const texts = features
-      .map((table) => [featureName(where, table), table] as const)
-      .flatMap(([name, table]) => (has.has(name) ? [] : [`${tableText(name, table, 'postgres')};`]));
-    const locks = differenceOf(names, (name) => has.has(name), isDue);
-    return [...(locks === '' ? [] : [locks]), ...texts].join('\n');
+    return differenceOf(names, (name) => has.has(name), isDue);
   });
-}
-
-/** Full and quoted. */
-export function featureName({ schema, name }: Where, { part }: FeatureTable): string {
-  const names = postgresNames(schema, name);
-  return `"${names.schema}"."${names.name}_${part}"`;
 }
 
 async function changesOf(client: PostgresClient, { schema, name }: Where): Promise<readonly TableChange[]> {

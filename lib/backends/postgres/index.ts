@@ -1,7 +1,7 @@
 import { checkTarget, refuseTarget } from '../given-target.js';
 import type { LockBackend } from '../../seam/lock-backend.js';
 import { SqlBackend } from '../sql/sql-backend.js';
-import { migrationOf } from './migration.js';
+import { differenceOf } from './migration.js';
 import {
   isClient,
   isPool,
@@ -68,12 +68,12 @@ function backendOf(target: PostgresTarget, given: PostgresLockSettings | undefin
 }
 
 /**
- * Returns idempotent SQL that creates the lock tables and functions. Processes may run it concurrently, each
+ * Returns idempotent SQL that creates the tables and functions of all features. Processes may run it concurrently, each
  * in one transaction or as one query.
  *
  * @param settings `schema` (default 'public') and `name` (default 'interlock')
  * @throws LockConfigurationError if a name is invalid
  */
 export function migration(settings: Pick<PostgresLockSettings, 'schema' | 'name'> = {}): string {
-  return `${migrationOf(postgresNames(settings.schema, settings.name))}\n`;
+  return `${differenceOf(postgresNames(settings.schema, settings.name), () => false, true)}\n`;
 }

@@ -1,9 +1,11 @@
+import { featureObjects } from '../../sql/schema/registry.js';
+import { withoutApiGrants } from './api-roles.js';
 import { claim, contend, pass } from './functions/claiming.js';
 import { count } from './functions/counting.js';
 import { abandon, evict, free, leave, purge, release, wake } from './functions/leaving.js';
 import { renew, stay, sweep, turn } from './functions/staying.js';
 import { orphan } from './functions/orphan.js';
-import type { PostgresNames } from './postgres-names.js';
+import { namedIn, type PostgresNames } from './postgres-names.js';
 import { changeTables } from './table-changes.js';
 import { tables, tablesOf } from './tables.js';
 
@@ -36,7 +38,7 @@ export function migrationOf(names: PostgresNames): string {
 }
 
 /**
- * The part of it that a database lacks; '' when it has all.
+ * The script for the objects of all features that a database lacks; '' if it has them all.
  *
  * @param has whether there is a table or a function of that full name
  */
@@ -46,18 +48,24 @@ export function differenceOf(names: PostgresNames, has: (name: string) => boolea
     ...Object.entries(FUNCTIONS)
       .filter(([verb]) => !has(names[verb as keyof typeof FUNCTIONS]))
       .map(([, part]) => part(names)),
+    ...featureObjects({ kind: 'postgres', nameOf: (part) => namedIn(names, part) })
+      .filter(({ name }) => !has(name))
+      .map(({ definition }) => `${definition};`),
   ];
-  return missing.length > 0 || isDue ? textOf(names, missing) : '';
+  return missing.length > 0 || isDue ? textOf(names, missing, (ddl) => withoutApiGrants(names, ddl)) : '';
 }
 
-function textOf(names: PostgresNames, parts: readonly string[]): string {
+function textOf(
+  names: PostgresNames,
+  parts: readonly string[],
+  wrap = (ddl: readonly string[]): readonly string[] => ddl,
+): string {
   const statements = [
     `SELECT ${waitForOthers(names)};`,
     // a function may ask for a column that is added behind it
     "SELECT set_config('check_function_bodies', 'off', true);",
-    ...parts,
-    // last, because a table that is changed is closed until the end of the transaction
-    changeTables(names),
+    // table changes come last, because a table that is changed is closed until the end of the transaction
+    ...wrap([...parts, changeTables(names)]),
   ];
   return statements.map((statement) => statement.trim()).join('\n\n');
 }

@@ -41,3 +41,8 @@ export function postgresNames(schema: unknown = 'public', name: unknown = DEFAUL
   ];
   return { ...names, ...(Object.fromEntries(all) as Names) };
 }
+
+/** The qualified, quoted name of a table or routine beside the lock tables. */
+export function namedIn({ schema, name }: Pick<PostgresNames, 'schema' | 'name'>, suffix: string): string {
+  return `"${schema}"."${name}_${suffix}"`;
+}

@@ -14,11 +14,12 @@ import { createPrivately, exposureWarning } from './api-roles.js';
 import { listenOptions, postgresConfig, type PostgresConfig } from './connection-config.js';
 import { locateLocks, pinLocation } from './lock-location.js';
 import { ANSWER_LIMIT_MS, PostgresConnections, type PoolSource } from './connections.js';
-import { STEADY_PLANS } from './by-index.js';
+import { STEADY_PLANS } from '../../sql/postgres/planner-settings.js';
 import type { PostgresClient, PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handOverOf, PostgresSubscription } from './postgres-subscription.js';
-import { SET_LOCK_LIMIT } from './lock-limit.js';
+import { SET_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
 import { isConflict, isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
+import { namedIn } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { keepsSession } from './pooler.js';
 import { PreparedStep, takesSteps } from './prepared-step.js';
@@ -132,7 +133,7 @@ export class PostgresSession implements SqlSession {
       kind: 'postgres',
       creates: create,
       listen: (mail) => this.hints.openMail(this.channel, mail),
-      nameOf: (part) => `"${names.schema}"."${names.name}_${part}"`,
+      nameOf: (part) => namedIn(names, part),
       ask: ({ what, text, values, name = '' }) =>
         this.persist(what, () =>
           this.send({ name, text: DDL.test(text) ? createPrivately(names, text) : text }, values),

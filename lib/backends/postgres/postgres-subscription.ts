@@ -6,7 +6,7 @@ import { reconnectDelayMs } from '../reconnect-delay.js';
 import { messageOf } from '../sql/sql-error.js';
 import { within } from '../time-limit.js';
 import { hangUp, type PostgresClient } from './postgres-client.js';
-import { presence } from './presence.js';
+import { presence } from '../../sql/postgres/presence.js';
 
 /** So often a connection on which nothing was said is asked whether it is alive. */
 const PULSE_MS = 5_000;

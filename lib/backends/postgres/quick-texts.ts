@@ -1,6 +1,6 @@
 import type { QuickVerb } from '../sql/quick-steps.js';
 import { FREED, markOf } from './freed.js';
-import { isLatest } from './latest.js';
+import { isLatest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 
 /**

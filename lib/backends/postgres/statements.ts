@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import type { QuickVerb } from '../sql/quick-steps.js';
 import type { SqlRoutine, SqlVerb } from '../sql/sql-session.js';
-import { MICROS } from './functions/moments.js';
-import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from './lock-limit.js';
-import { anchor, latest } from './latest.js';
+import { MICROS } from '../../sql/postgres/moments.js';
+import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
+import { anchor, latest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
 import { quickTexts } from './quick-texts.js';
 

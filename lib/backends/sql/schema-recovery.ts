@@ -2,20 +2,12 @@ import { BackendError } from '../../seam/backend-error.js';
 import type { Timer } from '../../seam/clock.js';
 import type { BackendContext } from '../../seam/lock-backend.js';
 import type { SqlLink } from '../../seam/server-link.js';
+import type { RecoveringLink, SchemaCheck } from '../../sql/schema/feature-table.js';
 import { messageOf } from './sql-error.js';
 import type { SqlSession } from './sql-session.js';
 
 const POLL_MS = 1_000;
 const MAX_DELAY_MS = 30_000;
-
-/** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
-export type SchemaCheck = (create: boolean) => Promise<unknown>;
-
-/** A link that can recreate the tables and routines of a feature. */
-export interface RecoveringLink extends SqlLink {
-  /** Runs `check(true)` now and, if that succeeds, again whenever the schema has been dropped. */
-  maintain?(name: string, check: SchemaCheck): Promise<void>;
-}
 
 /**
  * Recreates tables and routines that were dropped while the process runs. It waits until they have been missing for the

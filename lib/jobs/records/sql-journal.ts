@@ -1,4 +1,5 @@
-import { tableText, type FeatureTable } from '../../backends/sql/feature-table.js';
+import { tableText } from '../../sql/schema/feature-table.js';
+import { JOBS } from '../../sql/schema/job-table.js';
 import { BackendError } from '../../seam/backend-error.js';
 import type { SqlLink } from '../../seam/server-link.js';
 import { UNLISTED, type Answer, type Journal, type Mark, type Page, type Post } from './journal.js';
@@ -24,18 +25,6 @@ const DIALECTS: Readonly<Record<SqlLink['kind'], Dialect>> = {
     now: "CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000 AS CHAR)",
     upsert: 'ON DUPLICATE KEY UPDATE',
     returns: false,
-  },
-};
-
-const UTF8 = 'CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL';
-
-/** A row for each log. */
-export const JOBS: FeatureTable = {
-  part: 'jobs',
-  columns: {
-    postgres:
-      'prefix text, name text, nth integer NOT NULL, base text NOT NULL, tail text NOT NULL, changed_at timestamptz NOT NULL, PRIMARY KEY (prefix, name)',
-    mysql: `prefix VARCHAR(64) ${UTF8}, name VARCHAR(191) ${UTF8}, nth INT NOT NULL, base MEDIUMTEXT ${UTF8}, tail MEDIUMTEXT ${UTF8}, changed_at DATETIME NOT NULL, PRIMARY KEY (prefix, name)`,
   },
 };
 

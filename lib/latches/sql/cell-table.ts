@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import { provideTable, type FeatureTable } from '../../backends/sql/feature-table.js';
+import { provideTable } from '../../sql/schema/feature-table.js';
+import { CELLS } from '../../sql/schema/cell-table.js';
 import type { SqlLink } from '../../seam/server-link.js';
 import type { Bind, LatchProjection } from './latch-projection.js';
 
@@ -20,21 +21,6 @@ export interface Draft {
   readonly state: object | undefined;
   readonly untilMs: number;
 }
-
-/**
- * Format 1: one row for each latch, barrier, counter and source of ids. `state` is JSON, by the rules in `cells/`; what an older
- * release does not know in it, it leaves there. `expires` is in ms since 1970: behind it the row may be deleted.
- */
-export const CELLS: FeatureTable = {
-  part: 'cell_v1',
-  columns: {
-    postgres:
-      'name text COLLATE "C" PRIMARY KEY, version text NOT NULL, state text NOT NULL, expires bigint NOT NULL',
-    mysql: `name VARCHAR(512) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
-      version VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
-      state MEDIUMTEXT CHARACTER SET ascii COLLATE ascii_bin NOT NULL, expires BIGINT NOT NULL`,
-  },
-};
 
 /** So long as nobody needs a row any more, it does no harm; and an index would cost each write. */
 const SWEPT_EVERY = 1_000;

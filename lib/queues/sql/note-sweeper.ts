@@ -1,5 +1,5 @@
 import type { SqlLink } from '../../seam/server-link.js';
-import { DIALECTS, placeholders } from './routine.js';
+import { DIALECTS, placeholders } from '../../sql/schema/queues/routine.js';
 
 const BATCH = 500;
 /** Expired notes stay this much longer, so that no operation in flight still uses them. */

@@ -1,9 +1,9 @@
 import type { SqlLink } from '../../seam/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../queue-store.js';
 import { deadLetterPage, decodeCursor, decodeDeath, decodePayload, withinBytes } from '../stored-format.js';
-import { queueNames } from './definitions.js';
-import { DIALECTS, placeholders, type Dialect } from './routine.js';
-import { FIRST, PRIORITY, type QueueNames } from './state.js';
+import { queueNames } from '../../sql/schema/queues/definitions.js';
+import { DIALECTS, placeholders, type Dialect } from '../../sql/schema/queues/routine.js';
+import { FIRST, PRIORITY, type QueueNames } from '../../sql/schema/queues/state.js';
 
 const PAGE = 500;
 const COUNTERS = ['high', 'usual', 'low', 'behind', 'later', 'flying'];

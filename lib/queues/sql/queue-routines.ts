@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { provide, provideTable } from '../../backends/sql/feature-table.js';
+import { provide, provideTable } from '../../sql/schema/feature-table.js';
 import { REFUSALS } from '../../backends/sql/sql-error.js';
 import { BackendError } from '../../seam/backend-error.js';
 import { LockConfigurationError } from '../../seam/errors.js';
@@ -11,9 +11,9 @@ import {
   version1Steps,
   type QueueCall,
   type Verb,
-} from './definitions.js';
-import { placeholders } from './routine.js';
-import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
+} from '../../sql/schema/queues/definitions.js';
+import { placeholders } from '../../sql/schema/queues/routine.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../sql/schema/queues/tables.js';
 
 export type Given = string | number;
 

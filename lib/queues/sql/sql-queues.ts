@@ -28,9 +28,9 @@ import {
   encodePayload,
   withinBytes,
 } from '../stored-format.js';
-import { queueNames } from './definitions.js';
+import { queueNames } from '../../sql/schema/queues/definitions.js';
 import { NoteSweeper } from './note-sweeper.js';
-import { outboxInsert } from './outbox.js';
+import { outboxInsert } from '../../sql/schema/queues/outbox.js';
 import { QueueReader } from './queue-reader.js';
 import { QueueRoutines, type Given } from './queue-routines.js';
 import { executorOf } from './user-transaction.js';

@@ -1,5 +1,5 @@
 import type { SqlLink } from '../../seam/server-link.js';
-import { provideTables, type SignalTables } from './signal-tables.js';
+import { provideTables, type SignalTables } from '../../sql/schema/signal-tables.js';
 
 /** What stands in a text in the place of a value. */
 export type At = (value: string) => string;

@@ -29,6 +29,11 @@ export default {
   ],
   excluded: [
     {
+      file: 'cli/command-line.spec.ts',
+      title: 'says which SQL makes what is missing there',
+      why: 'it asserts that the SQL omits queues and signals',
+    },
+    {
       file: 'e2e/telemetry.spec.ts',
       title: 'count the jobs that failed or were missed, by job and outcome',
       why: 'it calls announce(), which is internal',

@@ -2,10 +2,10 @@ import { FEW, keptWithMe } from '../../sql/counted-holders.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { TAKE } from './heirs.js';
+import { NOW } from '../../../sql/mysql/fragments.js';
 import {
   besides,
   KEY,
-  NOW,
   OWNER,
   procedure,
   purge,

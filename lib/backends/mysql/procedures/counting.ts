@@ -1,7 +1,8 @@
 import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../sql/counted-holders.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
-import { KEY, NOW, procedure } from './procedure.js';
+import { NOW } from '../../../sql/mysql/fragments.js';
+import { KEY, procedure } from './procedure.js';
 
 const part = (text: string, nth: number): string =>
   `SUBSTRING_INDEX(SUBSTRING_INDEX(${text}, ' ', ${nth}), ' ', -1)`;

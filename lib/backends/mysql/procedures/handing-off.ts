@@ -2,19 +2,8 @@ import type { MysqlNames } from '../mysql-names.js';
 import { givingBack } from '../quick-texts.js';
 import { CLAIM, CLAIM_VALUES, FROM } from './claiming.js';
 import { COMMIT_HAND_OVER, handOver, heldBy, OF_THE_LINE, readLine, sleeping, TAKE } from './heirs.js';
-import {
-  BEGIN,
-  besides,
-  COMMIT,
-  IS_ALIVE,
-  KEY,
-  NOW,
-  OWNER,
-  procedure,
-  ROLLBACK,
-  SILENCE_US,
-  UNDO_ON_ERROR,
-} from './procedure.js';
+import { BEGIN, COMMIT, NOW, ROLLBACK } from '../../../sql/mysql/fragments.js';
+import { besides, IS_ALIVE, KEY, OWNER, procedure, SILENCE_US, UNDO_ON_ERROR } from './procedure.js';
 import { wakeFirst, waking } from './waking.js';
 
 /**

@@ -2,7 +2,8 @@ import { ENDED } from '../mysql-error.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { sleepNameIn, SLEEP_MS } from '../sleep-texts.js';
 import { TEXT } from '../tables.js';
-import { COMMIT, IS_ALIVE, KEY, NOW, procedure } from './procedure.js';
+import { COMMIT, NOW } from '../../../sql/mysql/fragments.js';
+import { IS_ALIVE, KEY, procedure } from './procedure.js';
 
 /**
  * What the place of a claim has in `take`. One with a channel is an heir, to whom the key may be handed: his place has his

@@ -1,18 +1,8 @@
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { counting, keptWithout } from './counting.js';
-import {
-  besides,
-  FREE,
-  KEY,
-  NOW,
-  OWNER,
-  procedure,
-  purge,
-  readFloor,
-  REPLY,
-  transaction,
-} from './procedure.js';
+import { NOW } from '../../../sql/mysql/fragments.js';
+import { besides, FREE, KEY, OWNER, procedure, purge, readFloor, REPLY, transaction } from './procedure.js';
 
 /** How holders and waiters go. Who comes next finds out by asking. */
 export function leaving(names: MysqlNames): readonly string[] {

@@ -1,15 +1,9 @@
+import { BEGIN, COMMIT, ROLLBACK } from '../../../sql/mysql/fragments.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 
 export const KEY = `p_key ${TEXT(512)}`;
 export const OWNER = `p_owner ${TEXT(128)}`;
-/** The server's time, of the statement that it is in: after a row was locked it has to be asked for anew. */
-export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-/** Whatever `completion_type` says: by another one each end would begin the next transaction, or close the connection. */
-const END = 'AND NO CHAIN NO RELEASE';
-export const BEGIN = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED;\n  START TRANSACTION';
-export const ROLLBACK = `ROLLBACK ${END}`;
-export const COMMIT = `COMMIT ${END}`;
 export const UNDO_ON_ERROR = `DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ${ROLLBACK}; RESIGNAL; END;`;
 /** Answers of a procedure, in a parameter of it. */
 export const REPLY = 'OUT p_reply MEDIUMTEXT CHARACTER SET ascii';
@@ -69,7 +63,7 @@ export function transaction(name: string, step: string, parameters: readonly str
   SET SESSION innodb_lock_wait_timeout = LEAST(v_limit, 1), SESSION group_concat_max_len = CAST(GREATEST(v_longest, 65536) AS UNSIGNED);
   ${BEGIN};
   CALL ${step}(${[...values, 'v_reply'].join(', ')});
-  COMMIT ${END};
+  ${COMMIT};
   SET SESSION innodb_lock_wait_timeout = v_limit, SESSION group_concat_max_len = v_longest;
   SELECT v_reply AS reply;`,
   );

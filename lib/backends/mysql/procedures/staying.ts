@@ -1,6 +1,7 @@
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
-import { NOW, procedure, REPLY, ROLLBACK, SILENCE_US, transaction } from './procedure.js';
+import { NOW, ROLLBACK } from '../../../sql/mysql/fragments.js';
+import { procedure, REPLY, SILENCE_US, transaction } from './procedure.js';
 
 /** Rows of a key, an owner and, for renewals, a ttl. */
 const ASKED = 'p_asked JSON';

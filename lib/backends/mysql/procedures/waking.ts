@@ -1,7 +1,8 @@
 import type { MysqlNames } from '../mysql-names.js';
 import { sleepNameIn, wakeText } from '../sleep-texts.js';
 import { TEXT } from '../tables.js';
-import { NOW, SILENCE_US } from './procedure.js';
+import { NOW } from '../../../sql/mysql/fragments.js';
+import { SILENCE_US } from './procedure.js';
 
 /** No such connection, and no such query. */
 const NOBODY_THERE = '1094, 1957';

@@ -1,10 +1,10 @@
 import { FEW, keptWithMe } from '../../sql/counted-holders.js';
-import { BY_INDEX } from '../by-index.js';
+import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { FREED, markOf } from '../freed.js';
-import { isLatest, latest } from '../latest.js';
+import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { FRONT_STEP, frontOf, lineOf, placeOf } from './line.js';
-import { aliveUntil, MICROS } from './moments.js';
+import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
 
 /** Both are read after the row was locked, not when the statement began. */
 const LEASE_END = "clock_timestamp() + p_ttl * interval '1 millisecond'";

@@ -1,7 +1,7 @@
 import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../sql/counted-holders.js';
-import { isLatest } from '../latest.js';
+import { isLatest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
-import { MICROS } from './moments.js';
+import { MICROS } from '../../../sql/postgres/moments.js';
 
 /** The owner of a row \`t\` of a lock, when one who shared it has left. */
 export function keptWithout(take: string): string {

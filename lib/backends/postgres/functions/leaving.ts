@@ -1,12 +1,12 @@
-import { BY_INDEX } from '../by-index.js';
+import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { FREED, markOf } from '../freed.js';
-import { isLatest, latest } from '../latest.js';
-import { LOCK_LIMIT } from '../lock-limit.js';
+import { isLatest, latest } from '../../../sql/postgres/latest.js';
+import { LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
 import type { PostgresNames } from '../postgres-names.js';
-import { presence } from '../presence.js';
+import { presence } from '../../../sql/postgres/presence.js';
 import { keptWithout } from './counting.js';
 import { frontOf, lineOf, placeOf } from './line.js';
-import { aliveUntil, MICROS } from './moments.js';
+import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
 
 /**
  * Gives the lock back, and wakes who comes next. Answers '1' when it was released, '0' when there was nothing to release.

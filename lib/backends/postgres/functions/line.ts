@@ -1,4 +1,4 @@
-import { latest } from '../latest.js';
+import { latest } from '../../../sql/postgres/latest.js';
 
 /**
  * Where the line of a key begins is written down when it moved on by so many tickets. Those are of all keys, so no more of

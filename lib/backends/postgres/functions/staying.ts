@@ -1,9 +1,9 @@
-import { BY_INDEX } from '../by-index.js';
-import { isLatest, latest } from '../latest.js';
-import { SHORT_LOCK_LIMIT } from '../lock-limit.js';
+import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
+import { isLatest, latest } from '../../../sql/postgres/latest.js';
+import { SHORT_LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { frontOf, lineOf, placeOf } from './line.js';
-import { aliveUntil } from './moments.js';
+import { aliveUntil } from '../../../sql/postgres/moments.js';
 
 /**
  * Sets what is left of many leases to their ttl; a lease that is over is never revived. Answers a digit for each: 1

@@ -1,6 +1,14 @@
 import { BackendError } from '../../seam/backend-error.js';
 import type { SqlLink } from '../../seam/server-link.js';
-import type { RecoveringLink } from './schema-recovery.js';
+
+/** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
+export type SchemaCheck = (create: boolean) => Promise<unknown>;
+
+/** A link that can recreate the tables and routines of a feature. */
+export interface RecoveringLink extends SqlLink {
+  /** Runs `check(true)` now and, if that succeeds, again whenever the schema has been dropped. */
+  maintain?(name: string, check: SchemaCheck): Promise<void>;
+}
 
 /** A table of a feature beside the locks. */
 export interface FeatureTable {

@@ -1,4 +1,4 @@
-import { SET_BY_INDEX } from './by-index.js';
+import { SET_BY_INDEX } from './planner-settings.js';
 
 /**
  * Waiting for a row that somebody has locked ends before the caller gives up, and then it is certain that nothing was

@@ -1,5 +1,5 @@
-import type { SqlLink } from '../../seam/server-link.js';
-import { listenFunction, tellFunction } from './ears.js';
+import type { SqlLink } from '../../../seam/server-link.js';
+import { listenFunction, tellFunction } from './notify-functions.js';
 import { push } from './push.js';
 import { definitionOf, DIALECTS, type Routine } from './routine.js';
 import { QueueState, type QueueNames } from './state.js';
@@ -18,7 +18,7 @@ export interface QueueRoutine {
   readonly trial: string;
 }
 
-const TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
+export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
 
 /** A release that changes a routine brings the next number, and leaves the old one to others. */
 const PARTS = {
@@ -95,7 +95,7 @@ export function queueRoutines(place: Place): readonly QueueRoutine[] {
 
 /** Everything that queues need in a database, statement by statement; harmless where it is there already. */
 export function queueDefinitions(place: Place): readonly string[] {
-  const tables = TABLES.map(
+  const tables = QUEUE_TABLES.map(
     ({ part, columns }) => `CREATE TABLE IF NOT EXISTS ${place.nameOf(part)} (${columns[place.kind]})`,
   );
   return [...tables, ...queueRoutines(place).map(({ definition }) => definition)];

@@ -1,4 +1,4 @@
-import { presence } from '../../backends/postgres/presence.js';
+import { presence } from '../../postgres/presence.js';
 import type { QueueNames } from './state.js';
 
 /** How long `until|` is in an ear, which is `until|channel|message`. */

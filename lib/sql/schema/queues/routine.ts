@@ -1,9 +1,9 @@
-import { COMMIT, NOW, ROLLBACK } from '../../backends/mysql/procedures/procedure.js';
-import { BY_INDEX } from '../../backends/postgres/by-index.js';
-import { isLatest, latest } from '../../backends/postgres/latest.js';
-import { LOCK_LIMIT } from '../../backends/postgres/lock-limit.js';
-import { MICROS } from '../../backends/postgres/functions/moments.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import { COMMIT, NOW, ROLLBACK } from '../../mysql/fragments.js';
+import { BY_INDEX } from '../../postgres/planner-settings.js';
+import { isLatest, latest } from '../../postgres/latest.js';
+import { LOCK_LIMIT } from '../../postgres/lock-limit.js';
+import { MICROS } from '../../postgres/moments.js';
+import type { SqlLink } from '../../../seam/server-link.js';
 import { typeOf } from './tables.js';
 
 export type Kind = SqlLink['kind'];

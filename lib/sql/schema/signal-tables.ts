@@ -1,4 +1,4 @@
-import { provideTable, type FeatureTable } from '../../backends/sql/feature-table.js';
+import { provideTable, type FeatureTable } from './feature-table.js';
 import type { SqlLink } from '../../seam/server-link.js';
 
 /** The quoted names of the tables. */
@@ -20,7 +20,7 @@ const ASCII = 'CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
  * - `signal_mail_v1`: texts by box and id. In the box of an ear are letters by the ids of their signals, in that of a sender
  *   answers; in `prefix:kept` the last remembered letter of each name, in `prefix:one` who has taken a signal for one.
  */
-const TABLES = {
+export const SIGNAL_TABLES = {
   ears: {
     part: 'signal_ear_v1',
     columns: {
@@ -49,8 +49,8 @@ const TABLES = {
 /** @throws BackendError that says what to do */
 export async function provideTables(link: SqlLink): Promise<SignalTables> {
   return {
-    ears: await provideTable(link, TABLES.ears),
-    waits: await provideTable(link, TABLES.waits),
-    mail: await provideTable(link, TABLES.mail),
+    ears: await provideTable(link, SIGNAL_TABLES.ears),
+    waits: await provideTable(link, SIGNAL_TABLES.waits),
+    mail: await provideTable(link, SIGNAL_TABLES.mail),
   };
 }
