@@ -85,6 +85,7 @@ export default {
         '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
         '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
         '<rootDir>/test/redis/cluster.spec.ts',
+        '<rootDir>/test/console/host-application.spec.ts',
       ],
     },
     {
@@ -97,8 +98,9 @@ export default {
         ...relative,
       },
       testMatch: [
-        '<rootDir>/test/e2e/{versions,module,module-twins,shutdown,health,interceptor-http,exception-filter,request-boundary,leader-only,once-per-tick,scheduled,signals,testing-module}.spec.ts',
+        '<rootDir>/test/e2e/{versions,module,module-twins,shutdown,health,interceptor-http,exception-filter,request-boundary,leader-only,once-per-tick,scheduled,signals,message-handlers,testing-module}.spec.ts',
         '<rootDir>/test/latches/shutdown.spec.ts',
+        '<rootDir>/test/console/host-application.spec.ts',
       ],
     },
   ],

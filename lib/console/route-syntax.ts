@@ -1,7 +1,6 @@
-import * as nestCommon from '@nestjs/common';
+import { IS_NEST_10 } from '../locks/nest-version.js';
 
-/** Named wildcards came with Nest 11.0.0, as did this class. Nest exports no version number. */
-const HAS_NAMED_WILDCARDS = 'IntrinsicException' in nestCommon;
+const HAS_NAMED_WILDCARDS = !IS_NEST_10;
 
 export type RouteParams = Readonly<Record<string, string | readonly string[] | undefined>>;
 

@@ -5,17 +5,14 @@
  * the package's modules are moved to the front, and their shutdown hooks are postponed to the end of each phase. The
  * order of the application's own hooks does not change.
  */
-import * as nestCommon from '@nestjs/common';
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { NestModule } from '../locks/nest-providers.js';
+import { IS_NEST_10 } from '../locks/nest-version.js';
 import { LastModule, placeAt } from './last.module.js';
 
 type Hook = 'onModuleDestroy' | 'beforeApplicationShutdown' | 'onApplicationShutdown';
 type Hooks = Partial<Record<Hook, () => unknown>>;
-
-/** Nest exports no version number; this class was added in 11.0.0. */
-const IS_NEST_10 = !('IntrinsicException' in nestCommon);
 
 @Injectable()
 class ShutdownOrder {

@@ -28,6 +28,7 @@ import {
 import { faulty, LockTestingModule, ManualClock } from 'nestjs-interlock/testing';
 import { failure } from '../support/failure.js';
 import { Gate, until } from '../support/gate.js';
+import { realProcess } from '../support/real-process.js';
 
 declare const NEST_MAJOR: number;
 
@@ -75,14 +76,14 @@ beforeEach(() => {
   ran = [];
   lease = undefined;
   warned = [];
-  process.on('unhandledRejection', note);
+  realProcess.on('unhandledRejection', note);
   process.on('uncaughtException', note);
   jest.spyOn(Logger.prototype, 'warn').mockImplementation((text: unknown) => void warned.push(String(text)));
 });
 
 afterEach(async () => {
   await turns();
-  process.off('unhandledRejection', note);
+  realProcess.off('unhandledRejection', note);
   process.off('uncaughtException', note);
   jest.restoreAllMocks();
   expect(unhandled.splice(0)).toEqual([]);

@@ -6,6 +6,7 @@ import { Locks } from '../../lib/core/locks.js';
 import { RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { nth, Wire, type CommandFilter } from '../support/wire.js';
+import { realProcess } from '../support/real-process.js';
 
 const isGet: CommandFilter = ([name]) => name === 'get';
 
@@ -173,7 +174,7 @@ describe('a wire', () => {
     it('[24] survives a connection that breaks while it begins to listen again', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
-      process.on('unhandledRejection', note);
+      realProcess.on('unhandledRejection', note);
       try {
         await locks.start();
         for (let round = 0; round < 3; round++) {
@@ -186,14 +187,14 @@ describe('a wire', () => {
         }
         expect(unhandled).toEqual([]);
       } finally {
-        process.off('unhandledRejection', note);
+        realProcess.off('unhandledRejection', note);
       }
     });
 
     it('[24] survives it as well with a client that was handed in, and would listen again by itself', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
-      process.on('unhandledRejection', note);
+      realProcess.on('unhandledRejection', note);
       const client = new Redis({
         port: wire.port,
         maxRetriesPerRequest: 0,
@@ -220,7 +221,7 @@ describe('a wire', () => {
         expect(await client.call('PUBSUB', 'CHANNELS', 'interlock:*')).toEqual([]);
         expect(unhandled).toEqual([]);
       } finally {
-        process.off('unhandledRejection', note);
+        realProcess.off('unhandledRejection', note);
         client.disconnect();
       }
     });

@@ -7,6 +7,7 @@ import { Locks } from '../../lib/core/locks.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { until } from '../support/until.js';
+import { realProcess } from '../support/real-process.js';
 
 interface World {
   readonly name: string;
@@ -26,7 +27,7 @@ describe.each(WORLDS)('locks on $name, when the server is in trouble', ({ start,
   const unhandled: unknown[] = [];
   const note = (reason: unknown): void => void unhandled.push(reason);
   beforeAll(async () => {
-    process.on('unhandledRejection', note);
+    realProcess.on('unhandledRejection', note);
     server = await start();
   });
   afterEach(async () => {
@@ -34,7 +35,7 @@ describe.each(WORLDS)('locks on $name, when the server is in trouble', ({ start,
     expect(unhandled).toEqual([]);
   });
   afterAll(async () => {
-    process.off('unhandledRejection', note);
+    realProcess.off('unhandledRejection', note);
     await server.stop();
   });
   const service = async (): Promise<Locks> => {

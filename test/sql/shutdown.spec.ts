@@ -7,6 +7,7 @@ import { loopMsOf } from '../support/loop-watch.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { until } from '../support/until.js';
+import { realProcess } from '../support/real-process.js';
 
 const WORLDS = [
   {
@@ -32,7 +33,7 @@ describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }
   const unhandled: unknown[] = [];
   const note = (reason: unknown): void => void unhandled.push(reason);
   beforeAll(async () => {
-    process.on('unhandledRejection', note);
+    realProcess.on('unhandledRejection', note);
     server = await start();
   });
   beforeEach(async () => {
@@ -46,7 +47,7 @@ describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }
   });
   afterEach(() => server.thaw());
   afterAll(async () => {
-    process.off('unhandledRejection', note);
+    realProcess.off('unhandledRejection', note);
     await server.stop();
   });
 

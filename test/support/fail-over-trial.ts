@@ -10,6 +10,7 @@ import { EXCLUSIVE } from '../faults/judges/share.js';
 import { Ledger } from './ledger.js';
 import { LoopWatch } from './loop-watch.js';
 import { until } from './until.js';
+import { realProcess } from './real-process.js';
 
 /**
  * - `clean`: a replica is made the primary while all are well.
@@ -114,7 +115,7 @@ export class FailOverTrial {
   static async run(field: Battlefield, strike: Strike): Promise<FailOverReport> {
     const trial = new FailOverTrial(field);
     const note = (reason: unknown): void => void trial.violations.push(`nobody handled ${String(reason)}`);
-    process.on('unhandledRejection', note);
+    realProcess.on('unhandledRejection', note);
     process.on('uncaughtException', note);
     try {
       return await trial.go(strike);
@@ -122,7 +123,7 @@ export class FailOverTrial {
       trial.loop.stop();
       trial.isOver = true;
       await Promise.all(trial.services.map((service) => service.stop()));
-      process.off('unhandledRejection', note);
+      realProcess.off('unhandledRejection', note);
       process.off('uncaughtException', note);
     }
   }

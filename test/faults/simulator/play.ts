@@ -1,11 +1,12 @@
 import { World, type Finding, type Flaws } from './world.js';
+import { realProcess } from '../../support/real-process.js';
 
 /** What was rejected and handled by nobody since the last world began. */
 const unhandled: string[] = [];
 
 /** Plays one world; to be called in a process that plays nothing else at the same time. */
 export async function play(seed: number, flaws: Flaws = {}, traces = false): Promise<Finding> {
-  if (!process.listeners('unhandledRejection').includes(note)) process.on('unhandledRejection', note);
+  if (!realProcess.listeners('unhandledRejection').includes(note)) realProcess.on('unhandledRejection', note);
   unhandled.length = 0;
   const finding = await new World(seed, flaws, traces).run();
   // Node tells of them at the end of a turn

@@ -24,7 +24,7 @@ async function firstComeFirstServed(t: Trial): Promise<void> {
       served.push(n);
       await backend.release(grant);
     };
-    waiting.push(serve());
+    waiting.push(awaitedLater(serve()));
   }
   await t.backend.release(holder);
   await t.drive(Promise.all(waiting), '10 handoffs');
@@ -72,7 +72,7 @@ async function takesTurns(t: Trial): Promise<void> {
   };
   const regulars = [];
   for (let n = 0; n < REGULARS; n++)
-    regulars.push(regular(n, await t.queued('exclusive', {}, clients[n % 2])));
+    regulars.push(awaitedLater(regular(n, await t.queued('exclusive', {}, clients[n % 2]))));
   await t.backend.release(holder);
   await t.drive(Promise.all(regulars), `${HAND_OFFS} handoffs`, TRIAL_LIMIT_MS);
   checkTurns(turns, waits);
@@ -259,3 +259,9 @@ export const order = cases('order', [
     run: wrongClocksKeepTheLine,
   },
 ]);
+
+/** Keeps a rejection from being reported as unhandled before the promise is awaited. */
+function awaitedLater<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => undefined);
+  return promise;
+}
