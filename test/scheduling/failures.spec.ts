@@ -44,7 +44,7 @@ describe('the error of a run', () => {
     ['no such customer', { message: 'no such customer', token: 'secret' }],
     ['loop', circular],
   ])('is recorded as "%s"', async (error, thrown) => {
-    const { jobs } = await runLoad({ work: () => Promise.reject(thrown) });
+    const { jobs } = await runLoad({ work: () => Promise.reject(thrown as Error) });
     expect(await jobs.runs('load')).toMatchObject([{ error }]);
   });
 
