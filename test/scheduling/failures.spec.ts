@@ -43,8 +43,12 @@ describe('the error of a run', () => {
     ['AggregateError: refused', new AggregateError([new Error('refused')], '')],
     ['no such customer', { message: 'no such customer', token: 'secret' }],
     ['loop', circular],
-  ])('is recorded as "%s"', async (error, thrown) => {
-    const { jobs } = await runLoad({ work: () => Promise.reject(thrown as Error) });
+  ])('is recorded as "%s"', async (error, thrown: unknown) => {
+    const { jobs } = await runLoad({
+      work: () => {
+        throw thrown;
+      },
+    });
     expect(await jobs.runs('load')).toMatchObject([{ error }]);
   });
 
