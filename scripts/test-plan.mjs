@@ -89,6 +89,7 @@ const PREREQUISITES = [
   [/^test\/support\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/snippets)/, 'companions'],
   [/^test\/bench\//, 'bench'],
+  [/connection\/mysql\.spec/, 'mysql'],
   // these start their servers in child processes
   [
     /^test\/(bench\/|sample\/|faults\/matrix\/mutants\.spec)/,

@@ -15,7 +15,7 @@ it('needs only the five basic servers for npm test', () => {
   const quick = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' })
     .map((name) => `test/${name}`)
     .filter((file) => tierOf('nest-12', file) === 'quick');
-  expect(new Set(quick.flatMap(prerequisitesOf))).toEqual(
+  expect(new Set(quick.flatMap((file) => prerequisitesOf(file)))).toEqual(
     new Set(['redis', 'postgres', 'mariadb', 'zookeeper', 'etcd']),
   );
 });

@@ -96,7 +96,7 @@ export type LockEvent =
       readonly job: string;
       /** The run's ID in the job records. */
       readonly run: string;
-      /** `failed`, `timed-out`, `died`, or `missed` when it was due and no replica ran it. */
+      /** `failed`, `timed-out`, `died`, `skipped` for an incomplete dependency, or `missed` when it was due and no replica ran it. */
       readonly outcome: string;
       readonly error: string;
       readonly attempt: number;

@@ -55,7 +55,8 @@ export class FenceMonitor {
   }
 
   private remember(key: string, highest: Highest): void {
-    if (this.recent.size >= GENERATION_SIZE) [this.older, this.recent] = [this.recent, new Map()];
+    if (this.recent.size >= GENERATION_SIZE)
+      [this.older, this.recent] = [this.recent, new Map<string, Highest>()];
     this.recent.set(key, highest);
   }
 }

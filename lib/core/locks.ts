@@ -268,7 +268,7 @@ export class Locks {
 
   /**
    * Rejects all waiters, releases all locks, runs cleanups and closes the backend's own connections. The
-   * signals of remaining holders abort. Takes at most `shutdownTimeout` plus three times `callTimeout`; never
+   * signals of remaining holders abort. Takes at most `shutdownTimeout` plus four times `callTimeout`; never
    * rejects.
    */
   stop(): Promise<void> {

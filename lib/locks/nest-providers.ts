@@ -56,8 +56,10 @@ export class NestProviders {
       const options = providers.get(SCHEDULE_OPTIONS);
       if (options) return isFired(schedule, options.instance);
       // up to 4.0.0, @nestjs/schedule has no options and fires every kind
-      const hasExplorer = [...providers.values()].some(({ name }) => name === 'ScheduleExplorer');
-      return hasExplorer && isFired(schedule, { cronJobs: true, intervals: true, timeouts: true });
+      const hasScheduler = [...providers.values()].some(
+        ({ metatype }) => 'mountCron' in Object(metatype?.prototype),
+      );
+      return hasScheduler && isFired(schedule, { cronJobs: true, intervals: true, timeouts: true });
     });
   }
 }

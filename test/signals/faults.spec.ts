@@ -73,12 +73,10 @@ describe('signals on Redis with different TTLs', () => {
 
   it('report a possible loss when an older release lets the index expire', async () => {
     const signals = await subscriber('expired', '1h');
-    const rejected = expect(signals.wait('flush', { timeout: '10s' })).rejects.toThrow(
-      'may have been missed',
-    );
+    const error = signals.wait('flush', { timeout: '10s' }).catch(String);
     await signals.tryWait('other', { timeout: 0 });
     await server.call('DEL', '{expired}:signals:1:who');
-    await rejected;
+    expect(await error).toContain('may have been missed');
   });
 });
 

@@ -29,6 +29,11 @@ export default {
   ],
   excluded: [
     {
+      file: 'e2e/signals.spec.ts',
+      title: 'a method of a class that is made anew for each request is told of, as it hears nothing',
+      why: 'it asserts that request-scoped handlers do not run',
+    },
+    {
       file: 'cli/command-line.spec.ts',
       title: 'says which SQL makes what is missing there',
       why: 'it asserts that the SQL omits queues and signals',
