@@ -257,6 +257,11 @@ export class Locks {
     return this.healthChecks.check(options);
   }
 
+  /** @internal The cached state of the servers alone. Unlike `health`, it never acquires a lock. */
+  serverHealth(): Promise<LockHealth> {
+    return this.healthChecks.checkServers({});
+  }
+
   /**
    * Connects to the lock server once; all operations wait for it. After a failure, the next call retries.
    *

@@ -190,7 +190,7 @@ export class LockMetrics {
       for (const [group, isLeader] of this.leads)
         result.observe(leader, isLeader ? 1 : 0, { ...this.base, 'interlock.group': group });
       if (!asksHealth) return;
-      const { nodes } = await this.locks.health();
+      const { nodes } = await this.locks.serverHealth();
       for (const { node, role, state } of nodes)
         result.observe(up, state === 'up' ? 1 : 0, {
           ...this.base,
