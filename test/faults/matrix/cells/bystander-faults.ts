@@ -28,7 +28,8 @@ export const bystanderPaused: Play = {
       let lock = await holdExpiring(stage, holder, key);
       const paused = await pauseAtResponse(bystander, holder, () => read(key));
       if (paused) {
-        if (stage.run % 2 === 1) {
+        // On ZooKeeper a paused try is in the wait queue, and would rightly be the next holder.
+        if (stage.run % 2 === 1 && (name === 'inspect' || stage.world.letter !== 'Z')) {
           await holder.release(lock);
           lock = await holdExpiring(stage, holder, key);
         }
