@@ -137,6 +137,17 @@ export function describeEdgeCases(fixture: () => VirtualTimeStore, isSql: boolea
       expect((await takeDead())?.death).toMatchObject({ reason, error: `\ufffd\0${'🔒'.repeat(11)}` });
     });
 
+    it('leaves the room of a duplicate to the next batch', async () => {
+      const batches = [many(2, { dedupe: { id: 'same', ttlMs: 60_000 } }), many(1, {})];
+      expect(await peer.store.push(peer.mark(), peer.rules({ maxLength: 2 }), batches)).not.toContain('full');
+    });
+
+    it('purges messages behind a delayed retry of their key', async () => {
+      await pushAll(many(3, { key: 'k' }));
+      await peer.end(await peer.take(), 'nack', { delayMs: 1_000 });
+      expect(await peer.store.purge(queue, 100)).toBe(3);
+    });
+
     it('purges messages behind an in-flight one of their key', async () => {
       await pushAll(many(3, { key: 'k' }));
       await peer.take();

@@ -4,7 +4,8 @@ local removed = 0
 if isDead() then
   expire(queue)
 end
-for _, from in ipairs({ ready, queue .. ':delayed' }) do
+-- Removing a delayed retry makes the next message of its key ready, hence the second pass.
+for _, from in ipairs({ ready, queue .. ':delayed', ready }) do
   while removed < left do
     local first = call('ZPOPMIN', from, math.min(left - removed, 100))
     if #first == 0 then

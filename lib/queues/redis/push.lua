@@ -27,7 +27,6 @@ while ARGV[at] do
     notes = notes .. ' ' .. nth .. ' full'
     nth = nth + size
   else
-    inside = most and inside + fresh
     for i = at + 1, ends, 3 do
       local id, options = ARGV[i], ARGV[i + 1]
       local priority, delayMs, ttlMs, onceMs, once, key = 0, '', '', '', '', ''
@@ -38,6 +37,7 @@ while ARGV[at] do
       if once ~= '' and not call('SET', queue .. ':once:' .. once, id, 'PX', onceMs, 'NX') then
         notes = notes .. ' ' .. nth .. ' ' .. call('GET', queue .. ':once:' .. once)
       else
+        inside = most and inside + 1
         local comes = nextNumber()
         if delayMs ~= '' then
           comes = comes + delayMs * 1000

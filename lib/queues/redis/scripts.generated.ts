@@ -137,7 +137,7 @@ local removed = 0
 if isDead() then
 expire(queue)
 end
-for _, from in ipairs({ ready, queue .. ':delayed' }) do
+for _, from in ipairs({ ready, queue .. ':delayed', ready }) do
 while removed < left do
 local first = call('ZPOPMIN', from, math.min(left - removed, 100))
 if #first == 0 then
@@ -229,7 +229,6 @@ if most and fresh > 0 and inside + fresh > most then
 notes = notes .. ' ' .. nth .. ' full'
 nth = nth + size
 else
-inside = most and inside + fresh
 for i = at + 1, ends, 3 do
 local id, options = ARGV[i], ARGV[i + 1]
 local priority, delayMs, ttlMs, onceMs, once, key = 0, '', '', '', '', ''
@@ -240,6 +239,7 @@ end
 if once ~= '' and not call('SET', queue .. ':once:' .. once, id, 'PX', onceMs, 'NX') then
 notes = notes .. ' ' .. nth .. ' ' .. call('GET', queue .. ':once:' .. once)
 else
+inside = most and inside + 1
 local comes = nextNumber()
 if delayMs ~= '' then
 comes = comes + delayMs * 1000
