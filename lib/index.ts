@@ -57,8 +57,8 @@ export type { GuardKind } from './jobs/guard.js';
 
 export { currentLease } from './core/context.js';
 export { detached } from './core/scope-storage.js';
-export { systemClock, SystemClock, type Clock, type Timer } from './seam/clock.js';
-export type { Duration } from './seam/duration.js';
+export { systemClock, SystemClock, type Clock, type Timer } from './common/clock.js';
+export type { Duration } from './common/duration.js';
 export {
   LockConfigurationError,
   LockError,
@@ -69,18 +69,18 @@ export {
   NotLeaderError,
   type LeaderInfo,
   type LossReason,
-} from './seam/errors.js';
+} from './common/errors.js';
 export type { Census as LockCensus } from './core/census.js';
 export type { LockEvent, LockMessage, LockSubject } from './core/events.js';
 export type { HealthOptions, LockHealth } from './core/health.js';
 export { FenceGuard, StaleFenceError } from './core/fence-guard.js';
 export type { Lease } from './core/holding/lease.js';
-export type { Keys } from './seam/key.js';
+export type { Keys } from './common/key.js';
 export type { AdoptOptions, GuardOptions, LockOptions } from './core/options.js';
 export type { LockSettings } from './core/settings.js';
 
 export { memory, MemoryServer, type MemoryOptions } from './backends/memory/index.js';
-export { BackendError, type Certainty } from './seam/backend-error.js';
+export { BackendError, type Certainty } from './spi/backend-error.js';
 export type {
   BackendContext,
   BackendTraits,
@@ -95,5 +95,5 @@ export type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from './seam/lock-backend.js';
-export { isGrant } from './seam/lock-backend.js';
+} from './spi/lock-backend.js';
+export { isGrant } from './spi/lock-backend.js';

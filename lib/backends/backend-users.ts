@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { BackendContext } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { BackendContext } from '../spi/lock-backend.js';
 
 /** Clocks that read further apart than that are taken for different ones. */
 const CLOCK_GRAIN_MS = 1;

@@ -1,4 +1,4 @@
-import { BackendError } from '../seam/backend-error.js';
+import { BackendError } from '../spi/backend-error.js';
 
 /**
  * Whoever made the client, or the pool, has closed it, and never opens it again.

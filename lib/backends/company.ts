@@ -1,4 +1,4 @@
-import type { Claim, LockMode } from '../seam/lock-backend.js';
+import type { Claim, LockMode } from '../spi/lock-backend.js';
 
 /** What of a claim decides whom it can hold a key with. */
 export type Share = Pick<Claim, 'mode' | 'take' | 'of'>;

@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { BackendContext } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { BackendContext } from '../spi/lock-backend.js';
 import { splitUrl } from './connection-string.js';
 import { addressOption } from './remedies.js';
 import { ESCAPE_PASSWORD, invalidUrl, unreadableUrl } from './unreadable-url.js';

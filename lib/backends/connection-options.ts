@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
 import { cleanUrl, isUrlObject, splitUrl, unquote } from './connection-string.js';
 import { checkTarget } from './given-target.js';

@@ -1,5 +1,5 @@
-import { quote } from '../seam/errors.js';
-import { mayContainSecret } from '../seam/redact.js';
+import { quote } from '../common/errors.js';
+import { mayContainSecret } from '../common/redact.js';
 
 /**
  * The raw parts of a connection string. Drivers do the parsing; these parts only serve to check and adapt the

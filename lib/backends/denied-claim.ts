@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { Claim } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { Claim } from '../spi/lock-backend.js';
 
 /** Why a claim is denied that came after its own abandonment. */
 export function abandoned({ key, owner }: Claim): BackendError {

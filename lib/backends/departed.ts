@@ -1,5 +1,5 @@
-import type { Claim } from '../seam/lock-backend.js';
-import { Recent } from './recent.js';
+import type { Claim } from '../spi/lock-backend.js';
+import { Recent } from '../common/expiring-set.js';
 
 /** A claim that took longer than that on its way cannot be in flight any more. */
 const MARK_MS = 60_000;

@@ -1,5 +1,5 @@
 // Versions are told apart by their capabilities, because a bundle has no package.json to read.
-import { BackendError } from '../seam/backend-error.js';
+import { BackendError } from '../spi/backend-error.js';
 
 /** The error for a driver that cannot work. */
 export function unusableDriver(name: string, minimum: string): BackendError {

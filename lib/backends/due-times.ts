@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from '../common/clock.js';
 
 /** What could not be removed is tried again after that. */
 export const AGAIN_MS = 250;

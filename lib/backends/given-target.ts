@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 /**
  * A setting that is missing must not be taken for "the usual server": each replica may have one of its own there, and

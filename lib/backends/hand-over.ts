@@ -1,4 +1,4 @@
-import type { Claim, Grant } from '../seam/lock-backend.js';
+import type { Claim, Grant } from '../spi/lock-backend.js';
 
 /**
  * Whether the one before may hand the lock over by a message. The lease is counted from the last sign of life, so a short

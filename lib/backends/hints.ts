@@ -1,6 +1,6 @@
-import type { BackendContext } from '../seam/lock-backend.js';
-import type { Letterbox, Mail } from '../seam/server-link.js';
-import { queueMicrotask } from './turns.js';
+import type { BackendContext } from '../spi/lock-backend.js';
+import type { Letterbox, Mail } from '../spi/server-link.js';
+import { queueMicrotask } from '../common/native-scheduling.js';
 
 /** Hints for owners that nobody listens for yet; beyond this many the oldest is dropped, and polling covers for it. */
 const MOST_EARLY_HINTS = 1024;

@@ -1,4 +1,4 @@
-import { durationMs, type Duration } from '../seam/duration.js';
+import { durationMs, type Duration } from '../common/duration.js';
 
 const DELAY = { minMs: 0, maxMs: 3_600_000 };
 

@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { Claim } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { Claim } from '../spi/lock-backend.js';
 
 /** What a release comes to. */
 type Outcome = 'released' | 'gone';

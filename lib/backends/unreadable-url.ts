@@ -1,4 +1,4 @@
-import { BackendError } from '../seam/backend-error.js';
+import { BackendError } from '../spi/backend-error.js';
 import { addressOption } from './remedies.js';
 
 export const ESCAPE_PASSWORD =

@@ -1,5 +1,5 @@
 import type { HandedOver, HintListener, SignOfLife } from './hints.js';
-import type { Busy, Claim, Grant, Place } from '../seam/lock-backend.js';
+import type { Busy, Claim, Grant, Place } from '../spi/lock-backend.js';
 
 /** What a place asks of its backend. */
 export interface Asking {

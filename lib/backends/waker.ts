@@ -1,4 +1,4 @@
-import { queueMicrotask } from './turns.js';
+import { queueMicrotask } from '../common/native-scheduling.js';
 
 /**
  * Where the hints for one waiting claim arrive. It outlives a single place: a claim keeps its waker over retries, and

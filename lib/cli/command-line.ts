@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
-import { durationMs } from '../seam/duration.js';
-import { errorMessage, show } from '../seam/errors.js';
+import { durationMs } from '../common/duration.js';
+import { errorMessage, show } from '../common/errors.js';
 
 const COMMAND_NAMES = [
   'ls',

@@ -1,7 +1,7 @@
 import { identityOf } from '../core/owner.js';
-import { BackendError } from '../seam/backend-error.js';
-import { quote } from '../seam/errors.js';
-import type { HolderSnapshot, LockSnapshot } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import { quote } from '../common/errors.js';
+import type { HolderSnapshot, LockSnapshot } from '../spi/lock-backend.js';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/settings.js';
 import type { JobRecords } from '../jobs/records/job-records.js';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { printable } from '../seam/errors.js';
+import { printable } from '../common/errors.js';
 
 /** Cells that are longer count for no column. */
 const WIDEST = 40;

@@ -1,8 +1,8 @@
 import type { LockSettings } from '../core/settings.js';
 import { LockService } from '../locks/lock.service.js';
 import { QueueService } from '../queues/queue.service.js';
-import { quote } from '../seam/errors.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import { quote } from '../common/errors.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import type { CommandCall } from './command-line.js';
 import { msText, table, type Console } from './console.js';
 

@@ -1,5 +1,5 @@
 import type { Locks } from '../core/locks.js';
-import { systemClock } from '../seam/clock.js';
+import { systemClock } from '../common/clock.js';
 import { msText, type Console } from './console.js';
 import { withHints } from './error-hints.js';
 

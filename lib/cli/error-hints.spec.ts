@@ -3,8 +3,8 @@ import { cannotStart as noRedis } from '../backends/redis/redis-error.js';
 import { assertUsable, parseInfo } from '../backends/redis/servers/redis-server-info.js';
 import { cannotStart as noDatabase, REFUSALS, type Refusal } from '../backends/sql/sql-error.js';
 import { unreadableUrl } from '../backends/unreadable-url.js';
-import { BackendError } from '../seam/backend-error.js';
-import { errorMessage, LockUnavailableError } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import { errorMessage, LockUnavailableError } from '../common/errors.js';
 import { withHints } from './error-hints.js';
 
 /** Calls and options of a program, which nobody has typed at a terminal. */

@@ -1,6 +1,6 @@
 import { addressOption, REMEDIES, type RemedyCode } from '../backends/remedies.js';
-import { BackendError } from '../seam/backend-error.js';
-import { errorMessage, LockError } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import { errorMessage, LockError } from '../common/errors.js';
 
 type Hint = (message: string) => string;
 

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { CronTimeClass } from '../jobs/cron-time-class.js';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 
 /** Loads `cron` through the project's `@nestjs/schedule`, because pnpm hides it from the project itself. */
 export function installedCronTime(): CronTimeClass {

@@ -1,5 +1,5 @@
 import type { JobInfo, JobRecord, JobRecords } from '../jobs/records/job-records.js';
-import { quote } from '../seam/errors.js';
+import { quote } from '../common/errors.js';
 import type { CommandCall } from './command-line.js';
 import { msText, oneLine, table, type Console } from './console.js';
 import { installedCronTime } from './installed-cron.js';

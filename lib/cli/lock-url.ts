@@ -1,6 +1,6 @@
 import { cleanUrl } from '../backends/connection-string.js';
-import type { LockBackend } from '../seam/lock-backend.js';
-import { show } from '../seam/errors.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { show } from '../common/errors.js';
 import { WrongUsage, type Tables } from './command-line.js';
 
 type Maker = (url: string, tables: Tables) => Promise<LockBackend>;

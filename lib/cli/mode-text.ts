@@ -1,4 +1,4 @@
-import type { LockSnapshot } from '../seam/lock-backend.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
 
 /** How a key is held, for people. */
 export function modeText({ mode, of, holders }: LockSnapshot): string {

@@ -2,7 +2,7 @@ import type { LockSettings } from '../core/settings.js';
 import { JobRecords } from '../jobs/records/job-records.js';
 import { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 
 /** The records of jobs beside some locks. */
 export function openJobs(

@@ -1,6 +1,6 @@
-import { LockConfigurationError, printable } from '../seam/errors.js';
-import { redact } from '../seam/redact.js';
-import { VERSION } from '../seam/version.js';
+import { LockConfigurationError, printable } from '../common/errors.js';
+import { redact } from '../common/redact.js';
+import { VERSION } from '../common/version.js';
 import { parseCommandLine, USAGE, WrongUsage } from './command-line.js';
 import { COMMANDS } from './commands.js';
 import { openConsole, type Terminal } from './console.js';

@@ -1,4 +1,4 @@
-import type { LockSnapshot } from '../seam/lock-backend.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
 import { identityOf } from '../core/owner.js';
 import type { Locks } from '../core/locks.js';
 import type { CommandCall } from './command-line.js';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import type { LockSettings } from '../core/settings.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import type { CommandCall } from './command-line.js';
 import type { Console } from './console.js';
 import { Interruption } from './interruption.js';

@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { QueueService } from '../queues/queue.service.js';
-import { errorMessage, LockError } from '../seam/errors.js';
+import { errorMessage, LockError } from '../common/errors.js';
 import { DetailReader } from './detail-reader.js';
 import { EventStreams } from './event-streams.js';
 import { readingObjection, writingObjection } from './gate.js';

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { LockService } from '../locks/lock.service.js';
 import type { QueueService } from '../queues/queue.service.js';
-import { printable } from '../seam/errors.js';
+import { printable } from '../common/errors.js';
 import { ConsoleDesk } from './console-desk.js';
 import type { ConsoleOptions } from './console-options.js';
 import { rawResponse, sendAfterInterceptors, type PlatformResponse } from './platform-response.js';

@@ -1,6 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */
 export interface ConsoleOptions {

@@ -1,6 +1,6 @@
 import type { QueueService } from '../queues/queue.service.js';
-import type { Clock } from '../seam/clock.js';
-import { LockConfigurationError } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import { LockConfigurationError } from '../common/errors.js';
 import type { Lookout } from './lookout.js';
 import { ReadLimiter } from './read-limiter.js';
 import { Refusal } from './request-errors.js';

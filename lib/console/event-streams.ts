@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from '../common/clock.js';
 import type { Lookout, Picture } from './lookout.js';
 import type { OpenResponses } from './open-responses.js';
 import { reply, type Reply } from './replies.js';

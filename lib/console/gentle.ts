@@ -1,5 +1,5 @@
-import { pause } from '../core/bounded.js';
-import type { Clock } from '../seam/clock.js';
+import { pause } from '../common/timeouts.js';
+import type { Clock } from '../common/clock.js';
 
 /** So many steps are taken at once, so that whoever has just come sees something. */
 const FIRST_STEPS = 30;

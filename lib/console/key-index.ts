@@ -1,5 +1,5 @@
 import type { ServerLocks } from '../core/server-locks.js';
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 import { Gentle } from './gentle.js';
 import { keyPattern } from './key-pattern.js';
 import type { ConsoleState } from './state.js';

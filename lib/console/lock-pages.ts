@@ -1,6 +1,6 @@
 import type { ServerLocks } from '../core/server-locks.js';
-import type { Clock } from '../seam/clock.js';
-import type { LockSnapshot } from '../seam/lock-backend.js';
+import type { Clock } from '../common/clock.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { KeyIndex } from './key-index.js';
 import { ReadLimiter } from './read-limiter.js';
 import type { LockPage, LockRow } from './state.js';

@@ -1,11 +1,11 @@
-import { EitherSignal } from '../core/abort.js';
-import { pause, settledWithin } from '../core/bounded.js';
-import { RootClock } from '../core/root-clock.js';
+import { EitherSignal } from '../common/abort.js';
+import { pause, settledWithin } from '../common/timeouts.js';
+import { RootClock } from '../common/root-clock.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
-import type { Clock } from '../seam/clock.js';
-import { errorMessage } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import { errorMessage } from '../common/errors.js';
 import type { LockHealth } from '../core/health.js';
 import { GroupSight } from './group-sight.js';
 import { JobSight } from './job-sight.js';

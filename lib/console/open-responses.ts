@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from '../common/clock.js';
 
 /** Includes the event streams. */
 const MAX_RESPONSES = 300;

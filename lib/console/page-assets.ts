@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 
 /**
  * Returns a built file of the page when the library runs from source. In the package, scripts/page.mjs replaces

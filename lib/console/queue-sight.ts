@@ -1,7 +1,7 @@
 import type { ServerAccess } from '../core/server-access.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { KINDS } from '../queues/workshop.js';
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 import { Gentle } from './gentle.js';
 import type { QueueRow } from './state.js';
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 import { Refusal } from './request-errors.js';
 
 const MAX_READS = 20;

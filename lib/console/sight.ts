@@ -1,5 +1,5 @@
-import type { Clock } from '../seam/clock.js';
-import { errorMessage } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import { errorMessage } from '../common/errors.js';
 import { cut } from './text.js';
 
 const FIRST_PAUSE_MS = 5_000;

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { userInfo } from 'node:os';
 import type { LockSettings } from '../core/settings.js';
 import { LockService } from '../locks/lock.service.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import { ConsoleDesk, type DeskOptions } from './console-desk.js';
 import { json } from './replies.js';
 

@@ -4,7 +4,7 @@ import { leaderKey } from '../leadership/leadership-settings.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
-import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../seam/errors.js';
+import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../common/errors.js';
 import type { Lookout } from './lookout.js';
 import { WrongAction } from './request-errors.js';
 import type { ConsoleAction, ConsoleAnswer } from './state.js';

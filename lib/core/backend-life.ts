@@ -1,7 +1,7 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { BackendContext, LockBackend } from '../seam/lock-backend.js';
-import type { Clock } from '../seam/clock.js';
-import { LockError, LockUnavailableError } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { BackendContext, LockBackend } from '../spi/lock-backend.js';
+import type { Clock } from '../common/clock.js';
+import { LockError, LockUnavailableError } from '../common/errors.js';
 import { HealthProblems } from './health-problems.js';
 import { outcomeOf } from './outcome.js';
 import type { ResolvedSettings } from './settings.js';

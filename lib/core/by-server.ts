@@ -1,4 +1,4 @@
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 
 /** Sorts what the servers are to be asked, by the server. */
 export function byServer<T>(

@@ -1,4 +1,4 @@
-import type { LockMode } from '../seam/lock-backend.js';
+import type { LockMode } from '../spi/lock-backend.js';
 
 /** Counts of this process's held locks and waiters for one mode and pattern. */
 export interface Census {

@@ -1,9 +1,9 @@
 import { channel } from 'node:diagnostics_channel';
 import { Subject, type Observable } from 'rxjs';
-import type { Certainty } from '../seam/backend-error.js';
-import type { LockMode } from '../seam/lock-backend.js';
-import type { LossReason } from '../seam/errors.js';
-import { safeStream } from './safe-stream.js';
+import type { Certainty } from '../spi/backend-error.js';
+import type { LockMode } from '../spi/lock-backend.js';
+import type { LossReason } from '../common/errors.js';
+import { safeStream } from '../common/safe-stream.js';
 import { outsideOfScopes } from './scope-storage.js';
 
 /** The lock that an event refers to. */

@@ -1,4 +1,4 @@
-import { LockConfigurationError, LockError, show, quote } from '../seam/errors.js';
+import { LockConfigurationError, LockError, show, quote } from '../common/errors.js';
 
 /** A write carried a fencing token older than one already seen: its holder has lost the lock. */
 export class StaleFenceError extends LockError {

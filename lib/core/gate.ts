@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
-import { BackendError } from '../seam/backend-error.js';
-import type { Clock, Timer } from '../seam/clock.js';
-import { LinkedList, type Link } from './linked-list.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { LinkedList, type Link } from '../common/linked-list.js';
 import type { Failure, Outcome } from './outcome.js';
 
 /** So many steps that wait are told of, and each doubling of that. */

@@ -1,5 +1,5 @@
-import type { Clock } from '../seam/clock.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { Clock } from '../common/clock.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import { Gate } from './gate.js';
 import type { Calls, Outcome } from './outcome.js';
 

@@ -1,8 +1,8 @@
-import type { LockBackend, NodeHealth } from '../seam/lock-backend.js';
-import type { Clock } from '../seam/clock.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
-import { settledWithin } from './bounded.js';
+import type { LockBackend, NodeHealth } from '../spi/lock-backend.js';
+import type { Clock } from '../common/clock.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
+import { settledWithin } from '../common/timeouts.js';
 import { refuseUnknown } from './options.js';
 import { outcomeOf } from './outcome.js';
 import type { RequestMonitor } from './request-monitor.js';

@@ -1,4 +1,4 @@
-import { LockConfigurationError, LockKeyError, show } from '../seam/errors.js';
+import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
 
 /** One `<head.path>` of a template. */
 export interface Placeholder {

@@ -1,15 +1,15 @@
 import type { Observable } from 'rxjs';
-import type { LockBackend, LockSnapshot } from '../seam/lock-backend.js';
+import type { LockBackend, LockSnapshot } from '../spi/lock-backend.js';
 import type { Census } from './census.js';
 import { Acquirer } from './waiting/acquirer.js';
 import { Admission, refuseTurns } from './waiting/admission.js';
 import { Adoption } from './holding/adoption.js';
 import { BackendLife } from './backend-life.js';
 import { openScope, runInScope } from './context.js';
-import { asError, LockConfigurationError, quote } from '../seam/errors.js';
+import { asError, LockConfigurationError, quote } from '../common/errors.js';
 import { LockEvents, type LockEvent, type LockMessage } from './events.js';
 import { Health, type HealthOptions, type LockHealth } from './health.js';
-import type { Keys } from '../seam/key.js';
+import type { Keys } from '../common/key.js';
 import { assertNeverLost, HeldLease, type Lease } from './holding/lease.js';
 import { NodeWatch } from './node-watch.js';
 import {
@@ -22,7 +22,7 @@ import {
   type Terms,
 } from './options.js';
 import { errorOf, leaseOf, rejecting, type Refusal, type Reply } from './refusal.js';
-import { RootClock } from './root-clock.js';
+import { RootClock } from '../common/root-clock.js';
 import { ServerLocks } from './server-locks.js';
 import { settingsOf, type LockSettings, type ResolvedSettings } from './settings.js';
 import type { LockTracer } from './tracer.js';

@@ -1,5 +1,5 @@
-import type { NodeHealth } from '../seam/lock-backend.js';
-import type { Clock, Timer } from '../seam/clock.js';
+import type { NodeHealth } from '../spi/lock-backend.js';
+import type { Clock, Timer } from '../common/clock.js';
 import type { LockEvent, LockEvents } from './events.js';
 
 const FIRST_PAUSE_MS = 1_000;

@@ -1,6 +1,6 @@
-import type { LockMode } from '../seam/lock-backend.js';
-import { durationMs, type Duration, type DurationLimits } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import type { LockMode } from '../spi/lock-backend.js';
+import { durationMs, type Duration, type DurationLimits } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 const DAY_MS = 86_400_000;
 const TTL: DurationLimits = { minMs: 20, maxMs: DAY_MS };

@@ -1,6 +1,6 @@
-import { BackendError, type Certainty } from '../seam/backend-error.js';
-import { LinkedList, type Link } from './linked-list.js';
-import type { Clock, Timer } from '../seam/clock.js';
+import { BackendError, type Certainty } from '../spi/backend-error.js';
+import { LinkedList, type Link } from '../common/linked-list.js';
+import type { Clock, Timer } from '../common/clock.js';
 
 /** A call that did not succeed. `unknown` is not a denial: it may have been carried out. */
 export interface Failure {

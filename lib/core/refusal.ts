@@ -4,7 +4,7 @@ import type { LockEvent } from './events.js';
 import type { Terms } from './options.js';
 import { identityOf } from './owner.js';
 import type { Verdict } from './waiting/verdict.js';
-import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../seam/errors.js';
+import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
 
 /** Why a request for a key was not granted. */
 export interface Refusal {

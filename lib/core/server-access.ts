@@ -1,6 +1,6 @@
-import type { LockBackend } from '../seam/lock-backend.js';
-import { LockConfigurationError } from '../seam/errors.js';
-import type { ServerLink } from '../seam/server-link.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { LockConfigurationError } from '../common/errors.js';
+import type { ServerLink } from '../spi/server-link.js';
 import type { BackendLife } from './backend-life.js';
 import type { HealthProblems } from './health-problems.js';
 import type { ResolvedSettings } from './settings.js';

@@ -1,8 +1,8 @@
-import type { KeySight, LockBackend, LockSnapshot } from '../seam/lock-backend.js';
-import { quote } from '../seam/errors.js';
-import { locksMeantBy } from '../seam/key.js';
+import type { KeySight, LockBackend, LockSnapshot } from '../spi/lock-backend.js';
+import { quote } from '../common/errors.js';
+import { locksMeantBy } from '../common/key.js';
 import type { BackendLife } from './backend-life.js';
-import { serializable } from './serializable.js';
+import { serializable } from '../common/serializable.js';
 
 /** The locks as the server has them, whoever holds them: to be looked at, and to be freed by force. */
 export class ServerLocks {

@@ -1,8 +1,8 @@
 import { hostname } from 'node:os';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { systemClock, type Clock } from '../seam/clock.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
-import { checkPrefix } from '../seam/key.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { systemClock, type Clock } from '../common/clock.js';
+import { LockConfigurationError, show } from '../common/errors.js';
+import { checkPrefix } from '../common/key.js';
 import { checkReentrant, defaultTerms, refuseUnknown } from './options.js';
 
 /** Lock service settings. All have defaults. */

@@ -1,4 +1,4 @@
-import type { NamedKey } from '../seam/key.js';
+import type { NamedKey } from '../common/key.js';
 import type { HeldLease, Lease } from './holding/lease.js';
 import type { Terms } from './options.js';
 import type { Refusal } from './refusal.js';

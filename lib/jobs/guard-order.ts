@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import { termsOf } from '../core/options.js';
 import { guardsIn, type Guard } from './guard.js';
 import { scheduleOf } from '../locks/schedule.js';

@@ -1,6 +1,6 @@
 import { isHandlerMethod } from '../locks/handler-method.js';
 import { scheduleOf, type Schedule } from '../locks/schedule.js';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import type { Guard, GuardKind } from './guard.js';
 import { isUnsafe } from './made-up-name.js';
 import { returnsObservable } from '../locks/late-observable.js';

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { Logger } from '@nestjs/common';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { ScheduledCall } from '../locks/schedule.js';
-import { LockConfigurationError, quote } from '../seam/errors.js';
+import { LockConfigurationError, quote } from '../common/errors.js';
 import type { CronTicks } from './cron-ticks.js';
 import { describeError } from './job-error.js';
 import { isSameSchedule } from './job-plan.js';

@@ -1,4 +1,4 @@
-import { show } from '../seam/errors.js';
+import { show } from '../common/errors.js';
 
 const MAX_MESSAGE_LENGTH = 500;
 const MAX_STACK_LENGTH = 1_500;

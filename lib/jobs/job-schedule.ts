@@ -1,4 +1,4 @@
-import { errorMessage, LockConfigurationError, show } from '../seam/errors.js';
+import { errorMessage, LockConfigurationError, show } from '../common/errors.js';
 import type { CronTimeClass } from './cron-time-class.js';
 import { wallNowMs } from './wall-clock.js';
 

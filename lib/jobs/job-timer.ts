@@ -1,5 +1,5 @@
-import { settledWithin } from '../core/bounded.js';
-import type { Clock, Timer } from '../seam/clock.js';
+import { settledWithin } from '../common/timeouts.js';
+import type { Clock, Timer } from '../common/clock.js';
 import type { CronTicks } from './cron-ticks.js';
 import { isSameSchedule } from './job-plan.js';
 import type { JobPlan } from './records/job-entry.js';

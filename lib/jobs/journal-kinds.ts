@@ -1,4 +1,4 @@
-import type { ServerLink } from '../seam/server-link.js';
+import type { ServerLink } from '../spi/server-link.js';
 
 /** The servers that records can be kept on. */
 export const JOURNAL_KINDS = [

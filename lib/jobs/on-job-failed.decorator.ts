@@ -1,6 +1,6 @@
 import { refuseUnknown } from '../core/options.js';
 import { markMethod } from '../locks/marked-method.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 export const JOB_FAILED: unique symbol = Symbol.for('nestjs-interlock.on-job-failed');
 const OPTIONS: ReadonlySet<string> = new Set(['locks']);

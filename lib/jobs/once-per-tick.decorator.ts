@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import { isNamed } from '../locks/class-name.js';
 import { recordGuard } from '../locks/guard-record.js';
 import { scheduleOfMethod } from '../locks/schedule.js';

@@ -1,7 +1,7 @@
 import { refuseUnknown } from '../core/options.js';
 import { invoke } from '../locks/invoke.js';
 import type { Method } from '../locks/method-wrapper.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { planOf } from './job-plan.js';
 import { checkSchedule, type JobSchedule } from './job-schedule.js';
 import type { KnownJob } from './known-job.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { Schedule, ScheduledCall } from '../locks/schedule.js';
 import { wallNowMs } from './wall-clock.js';

@@ -1,8 +1,8 @@
-import type { LockSnapshot } from '../seam/lock-backend.js';
-import { errorMessage, LockTimeoutError, LockUnavailableError } from '../seam/errors.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
-import { pause, settledWithin } from '../core/bounded.js';
+import { pause, settledWithin } from '../common/timeouts.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
 import { OwnedShard } from './shard.js';

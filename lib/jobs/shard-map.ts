@@ -1,4 +1,4 @@
-import type { LockSnapshot } from '../seam/lock-backend.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { HeldLease } from '../core/holding/lease.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { ShardSettings } from './shard-settings.js';

@@ -1,5 +1,5 @@
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 

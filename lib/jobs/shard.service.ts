@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { StandsFor } from '../locks/class-tokens.js';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';

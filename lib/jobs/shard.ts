@@ -1,4 +1,4 @@
-import { LockError } from '../seam/errors.js';
+import { LockError } from '../common/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
 
 /** A partition of a group's work, owned by this replica. */

@@ -1,9 +1,9 @@
-import { BackendError } from '../seam/backend-error.js';
+import { BackendError } from '../spi/backend-error.js';
 import { identityOf } from '../core/owner.js';
 import { isInScopeOf } from '../core/context.js';
-import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../seam/errors.js';
+import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/holding/lease.js';
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import { withLimit } from '../locks/at-most.js';
 import type { ClaimedRun } from '../locks/background-work.js';
 import type { GuardRunner } from '../locks/guard-runner.js';

@@ -7,8 +7,8 @@ import {
 import { refuseUnknown } from '../core/options.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, LockTimeoutError, quote } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, LockTimeoutError, quote } from '../common/errors.js';
 import { deskOf, type Desk } from './desk.js';
 import { BarrierBrokenError } from './latch-errors.js';
 import { barrierServiceToken } from './latch.tokens.js';

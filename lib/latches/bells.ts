@@ -1,4 +1,4 @@
-import type { Mail } from '../seam/server-link.js';
+import type { Mail } from '../spi/server-link.js';
 
 /** Who in this process waits to be told of what. */
 export class Bells implements Mail {

@@ -1,10 +1,10 @@
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/fence-guard.js';
 import { refuseUnknown } from '../core/options.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { LockConfigurationError, LockUnavailableError, quote, show } from '../seam/errors.js';
+import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
 import { deskOf, type Desk } from './desk.js';
 import { counterServiceToken } from './latch.tokens.js';
 import { wholeNumber } from './whole-number.js';

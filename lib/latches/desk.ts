@@ -1,13 +1,13 @@
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
 import type { ServerAccess } from '../core/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
-import type { Clock } from '../seam/clock.js';
-import { durationMs } from '../seam/duration.js';
-import { LockKeyError, LockUnavailableError, show } from '../seam/errors.js';
-import { canonicalKey } from '../seam/key.js';
+import type { Clock } from '../common/clock.js';
+import { durationMs } from '../common/duration.js';
+import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';
+import { canonicalKey } from '../common/key.js';
 import { Bells } from './bells.js';
 import { openSteps } from './open-steps.js';
 import { causeOf, isPassing } from './passing.js';

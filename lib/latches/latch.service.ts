@@ -7,9 +7,9 @@ import {
 import { refuseUnknown } from '../core/options.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, LockTimeoutError, quote, show } from '../seam/errors.js';
-import { canonicalKey } from '../seam/key.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors.js';
+import { canonicalKey } from '../common/key.js';
 import { deskOf, type Desk } from './desk.js';
 import { LatchNotOpenError } from './latch-errors.js';
 import { latchServiceToken } from './latch.tokens.js';

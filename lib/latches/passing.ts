@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import { LockUnavailableError } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import { LockUnavailableError } from '../common/errors.js';
 
 /** Whether the server may answer in a moment. */
 export function isPassing(error: unknown): boolean {

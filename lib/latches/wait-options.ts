@@ -1,4 +1,4 @@
-import type { Duration } from '../seam/duration.js';
+import type { Duration } from '../common/duration.js';
 
 /** Options for waiting on a latch or barrier. */
 export interface WaitOptions {

@@ -1,5 +1,5 @@
-import { forgetAbort, onceAborted } from '../core/abort.js';
-import type { Clock, Timer } from '../seam/clock.js';
+import { forgetAbort, onceAborted } from '../common/abort.js';
+import type { Clock, Timer } from '../common/clock.js';
 import type { Bells } from './bells.js';
 import { isPassing } from './passing.js';
 

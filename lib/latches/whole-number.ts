@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 /** @throws LockConfigurationError when it is no whole number from `least` to `most` */
 export function wholeNumber(option: string, value: unknown, least: number, most: number): number {

@@ -1,6 +1,6 @@
-import { LockConfigurationError, NotLeaderError } from '../seam/errors.js';
+import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
-import { pause, settledWithin } from '../core/bounded.js';
+import { pause, settledWithin } from '../common/timeouts.js';
 import { Contest, type ContestHost } from './contest.js';
 import type { Election } from './leadership-settings.js';
 import { Term, type Leadership, type TermHost } from './term.js';

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { recordGuard } from '../locks/guard-record.js';
 import { checkGroup } from './leadership-settings.js';

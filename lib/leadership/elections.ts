@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { LockSnapshot } from '../seam/lock-backend.js';
-import { NotLeaderError } from '../seam/errors.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import { NotLeaderError } from '../common/errors.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import { Group, type GroupHost } from './group.js';
 import { DEFAULT_GROUP, ElectionPlan, type LeadershipSettings } from './leadership-settings.js';

@@ -1,13 +1,13 @@
-import { forgetAbort, onceAborted } from '../core/abort.js';
-import { errorMessage } from '../seam/errors.js';
-import { RootClock } from '../core/root-clock.js';
+import { forgetAbort, onceAborted } from '../common/abort.js';
+import { errorMessage } from '../common/errors.js';
+import { RootClock } from '../common/root-clock.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
 import { Candidate, type ElectionHost, type Voters } from './candidate.js';
 import { LeaderWatch, type Leader } from './leader-watch.js';
 import { replicaOf, type Election } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
-import type { LockSnapshot } from '../seam/lock-backend.js';
-import { serializable } from '../core/serializable.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import { serializable } from '../common/serializable.js';
 
 /** A method that is told of elections. */
 export interface ElectionListener {

@@ -1,10 +1,10 @@
 import { Observable, type Subscriber } from 'rxjs';
-import type { LockSnapshot } from '../seam/lock-backend.js';
-import type { Clock, Timer } from '../seam/clock.js';
-import type { LeaderInfo } from '../seam/errors.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import type { Clock, Timer } from '../common/clock.js';
+import type { LeaderInfo } from '../common/errors.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
 import { leaderKey, replicaOf } from './leadership-settings.js';
-import { serializable } from '../core/serializable.js';
+import { serializable } from '../common/serializable.js';
 
 /** The leader of a group. */
 export interface Leader extends LeaderInfo {

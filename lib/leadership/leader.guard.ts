@@ -7,7 +7,7 @@ import {
   type ExecutionContext,
   type Type,
 } from '@nestjs/common';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { LeaderService } from './leader.service.js';

@@ -1,13 +1,13 @@
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
 import { refuseUnknown } from '../core/options.js';
-import { safeStream } from '../core/safe-stream.js';
+import { safeStream } from '../common/safe-stream.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';
 import { WELCOME } from '../locks/service-property.js';
-import { errorMessage, LockConfigurationError, NotLeaderError } from '../seam/errors.js';
+import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import { Elections } from './elections.js';
 import type { ElectionListener, Group } from './group.js';
 import { checkOnFollower, LeaderRunner, notLeader, type OnFollower } from './leader-runner.js';

@@ -1,5 +1,5 @@
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/holding/hold.js';
 import { refuseUnknown } from '../core/options.js';
 

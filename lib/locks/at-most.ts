@@ -1,6 +1,6 @@
-import type { Clock } from '../seam/clock.js';
-import { onceAborted } from '../core/abort.js';
-import { LockError, quote } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import { onceAborted } from '../common/abort.js';
+import { LockError, quote } from '../common/errors.js';
 import type { HeldLease } from '../core/holding/lease.js';
 
 /** How long any run may be allowed to take. */

@@ -1,6 +1,6 @@
-import { settledWithin } from '../core/bounded.js';
-import type { Clock } from '../seam/clock.js';
-import { LockError } from '../seam/errors.js';
+import { settledWithin } from '../common/timeouts.js';
+import type { Clock } from '../common/clock.js';
+import { LockError } from '../common/errors.js';
 import type { ScheduledCall } from './schedule.js';
 
 /** A run that was claimed, so that nobody else will do it. */

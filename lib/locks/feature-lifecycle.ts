@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from '../common/clock.js';
 
 /** A bootstrap hook may itself wait for a handler, so handlers cannot wait for it indefinitely. */
 const MAX_BOOTSTRAP_MS = 30_000;

@@ -1,6 +1,6 @@
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { aliasesOf } from './class-tokens.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from './lock.tokens.js';

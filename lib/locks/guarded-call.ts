@@ -1,7 +1,7 @@
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show, type LockTimeoutError } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show, type LockTimeoutError } from '../common/errors.js';
 import type { Lease } from '../core/holding/lease.js';
-import type { Keys } from '../seam/key.js';
+import type { Keys } from '../common/key.js';
 import {
   LOCK_OPTION_NAMES,
   LONGEST_PATTERN,

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { siteOf } from './site.js';
 
 const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');

@@ -14,7 +14,7 @@ import {
   LockTimeoutError,
   LockUnavailableError,
   NotLeaderError,
-} from '../seam/errors.js';
+} from '../common/errors.js';
 import { StaleFenceError } from '../core/fence-guard.js';
 
 /** A response that is safe for clients: no keys, server details or stack traces. */

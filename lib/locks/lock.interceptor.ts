@@ -9,9 +9,9 @@ import {
   type Type,
 } from '@nestjs/common';
 import { Observable } from 'rxjs';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { KeyTemplate } from '../core/key-template.js';
-import type { Keys } from '../seam/key.js';
+import type { Keys } from '../common/key.js';
 import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from './guarded-call.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from './lock.tokens.js';

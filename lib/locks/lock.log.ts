@@ -1,6 +1,6 @@
-import { BackendError } from '../seam/backend-error.js';
-import type { Clock } from '../seam/clock.js';
-import { errorMessage, LockUnavailableError, quote } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { Clock } from '../common/clock.js';
+import { errorMessage, LockUnavailableError, quote } from '../common/errors.js';
 import type { EventLog, LockEvent } from '../core/events.js';
 import { Crowds } from './crowds.js';
 import { linesTo, type LogLines } from './log-lines.js';

@@ -7,7 +7,7 @@ import {
 import type { Cluster } from 'node:cluster';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/settings.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import { StandsFor } from './class-tokens.js';
 import { GuardRunner, RUNNER, type GuardHost } from './guard-runner.js';
 import { LockLog } from './lock.log.js';

@@ -1,5 +1,5 @@
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
 import { serviceOf } from './service-property.js';

@@ -1,6 +1,6 @@
-import { LockConfigurationError, LockKeyError, show } from '../seam/errors.js';
+import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
 import { KeyTemplate, type Placeholder } from '../core/key-template.js';
-import type { Keys } from '../seam/key.js';
+import type { Keys } from '../common/key.js';
 import { classNameOf } from './class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';
 import { originalOf, type Method } from './method-wrapper.js';

@@ -1,5 +1,5 @@
-import type { BackendError } from '../seam/backend-error.js';
-import type { Clock } from '../seam/clock.js';
+import type { BackendError } from '../spi/backend-error.js';
+import type { Clock } from '../common/clock.js';
 import type { LockEvent } from '../core/events.js';
 import type { LogLines } from './log-lines.js';
 import { Paced } from './paced.js';

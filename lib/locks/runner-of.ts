@@ -1,7 +1,7 @@
 import { HealthProblems } from '../core/health-problems.js';
 import { settingsOf } from '../core/settings.js';
-import { LockConfigurationError } from '../seam/errors.js';
-import type { BackendTraits } from '../seam/lock-backend.js';
+import { LockConfigurationError } from '../common/errors.js';
+import type { BackendTraits } from '../spi/lock-backend.js';
 import { GuardRunner, RUNNER, type Guarding } from './guard-runner.js';
 import { LockLog } from './lock.log.js';
 

@@ -1,5 +1,5 @@
 import { Inject, Optional } from '@nestjs/common';
-import { LockConfigurationError } from '../seam/errors.js';
+import { LockConfigurationError } from '../common/errors.js';
 import { RUNNER, type GuardRunner, type Guarding } from './guard-runner.js';
 import { lockServiceToken } from './lock.tokens.js';
 

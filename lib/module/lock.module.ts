@@ -12,8 +12,8 @@ import {
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/index.js';
-import type { LockBackend } from '../seam/lock-backend.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { flag, refuseUnknown } from '../core/options.js';
 import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
 import { withdrawRequests } from '../locks/service-property.js';

@@ -1,6 +1,6 @@
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
-import { LockConfigurationError, show } from '../seam/errors.js';
-import { VERSION } from '../seam/version.js';
+import { LockConfigurationError, show } from '../common/errors.js';
+import { VERSION } from '../common/version.js';
 import { refuseUnknown } from '../core/options.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../locks/runner-of.js';

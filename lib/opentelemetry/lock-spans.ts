@@ -7,10 +7,10 @@ import {
   type Span,
   type Tracer,
 } from '@opentelemetry/api';
-import { errorMessage, quote } from '../seam/errors.js';
+import { errorMessage, quote } from '../common/errors.js';
 import type { LockEvent } from '../core/events.js';
-import type { BackendError } from '../seam/backend-error.js';
-import type { NamedKey } from '../seam/key.js';
+import type { BackendError } from '../spi/backend-error.js';
+import type { NamedKey } from '../common/key.js';
 import type { HeldLease, Lease } from '../core/holding/lease.js';
 import type { Terms } from '../core/options.js';
 import type { Refusal } from '../core/refusal.js';

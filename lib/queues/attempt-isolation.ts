@@ -1,5 +1,5 @@
-import { settledWithin } from '../core/bounded.js';
-import type { Clock } from '../seam/clock.js';
+import { settledWithin } from '../common/timeouts.js';
+import type { Clock } from '../common/clock.js';
 
 /** Bounds both waits, so that a long or hung handler cannot stop the consumers of other queues. */
 const MAX_WAIT_MS = 30_000;

@@ -1,11 +1,11 @@
-import { EitherSignal, onceAborted } from '../core/abort.js';
-import { pause } from '../core/bounded.js';
+import { EitherSignal, onceAborted } from '../common/abort.js';
+import { pause } from '../common/timeouts.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
 import type { NestProviders } from '../locks/nest-providers.js';
-import type { Clock } from '../seam/clock.js';
-import type { Duration } from '../seam/duration.js';
-import { errorMessage } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import type { Duration } from '../common/duration.js';
+import { errorMessage } from '../common/errors.js';
 import { AttemptIsolation } from './attempt-isolation.js';
 import { CONSUMERS, type Consumer } from './consumes.decorator.js';
 import { HandlerRunner } from './handler-runner.js';

@@ -2,7 +2,7 @@ import { refuseUnknown } from '../core/options.js';
 import { markMethod } from '../locks/marked-method.js';
 import { checkName } from '../locks/lock.tokens.js';
 import { requireModule } from '../locks/unserved-handlers.js';
-import { durationMs, type Duration } from '../seam/duration.js';
+import { durationMs, type Duration } from '../common/duration.js';
 import { checkQueue } from './queue-name.js';
 import { countOf, VISIBILITY } from './queue-settings.js';
 import { queueServiceToken } from './queue.tokens.js';

@@ -1,5 +1,5 @@
 import { refuseUnknown } from '../core/options.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { keyOf } from './push-options.js';
 import { countOf, MAX_RESPONSE_BYTES } from './queue-settings.js';
 import {

@@ -1,8 +1,8 @@
-import { nextTick } from '../backends/turns.js';
-import { forgetAbort, onceAborted } from '../core/abort.js';
-import { LinkedList, type Link } from '../core/linked-list.js';
+import { nextTick } from '../common/native-scheduling.js';
+import { forgetAbort, onceAborted } from '../common/abort.js';
+import { LinkedList, type Link } from '../common/linked-list.js';
 import type { Failure, Outcome } from '../core/outcome.js';
-import type { Timer } from '../seam/clock.js';
+import type { Timer } from '../common/clock.js';
 import { unavailable } from './push-line.js';
 import type { QueueReporter } from './queue-reporter.js';
 import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';

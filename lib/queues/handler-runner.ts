@@ -1,9 +1,9 @@
-import { settledWithin } from '../core/bounded.js';
+import { settledWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/events.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { MarkedMethod } from '../locks/marked-method.js';
-import type { Clock } from '../seam/clock.js';
-import { errorMessage, LockError, quote } from '../seam/errors.js';
+import type { Clock } from '../common/clock.js';
+import { errorMessage, LockError, quote } from '../common/errors.js';
 import type { Consumer } from './consumes.decorator.js';
 import type { Message } from './message.js';
 

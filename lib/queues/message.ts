@@ -1,5 +1,5 @@
-import { durationMs, type Duration } from '../seam/duration.js';
-import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import type { Desk, Handed } from './desk.js';
 import type { MessageHold, MessageKeeper } from './message-keeper.js';

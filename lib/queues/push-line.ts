@@ -1,6 +1,6 @@
-import { nextTick } from '../backends/turns.js';
+import { nextTick } from '../common/native-scheduling.js';
 import type { Failure, Outcome } from '../core/outcome.js';
-import { LockConfigurationError, LockUnavailableError } from '../seam/errors.js';
+import { LockConfigurationError, LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { Arrival, Arrived, QueueStore, QueueTransaction } from './queue-store.js';
 import { Sender, type Office } from './sender.js';

@@ -1,6 +1,6 @@
 import { refuseUnknown } from '../core/options.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { Arrival, QueueTransaction } from './queue-store.js';
 

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 
 /** The suffix does not count towards the limit, so that every queue has an addressable dead-letter queue. */
 const NAME = /^[A-Za-z0-9_./@:-]{1,100}(?::dead)?$/;

@@ -1,6 +1,6 @@
 import { flag, refuseUnknown } from '../core/options.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDead } from './queue-name.js';
 import type { QueueRules } from './queue-store.js';
 

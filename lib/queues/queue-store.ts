@@ -1,4 +1,4 @@
-import type { RenewOutcome } from '../seam/lock-backend.js';
+import type { RenewOutcome } from '../spi/lock-backend.js';
 
 /**
  * By which the server knows a step again when its answer was lost, and it is sent once more. The steps of one sender on one

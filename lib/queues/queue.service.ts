@@ -6,18 +6,18 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import { Calls } from '../core/outcome.js';
 import { refuseUnknown } from '../core/options.js';
-import { RootClock } from '../core/root-clock.js';
+import { RootClock } from '../common/root-clock.js';
 import { StandsFor } from '../locks/class-tokens.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../locks/nest-providers.js';
 import { PayloadChecker } from '../locks/payload-checker.js';
 import { runnerOf } from '../locks/runner-of.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockConfigurationError, LockUnavailableError, show } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { Consumers } from './consumers.js';
 import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
 import type { Handed } from './desk.js';

@@ -1,7 +1,7 @@
 import type { AsyncResource } from 'node:async_hooks';
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import type { Calls, Outcome } from '../core/outcome.js';
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 import type { StepMark } from './queue-store.js';
 
 const FIRST_PAUSE_MS = 10;

@@ -1,8 +1,8 @@
-import { pause, settledWithin } from '../core/bounded.js';
+import { pause, settledWithin } from '../common/timeouts.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { QueueSample } from '../locks/queue-telemetry.js';
-import { BackendError } from '../seam/backend-error.js';
-import type { ServerLink } from '../seam/server-link.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { ServerLink } from '../spi/server-link.js';
 import { Desk, type Handed } from './desk.js';
 import { MemoryQueues } from './memory/memory-queues.js';
 import { Message } from './message.js';

@@ -1,7 +1,7 @@
-import { nextTick, queueMicrotask } from '../backends/turns.js';
+import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
 import { Pace } from '../core/waiting/pace.js';
-import type { Clock, Timer } from '../seam/clock.js';
-import { asError, LockUnavailableError, quote } from '../seam/errors.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { asError, LockUnavailableError, quote } from '../common/errors.js';
 import type { Crowd, Waiting } from './crowd.js';
 import { Inbox, type AnswerToLetter, type Ask } from './inbox.js';
 import { isHopeless } from './hopeless.js';

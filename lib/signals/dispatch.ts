@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { pause } from '../core/bounded.js';
+import { pause } from '../common/timeouts.js';
 import { Pace } from '../core/waiting/pace.js';
-import type { Clock, Timer } from '../seam/clock.js';
-import { quote } from '../seam/errors.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { quote } from '../common/errors.js';
 import { isHopeless } from './hopeless.js';
 import type { Ask, Step } from './inbox.js';
 import { letterText, readAnswer, type Answer } from './letter.js';

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { RootClock } from '../core/root-clock.js';
+import { RootClock } from '../common/root-clock.js';
 import type { ServerAccess } from '../core/server-access.js';
-import { LockUnavailableError } from '../seam/errors.js';
-import type { Mail } from '../seam/server-link.js';
+import { LockUnavailableError } from '../common/errors.js';
+import type { Mail } from '../spi/server-link.js';
 import { Attendance } from './attendance.js';
 import { Crowd, type Waiting } from './crowd.js';
 import { Dispatch, type Outgoing } from './dispatch.js';

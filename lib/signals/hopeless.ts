@@ -1,5 +1,5 @@
-import { BackendError } from '../seam/backend-error.js';
-import { LockError } from '../seam/errors.js';
+import { BackendError } from '../spi/backend-error.js';
+import { LockError } from '../common/errors.js';
 
 /** Whether a step that failed by this is of no use to repeat, as when the locks are shut down. */
 export function isHopeless(error: unknown): boolean {

@@ -1,6 +1,6 @@
-import { queueMicrotask } from '../backends/turns.js';
-import type { Clock } from '../seam/clock.js';
-import type { Mail, MemoryLink } from '../seam/server-link.js';
+import { queueMicrotask } from '../common/native-scheduling.js';
+import type { Clock } from '../common/clock.js';
+import type { Mail, MemoryLink } from '../spi/server-link.js';
 import type { Address } from './letter.js';
 import { matches } from './signal-name.js';
 import {

@@ -3,7 +3,7 @@ import { markMethod } from '../locks/marked-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { siteOf } from '../locks/site.js';
 import { requireModule } from '../locks/unserved-handlers.js';
-import { LockConfigurationError, quote } from '../seam/errors.js';
+import { LockConfigurationError, quote } from '../common/errors.js';
 import { checkPattern, PLACE } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../seam/clock.js';
-import type { Mail, ServerLink } from '../seam/server-link.js';
+import type { Clock } from '../common/clock.js';
+import type { Mail, ServerLink } from '../spi/server-link.js';
 import { MemorySignals } from './memory-signals.js';
 import { RedisSignals } from './redis-signals.js';
 import type { SignalServer } from './signal-server.js';

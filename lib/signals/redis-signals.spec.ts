@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { RedisLink } from '../seam/server-link.js';
+import type { RedisLink } from '../spi/server-link.js';
 import { ManualClock } from '../testing/manual-clock.js';
 import { RedisSignals } from './redis-signals.js';
 import type { Visit } from './signal-server.js';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Clock } from '../seam/clock.js';
-import type { Letterbox, Mail, RedisLink } from '../seam/server-link.js';
+import type { Clock } from '../common/clock.js';
+import type { Letterbox, Mail, RedisLink } from '../spi/server-link.js';
 import { scripts } from './redis/scripts.generated.js';
 import {
   MOST_OWED_BYTES,

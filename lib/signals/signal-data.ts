@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import { LockConfigurationError, errorMessage, quote, show } from '../seam/errors.js';
+import { LockConfigurationError, errorMessage, quote, show } from '../common/errors.js';
 
 /** A signal is a notice; what is larger belongs where others can fetch it. */
 const LARGEST_BYTES = 65_536;

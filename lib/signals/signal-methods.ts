@@ -2,15 +2,15 @@ import { AsyncResource } from 'node:async_hooks';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
 import type { NestProviders } from '../locks/nest-providers.js';
-import { errorMessage, quote } from '../seam/errors.js';
+import { errorMessage, quote } from '../common/errors.js';
 import type { Waiting } from './crowd.js';
 import type { Exchange } from './exchange.js';
 import type { Letter } from './letter.js';
 import { ON_SIGNAL, type OnSignalNote } from './on-signal.decorator.js';
 import { valuesIn } from './signal-name.js';
 import { signalOf } from './wait.js';
-import { settledWithin } from '../core/bounded.js';
-import { onceAborted } from '../core/abort.js';
+import { settledWithin } from '../common/timeouts.js';
+import { onceAborted } from '../common/abort.js';
 
 /** A remembered signal comes once more when the server had forgotten that this method waits. */
 const MOST_HEARD = 1_000;

@@ -1,4 +1,4 @@
-import { LockKeyError, quote, show } from '../seam/errors.js';
+import { LockKeyError, quote, show } from '../common/errors.js';
 
 const LONGEST = 200;
 /** A name has up to 2 to that power patterns, all of which are looked for when it is sent. */

@@ -1,6 +1,6 @@
-import { forgetAbort, onceAborted } from '../core/abort.js';
-import type { Clock, Timer } from '../seam/clock.js';
-import { LockTimeoutError, LockUnavailableError, quote } from '../seam/errors.js';
+import { forgetAbort, onceAborted } from '../common/abort.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
 import type { Attendance } from './attendance.js';
 import type { Waiting } from './crowd.js';
 import type { Letter } from './letter.js';

@@ -1,4 +1,4 @@
-import { BackendError } from '../seam/backend-error.js';
+import { BackendError } from '../spi/backend-error.js';
 import {
   isGrant,
   type BackendContext,
@@ -10,8 +10,8 @@ import {
   type NodeHealth,
   type Place,
   type RenewOutcome,
-} from '../seam/lock-backend.js';
-import type { ServerLink } from '../seam/server-link.js';
+} from '../spi/lock-backend.js';
+import type { ServerLink } from '../spi/server-link.js';
 
 /**
  * How a backend call fails.

@@ -14,7 +14,7 @@ export type { ContractCase } from './contract/contract-case.js';
 export type { ClaimedTraits, ContractOptions } from './contract/contract-options.js';
 export type { TestRunner } from './contract/runner.js';
 // The seam, for those who write a backend.
-export { BackendError, type Certainty } from '../seam/backend-error.js';
+export { BackendError, type Certainty } from '../spi/backend-error.js';
 export {
   isGrant,
   type BackendContext,
@@ -30,7 +30,7 @@ export {
   type NodeHealth,
   type Place,
   type RenewOutcome,
-} from '../seam/lock-backend.js';
+} from '../spi/lock-backend.js';
 export { LockDriver, type LockDriverSettings, type Outage } from './lock-driver.js';
 export { LockTestingModule, lockDriverToken, type LockTestingOptions } from './lock-testing.module.js';
 export { passThroughLocks } from './pass-through.js';

@@ -1,10 +1,10 @@
 import { isAsyncFunction, isGeneratorFunction } from 'node:util/types';
-import { BackendError } from '../seam/backend-error.js';
-import type { MemoryLink } from '../seam/server-link.js';
-import type { NodeHealth } from '../seam/lock-backend.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { MemoryLink } from '../spi/server-link.js';
+import type { NodeHealth } from '../spi/lock-backend.js';
 import { memory, MemoryServer } from '../backends/memory/index.js';
-import { durationMs, type Duration } from '../seam/duration.js';
-import { LockError } from '../seam/errors.js';
+import { durationMs, type Duration } from '../common/duration.js';
+import { LockError } from '../common/errors.js';
 import type { Lease } from '../core/holding/lease.js';
 import { Locks } from '../core/locks.js';
 import type { LockOptions } from '../core/options.js';

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from '../common/clock.js';
 
 /** Taken before a test can replace it by a fake one. */
 const immediately = setImmediate;

@@ -2,7 +2,7 @@ import { memory, MemoryServer } from '../backends/memory/index.js';
 import type { GuardOptions, Terms } from '../core/options.js';
 import { RUNNER } from '../locks/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
-import type { LockBackend } from '../seam/lock-backend.js';
+import type { LockBackend } from '../spi/lock-backend.js';
 import { ClosingTime } from './closing-time.js';
 import { ManualClock } from './manual-clock.js';
 import { realTimeClock } from './real-time-clock.js';

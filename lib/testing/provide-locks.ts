@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../seam/errors.js';
+import { LockConfigurationError, show } from '../common/errors.js';
 import { RUNNER } from '../locks/guard-runner.js';
 import { setService } from '../locks/service-property.js';
 import type { LockService } from '../locks/lock.service.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from '../common/clock.js';
 
 // captured before a test can install fake timers
 const { setTimeout, clearTimeout, performance } = globalThis;

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Claim, Grant, LockBackend, Place } from '../../lib/seam/lock-backend.js';
-import type { Duration } from '../../lib/seam/duration.js';
+import type { Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
+import type { Duration } from '../../lib/common/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
 import type { BackendTrial } from '../support/backend-trial.js';

@@ -4,7 +4,7 @@ import { memory, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import type { ServerLink } from '../../lib/seam/server-link.js';
+import type { ServerLink } from '../../lib/spi/server-link.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { AS_MYSQL } from '../support/mysql-by-url.js';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { MysqlWorld } from '../support/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';

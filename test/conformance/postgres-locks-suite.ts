@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { sqlLeftovers } from '../support/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';

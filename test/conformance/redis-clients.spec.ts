@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { Cluster, Redis } from 'ioredis';
-import type { Place } from '../../lib/seam/lock-backend.js';
+import type { Place } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { messagesShareAConnection } from '../support/ioredis-line.js';

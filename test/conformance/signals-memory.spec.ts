@@ -1,5 +1,5 @@
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { SystemClock } from '../../lib/seam/clock.js';
+import { SystemClock } from '../../lib/common/clock.js';
 import { entriesOf } from '../../lib/signals/memory-signals.js';
 import { describeSignals } from './signals-suite.js';
 

@@ -17,7 +17,7 @@ import { zookeeper } from '../../lib/backends/zookeeper/index.js';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { LockModule, LockService, type LockBackend } from '../../lib/index.js';
 import { instrumentLocks } from '../../lib/opentelemetry/index.js';
-import { systemClock } from '../../lib/seam/clock.js';
+import { systemClock } from '../../lib/common/clock.js';
 
 const FACTORIES = { etcd, mysql, postgres, redis, redlock, zookeeper };
 

@@ -9,7 +9,7 @@ import { runCommandLine } from '../../lib/cli/run.js';
 import { JOBS } from '../../lib/sql/schema/job-table.js';
 import { CELLS } from '../../lib/sql/schema/cell-table.js';
 import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
-import type { SqlLink } from '../../lib/seam/server-link.js';
+import type { SqlLink } from '../../lib/spi/server-link.js';
 import { provideTables } from '../../lib/sql/schema/signal-tables.js';
 import { Certificate } from '../support/certificate.js';
 import { PostgresServer } from '../support/postgres-server.js';

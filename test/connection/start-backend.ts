@@ -1,7 +1,7 @@
 import { Locks } from '../../lib/core/locks.js';
-import type { BackendError } from '../../lib/seam/backend-error.js';
-import { systemClock } from '../../lib/seam/clock.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { BackendError } from '../../lib/spi/backend-error.js';
+import { systemClock } from '../../lib/common/clock.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { failure } from '../support/failure.js';
 
 /** Starts a backend, runs `work` under a lock, and returns the warnings. */

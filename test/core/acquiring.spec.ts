@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Claim } from '../../lib/seam/lock-backend.js';
-import { LockTimeoutError } from '../../lib/seam/errors.js';
+import type { Claim } from '../../lib/spi/lock-backend.js';
+import { LockTimeoutError } from '../../lib/common/errors.js';
 import { changed, count, got, setUp } from '../support/rig.js';
 
 describe('acquiring', () => {

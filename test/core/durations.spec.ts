@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { durationMs } from '../../lib/seam/duration.js';
-import { LockConfigurationError } from '../../lib/seam/errors.js';
+import { durationMs } from '../../lib/common/duration.js';
+import { LockConfigurationError } from '../../lib/common/errors.js';
 
 const LIMITS = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 const parse = (value: unknown): number => durationMs('wait', value, LIMITS);

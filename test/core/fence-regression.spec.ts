@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { isGrant, type BackendTraits, type Claim } from '../../lib/seam/lock-backend.js';
+import { isGrant, type BackendTraits, type Claim } from '../../lib/spi/lock-backend.js';
 import { changed, setUp } from '../support/rig.js';
 
 /** A service whose server grants the tokens, after the delays, that the test chooses. */

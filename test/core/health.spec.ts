@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { NodeHealth } from '../../lib/seam/lock-backend.js';
+import type { NodeHealth } from '../../lib/spi/lock-backend.js';
 import type { HealthOptions, LockHealth } from '../../lib/core/health.js';
 import { Locks } from '../../lib/core/locks.js';
 import { memory } from '../../lib/backends/memory/index.js';

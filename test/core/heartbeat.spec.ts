@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Claim, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { deaf } from '../support/deaf.js';
 import { changed, count, got, Rig, setUp, type Replica } from '../support/rig.js';

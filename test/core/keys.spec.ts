@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockKeyError } from '../../lib/seam/errors.js';
-import { canonicalKey, checkPrefix, KeyNames } from '../../lib/seam/key.js';
+import { LockConfigurationError, LockKeyError } from '../../lib/common/errors.js';
+import { canonicalKey, checkPrefix, KeyNames } from '../../lib/common/key.js';
 import { HOSTILE_KEYS } from '../support/hostile-keys.js';
 import { setUp } from '../support/rig.js';
 

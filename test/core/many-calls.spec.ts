@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Claim, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { changed, count, Rig, setUp, type Replica } from '../support/rig.js';
 
 const ROOM = 4;

@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import { changed, Rig, type RigOptions } from '../support/rig.js';
 

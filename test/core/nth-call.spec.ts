@@ -5,8 +5,8 @@ import {
   type LockBackend,
   type LockSnapshot,
   type Place,
-} from '../../lib/seam/lock-backend.js';
-import { LockError } from '../../lib/seam/errors.js';
+} from '../../lib/spi/lock-backend.js';
+import { LockError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/judges/share.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { memory } from '../../lib/backends/memory/index.js';
-import { LockConfigurationError } from '../../lib/seam/errors.js';
+import { LockConfigurationError } from '../../lib/common/errors.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/options.js';
 import type { LockSettings } from '../../lib/core/settings.js';

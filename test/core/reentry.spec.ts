@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { currentLease } from '../../lib/core/context.js';
-import { LockError, LockLostError, LockTimeoutError } from '../../lib/seam/errors.js';
+import { LockError, LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
 import type { LockOptions } from '../../lib/core/options.js';
 import { count, got, setUp } from '../support/rig.js';
 

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { describe, expect, it } from '@jest/globals';
-import type { Grant, LockBackend, RenewOutcome } from '../../lib/seam/lock-backend.js';
+import type { Grant, LockBackend, RenewOutcome } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';

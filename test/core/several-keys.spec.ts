@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockTimeoutError } from '../../lib/seam/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, PATIENCE_MS, setUp } from '../support/rig.js';
 

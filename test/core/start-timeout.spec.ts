@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { BackendError } from '../../lib/seam/backend-error.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import { changed, setUp } from '../support/rig.js';
 
 it('names the cause of the previous attempt when startup times out during a retry', async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Grant, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { fenceGuard } from '../../lib/backends/postgres/index.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/options.js';

@@ -1,8 +1,8 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
-import { isGrant, type Grant, type LockBackend, type Place } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Grant, type LockBackend, type Place } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { LockTimeoutError } from '../../lib/seam/errors.js';
+import { LockTimeoutError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';

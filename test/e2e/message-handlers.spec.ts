@@ -13,7 +13,7 @@ import {
 } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { MemoryQueues } from '../../lib/queues/memory/memory-queues.js';
-import { BackendError } from '../../lib/seam/backend-error.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/handler-app.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import fc from 'fast-check';
-import { isGrant, type Claim, type Grant } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Claim, type Grant } from '../../lib/spi/lock-backend.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';
 import { busy, failureOf, granted } from '../support/redis-trial.js';

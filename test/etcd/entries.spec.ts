@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import { EtcdClient } from '../../lib/backends/etcd/client/etcd-client.js';
 import { EtcdFailure } from '../../lib/backends/etcd/client/etcd-failure.js';
 import type { Operation } from '../../lib/backends/etcd/client/messages.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';

@@ -9,7 +9,7 @@ import {
   type Grant,
   type LockBackend,
   type Place,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { isChangeOfGate, isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';

@@ -8,7 +8,7 @@ import {
   type LockBackend,
   type Place,
   type RenewOutcome,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { isChangeOfGate, isClaim, isRelease } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { etcd } from '../../lib/backends/etcd/index.js';
 import { LineWatch } from '../../lib/backends/etcd/line-watch.js';
 import { Locks } from '../../lib/core/locks.js';
-import { isGrant, type LockBackend } from '../../lib/seam/lock-backend.js';
+import { isGrant, type LockBackend } from '../../lib/spi/lock-backend.js';
 import { isClaim } from '../support/etcd-line.js';
 import { EtcdServer } from '../support/etcd-server.js';
 import { EtcdTrial } from '../support/etcd-trial.js';

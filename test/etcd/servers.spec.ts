@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigurationError } from 'nestjs-interlock';
 import { etcd, type EtcdOptions } from 'nestjs-interlock/etcd';
 import { Locks } from '../../lib/core/locks.js';
-import type { Grant, LockBackend, Place } from '../../lib/seam/lock-backend.js';
+import type { Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { Certificate } from '../support/certificate.js';
 import { EtcdCluster, EtcdServer } from '../support/etcd-server.js';

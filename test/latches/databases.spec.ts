@@ -5,7 +5,7 @@ import { CounterService, LatchService } from 'nestjs-interlock/latches';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { ManualClock } from 'nestjs-interlock/testing';
-import type { SqlLink, SqlStep } from '../../lib/seam/server-link.js';
+import type { SqlLink, SqlStep } from '../../lib/spi/server-link.js';
 import { failure } from '../support/failure.js';
 import { MariadbServer } from '../support/mariadb-server.js';
 import { AS_MYSQL } from '../support/mysql-by-url.js';

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { busy, claimOf, granted, NotingContext } from '../testing/seam-helpers.js';
 

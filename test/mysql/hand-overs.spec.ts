@@ -9,7 +9,7 @@ import {
   type Grant,
   type LockBackend,
   type Place,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { MARIADB, MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { SleepersTrial } from '../support/mysql-sleepers.js';
 import { busy, granted, listenTo, until } from '../support/redis-trial.js';

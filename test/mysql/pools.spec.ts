@@ -6,7 +6,7 @@ import { createConnection, createPool, type Pool, type RowDataPacket } from 'mys
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { coreOf, type CoreConnection, type MysqlQuery } from '../../lib/backends/mysql/mysql-client.js';
 import { MysqlRequest } from '../../lib/backends/mysql/mysql-request.js';
-import { systemClock } from '../../lib/seam/clock.js';
+import { systemClock } from '../../lib/common/clock.js';
 import { Locks } from '../../lib/core/locks.js';
 import { MysqlTrial } from '../support/mysql-trial.js';
 import { busy, failureOf, granted, listenTo, until } from '../support/redis-trial.js';

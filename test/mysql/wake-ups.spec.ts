@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { isGrant, type Claim, type LockBackend } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Claim, type LockBackend } from '../../lib/spi/lock-backend.js';
 import { MARIADB, MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { SleepersTrial, WithoutQuestions } from '../support/mysql-sleepers.js';
 import { MysqlTrial } from '../support/mysql-trial.js';

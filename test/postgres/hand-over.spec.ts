@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { postgres } from '../../lib/backends/postgres/index.js';
-import type { Grant } from '../../lib/seam/lock-backend.js';
+import type { Grant } from '../../lib/spi/lock-backend.js';
 import { handOverSuite } from '../conformance/hand-over-suite.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
 import { PostgresTrial } from '../support/postgres-trial.js';

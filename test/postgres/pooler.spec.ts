@@ -3,7 +3,7 @@ import pg from 'pg';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { keepsSession } from '../../lib/backends/postgres/pooler.js';
 import { Locks } from '../../lib/core/locks.js';
-import { systemClock } from '../../lib/seam/clock.js';
+import { systemClock } from '../../lib/common/clock.js';
 import { Pgbouncer } from '../support/pgbouncer.js';
 import { PostgresTrial } from '../support/postgres-trial.js';
 import { busy, granted, listenTo, until } from '../support/redis-trial.js';

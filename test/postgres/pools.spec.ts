@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { migration, postgres } from '../../lib/backends/postgres/index.js';
-import type { Clock } from '../../lib/seam/clock.js';
+import type { Clock } from '../../lib/common/clock.js';
 import { Locks } from '../../lib/core/locks.js';
 import { PostgresTrial } from '../support/postgres-trial.js';
 import { busy, failureOf, granted, listenTo, until } from '../support/redis-trial.js';

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import pg from 'pg';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { postgres } from '../../lib/backends/postgres/index.js';
-import type { Grant } from '../../lib/seam/lock-backend.js';
+import type { Grant } from '../../lib/spi/lock-backend.js';
 import { Locks } from '../../lib/core/locks.js';
 import { PostgresTrial } from '../support/postgres-trial.js';
 import { busy, failureOf, granted, listenTo, until, waitFor } from '../support/redis-trial.js';

@@ -2,10 +2,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import pg from 'pg';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { migration, postgres } from '../../lib/backends/postgres/index.js';
 import { Locks } from '../../lib/core/locks.js';
-import { LockConfigurationError } from '../../lib/seam/errors.js';
+import { LockConfigurationError } from '../../lib/common/errors.js';
 import { PostgresTrial } from '../support/postgres-trial.js';
 import { busy, failureOf, granted, until } from '../support/redis-trial.js';
 import { freePort } from '../support/ports.js';

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { checkQueue } from '../../lib/queues/queue-name.js';
 import type { Arrival, Delivery, Ending, QueueRules } from '../../lib/queues/queue-store.js';
-import type { SqlLink } from '../../lib/seam/server-link.js';
+import type { SqlLink } from '../../lib/spi/server-link.js';
 import { until } from '../support/until.js';
 import { Peer } from './store-suite.js';
 import type { VirtualTimeStore } from './virtual-time.js';

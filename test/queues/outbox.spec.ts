@@ -5,7 +5,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import type { Arrival, QueueTransaction } from '../../lib/queues/queue-store.js';
 import { storeOn } from '../../lib/queues/workshop.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { AS_MYSQL, MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { PostgresServer } from '../support/postgres-server.js';

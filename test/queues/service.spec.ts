@@ -12,7 +12,7 @@ import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
 import { MemoryQueues } from '../../lib/queues/memory/memory-queues.js';
-import { BackendError } from '../../lib/seam/backend-error.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/handler-app.js';
 import { Reader } from '../support/telemetry-ledger.js';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { redis } from '../../lib/backends/redis/index.js';
-import type { Grant, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { ClockShim } from '../support/clock-shim.js';
 import { RedisServer } from '../support/redis-server.js';
 import { busy, granted, listenTo, RedisTrial, until, waitFor } from '../support/redis-trial.js';

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Claim, Grant, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import type { BackendTrial, Client } from '../support/backend-trial.js';
 import type { RedisClusterWorld } from '../support/redis-cluster.js';
 import type { RedisServer } from '../support/redis-server.js';

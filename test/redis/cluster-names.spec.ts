@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from '../../lib/backends/redis/index.js';
-import type { NodeHealth } from '../../lib/seam/lock-backend.js';
+import type { NodeHealth } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { Certificate } from '../support/certificate.js';
 import { clusterWithNames, TLS_PORTS_ABOVE as TLS } from '../support/cluster-with-names.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster } from 'ioredis';
-import type { Grant, NodeHealth } from '../../lib/seam/lock-backend.js';
+import type { Grant, NodeHealth } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import { lockName } from '../../lib/backends/redis/steps/key-names.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { redis } from '../../lib/backends/redis/index.js';
-import type { Claim, Grant } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant } from '../../lib/spi/lock-backend.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { busy, failureOf, granted, listenTo, RedisTrial, until, waitFor } from '../support/redis-trial.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Claim, Grant, LockBackend, Place } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/redis-trial.js';
 

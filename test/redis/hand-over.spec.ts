@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import type { Claim, Grant, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { lockName } from '../../lib/backends/redis/steps/key-names.js';
 import { WaitingPlace } from '../../lib/backends/waiting-place.js';

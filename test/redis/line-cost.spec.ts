@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Claim, Grant, LockBackend, LockMode, Place } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant, LockBackend, LockMode, Place } from '../../lib/spi/lock-backend.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
 import { busy, granted, RedisTrial, until } from '../support/redis-trial.js';
 

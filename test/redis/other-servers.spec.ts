@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Grant } from '../../lib/seam/lock-backend.js';
+import type { Grant } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { speaking, type Dialect } from '../support/dialect.js';

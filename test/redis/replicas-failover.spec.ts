@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { redis } from '../../lib/backends/redis/index.js';
-import type { Grant } from '../../lib/seam/lock-backend.js';
+import type { Grant } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { RedisClusterWorld } from '../support/redis-cluster.js';
 import { RedisSentinelWorld } from '../support/redis-sentinel.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis, type RedisLockSettings } from '../../lib/backends/redis/index.js';
-import { LockUnavailableError } from '../../lib/seam/errors.js';
+import { LockUnavailableError } from '../../lib/common/errors.js';
 import { Locks } from '../../lib/core/locks.js';
 import { loopMsOf } from '../support/loop-watch.js';
 import { RedisServer } from '../support/redis-server.js';

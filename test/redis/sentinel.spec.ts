@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import type { Grant, LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { BackendTrial, type Client } from '../support/backend-trial.js';
 import { RedisSentinelWorld } from '../support/redis-sentinel.js';

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { Redis } from 'ioredis';
-import { isGrant, type LockBackend } from '../../lib/seam/lock-backend.js';
+import { isGrant, type LockBackend } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import { allowedScript, allScripts } from '../../lib/backends/redis/scripts/redis-script.js';

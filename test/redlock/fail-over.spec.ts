@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { redlock, type RedisOptions } from '../../lib/backends/redis/index.js';
-import { isGrant } from '../../lib/seam/lock-backend.js';
+import { isGrant } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { RedisQuorum } from '../support/redis-quorum.js';
 import { RedisSentinelWorld } from '../support/redis-sentinel.js';

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { isGrant, type Claim } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Claim } from '../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { Random } from '../faults/simulator/random.js';
 import { SimulatedQuorum } from '../support/simulated-quorum.js';

@@ -12,7 +12,7 @@ import {
   withdrawScript,
 } from '../../lib/backends/redis/quorum/vote-scripts.js';
 import { Locks } from '../../lib/core/locks.js';
-import { isGrant } from '../../lib/seam/lock-backend.js';
+import { isGrant } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { RedisClusterWorld } from '../support/redis-cluster.js';
 import { RedisQuorum } from '../support/redis-quorum.js';

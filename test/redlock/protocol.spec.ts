@@ -6,7 +6,7 @@ import {
   type Grant,
   type LockBackend,
   type Place,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { NODE_TIMEOUT_MS, SimulatedQuorum, type SimulatedClient } from '../support/simulated-quorum.js';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { HandedOver } from '../../lib/backends/hints.js';
-import { SystemClock } from '../../lib/seam/clock.js';
-import type { Claim, Grant } from '../../lib/seam/lock-backend.js';
+import { SystemClock } from '../../lib/common/clock.js';
+import type { Claim, Grant } from '../../lib/spi/lock-backend.js';
 import { redlockOf } from '../../lib/backends/redis/quorum/quorum-settings.js';
 import { RedisNodes } from '../../lib/backends/redis/quorum/redis-nodes.js';
 import type { Try, Voter } from '../../lib/backends/redis/quorum/voter.js';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
 import { Locks } from '../../lib/core/locks.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Grant, KeySight, LockSnapshot } from '../../lib/seam/lock-backend.js';
+import type { Grant, KeySight, LockSnapshot } from '../../lib/spi/lock-backend.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
 import { MysqlTrial } from '../support/mysql-trial.js';
 import { PostgresTrial } from '../support/postgres-trial.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Claim, Grant, LockBackend } from '../../lib/seam/lock-backend.js';
-import { isGrant } from '../../lib/seam/lock-backend.js';
+import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
+import { isGrant } from '../../lib/spi/lock-backend.js';
 import { Random } from '../faults/simulator/random.js';
 import { MYSQL_WORLDS } from '../support/mysql-by-url.js';
 import { MysqlTrial } from '../support/mysql-trial.js';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
-import type { Claim } from '../../lib/seam/lock-backend.js';
+import type { Claim } from '../../lib/spi/lock-backend.js';
 import { Poller } from '../../lib/backends/sql/poller.js';
 import type { Sleep } from '../../lib/backends/sql/sleep.js';
 import type { SqlSession } from '../../lib/backends/sql/sql-session.js';

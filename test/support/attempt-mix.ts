@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { isGrant, type LockBackend } from '../../lib/seam/lock-backend.js';
+import { isGrant, type LockBackend } from '../../lib/spi/lock-backend.js';
 import type { BackendTrial } from './backend-trial.js';
 import { until } from './until.js';
 

@@ -1,5 +1,5 @@
-import type { Claim, LockBackend } from '../../lib/seam/lock-backend.js';
-import { SystemClock } from '../../lib/seam/clock.js';
+import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
+import { SystemClock } from '../../lib/common/clock.js';
 
 /** A backend that was started, and what it told its core. */
 export interface Client {

@@ -1,4 +1,4 @@
-import { isGrant, type Grant, type Place } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Grant, type Place } from '../../lib/spi/lock-backend.js';
 
 export function granted(result: Grant | Place): Grant {
   if (isGrant(result)) return result;

@@ -1,4 +1,4 @@
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { changed } from './rig.js';
 
 /** A backend that never hints. */

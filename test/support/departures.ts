@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import type { Clock } from '../../lib/seam/clock.js';
+import type { Clock } from '../../lib/common/clock.js';
 
 /** What makes an owner unique: the nonce of its service, and its number. */
 const OWNER = /~[0-9a-f]{24}-[0-9a-z]+/g;

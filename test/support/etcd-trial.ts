@@ -1,5 +1,5 @@
 import { etcd, type EtcdOptions } from '../../lib/backends/etcd/index.js';
-import type { Claim } from '../../lib/seam/lock-backend.js';
+import type { Claim } from '../../lib/spi/lock-backend.js';
 import { BackendTrial, type Client } from './backend-trial.js';
 import { EtcdLine } from './etcd-line.js';
 import type { EtcdServer } from './etcd-server.js';

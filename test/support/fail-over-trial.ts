@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
-import { SystemClock } from '../../lib/seam/clock.js';
-import { LockLostError } from '../../lib/seam/errors.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import { SystemClock } from '../../lib/common/clock.js';
+import { LockLostError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { fallenFences, overlapsOf, type Belief } from '../faults/judges/belief.js';

@@ -1,7 +1,7 @@
 import type { INestApplication, Provider } from '@nestjs/common';
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { BackendError, JobService, LockService, type JobRecord, type LockBackend } from 'nestjs-interlock';
-import type { MemoryLink } from '../../lib/seam/server-link.js';
+import type { MemoryLink } from '../../lib/spi/server-link.js';
 import { turns } from './guarded-app.js';
 import { LeaderApps, type LeaderApp } from './leader-app.js';
 import { WallClock } from './wall-clock.js';

@@ -12,7 +12,7 @@ import { BarrierService } from '../../lib/latches/barrier.service.js';
 import { CounterService } from '../../lib/latches/counter.service.js';
 import { LatchService } from '../../lib/latches/latch.service.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 
 const BACKENDS: Readonly<Record<string, (target: string) => LockBackend>> = {
   mysql: (url) => mysql(url),

@@ -6,8 +6,8 @@ import {
   type LockBackend,
   type Place,
   type RenewOutcome,
-} from '../../lib/seam/lock-backend.js';
-import type { Clock } from '../../lib/seam/clock.js';
+} from '../../lib/spi/lock-backend.js';
+import type { Clock } from '../../lib/common/clock.js';
 import type { Departures } from './departures.js';
 
 /** That a server granted or renewed a lock. */

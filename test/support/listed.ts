@@ -1,4 +1,4 @@
-import type { LockBackend, LockSnapshot } from '../../lib/seam/lock-backend.js';
+import type { LockBackend, LockSnapshot } from '../../lib/spi/lock-backend.js';
 
 /** All that a backend lists, without the steps that came upon nothing. */
 export async function listed(backend: LockBackend, prefix = ''): Promise<LockSnapshot[]> {

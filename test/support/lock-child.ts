@@ -8,7 +8,7 @@
  * It tells what it does in lines of JSON. Times are those of `process.hrtime`, one clock for the whole machine.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { etcd } from '../../lib/backends/etcd/index.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../lib/seam/clock.js';
+import type { Clock } from '../../lib/common/clock.js';
 
 const BEAT_MS = 5;
 

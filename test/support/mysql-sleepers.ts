@@ -1,6 +1,6 @@
 import { mysql } from '../../lib/backends/mysql/index.js';
-import { SystemClock, type Timer } from '../../lib/seam/clock.js';
-import type { Claim, LockBackend } from '../../lib/seam/lock-backend.js';
+import { SystemClock, type Timer } from '../../lib/common/clock.js';
+import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { MysqlTrial } from './mysql-trial.js';
 import { until } from './until.js';
 

@@ -1,4 +1,4 @@
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { BackendTrial, type Client } from './backend-trial.js';
 import { MariadbServer } from './mariadb-server.js';

@@ -1,5 +1,5 @@
 import { postgres } from '../../lib/backends/postgres/index.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendTrial, type Client } from './backend-trial.js';
 import { ASKING, PostgresServer } from './postgres-server.js';
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { redlock, type RedlockOptions } from '../../lib/backends/redis/index.js';
 import { RedisServer } from './redis-server.js';
 

@@ -6,7 +6,7 @@ import {
   type Grant,
   type LockBackend,
   type Place,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { BackendTrial, type Client } from './backend-trial.js';
 import { RedisServer } from './redis-server.js';

@@ -1,7 +1,7 @@
 import { afterEach, expect } from '@jest/globals';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
-import type { Duration } from '../../lib/seam/duration.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
+import type { Duration } from '../../lib/common/duration.js';
 import type { LockEvent } from '../../lib/core/events.js';
 import type { Lease } from '../../lib/core/holding/lease.js';
 import { Locks } from '../../lib/core/locks.js';

@@ -11,7 +11,7 @@ import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import type { RedisOptions } from '../../lib/backends/redis/client/redis-client.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { SignalService } from '../../lib/signals/signal.service.js';
 
 // lines that are no JSON

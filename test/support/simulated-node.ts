@@ -1,6 +1,6 @@
-import { BackendError } from '../../lib/seam/backend-error.js';
-import type { Clock } from '../../lib/seam/clock.js';
-import type { Claim, Grant, NodeHealth } from '../../lib/seam/lock-backend.js';
+import { BackendError } from '../../lib/spi/backend-error.js';
+import type { Clock } from '../../lib/common/clock.js';
+import type { Claim, Grant, NodeHealth } from '../../lib/spi/lock-backend.js';
 import { takesOver } from '../../lib/backends/hand-over.js';
 import type { HandedOver, HintListener } from '../../lib/backends/hints.js';
 import type { Passing, Sight, Try, Vote, Voter } from '../../lib/backends/redis/quorum/voter.js';

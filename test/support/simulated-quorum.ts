@@ -1,5 +1,5 @@
-import type { Clock } from '../../lib/seam/clock.js';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { Clock } from '../../lib/common/clock.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { QuorumBackend } from '../../lib/backends/redis/quorum/quorum-backend.js';
 import { Panel } from '../../lib/backends/redis/quorum/voter.js';
 import { SimulatedNode, SimulatedVoter } from './simulated-node.js';

@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { LeaderService, LockService, type LeadershipSettings, type LockEvent } from 'nestjs-interlock';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import type { Duration } from '../../lib/seam/duration.js';
+import type { Duration } from '../../lib/common/duration.js';
 
 /** One replica: its locks, its elections, and what stands between it and the server. */
 export interface Member {

@@ -1,5 +1,5 @@
 import { zookeeper, type ZookeeperOptions } from '../../lib/backends/zookeeper/index.js';
-import type { Claim } from '../../lib/seam/lock-backend.js';
+import type { Claim } from '../../lib/spi/lock-backend.js';
 import { BackendTrial, type Client } from './backend-trial.js';
 import { Wire } from './wire.js';
 import { ZookeeperLine } from './zookeeper-line.js';

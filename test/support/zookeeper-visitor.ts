@@ -2,7 +2,7 @@ import { Connection, type SessionTicket } from '../../lib/backends/zookeeper/cli
 import { Session } from '../../lib/backends/zookeeper/client/session.js';
 import { closeSession, getChildren, type Request } from '../../lib/backends/zookeeper/client/requests.js';
 import { Code, isRefusal } from '../../lib/backends/zookeeper/client/zookeeper-failure.js';
-import { systemClock } from '../../lib/seam/clock.js';
+import { systemClock } from '../../lib/common/clock.js';
 
 /** Ends somebody's session, as an administrator, or a second connection by mistake, would. */
 export async function endSession(port: number, ticket: SessionTicket): Promise<void> {

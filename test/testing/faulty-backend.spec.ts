@@ -6,7 +6,7 @@ import {
   type Fault,
   type FaultyBackend,
 } from 'nestjs-interlock/testing';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 import { busy, claimOf, granted, NotingContext } from './seam-helpers.js';

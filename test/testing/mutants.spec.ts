@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { contractCases, describeLockBackend, ManualClock } from 'nestjs-interlock/testing';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 import { leaseMutants } from './mutants/lease-mutants.js';

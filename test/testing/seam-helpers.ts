@@ -4,8 +4,8 @@ import {
   type Claim,
   type Grant,
   type Place,
-} from '../../lib/seam/lock-backend.js';
-import type { Clock } from '../../lib/seam/clock.js';
+} from '../../lib/spi/lock-backend.js';
+import type { Clock } from '../../lib/common/clock.js';
 
 let owners = 0;
 

@@ -4,7 +4,7 @@ import {
   type Grant,
   type LockBackend,
   type Place,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 
 /**
  * Puts a wire between a backend and its callers: requests and replies take a random time each, in order, as on one

@@ -17,7 +17,7 @@ import {
 } from '../../lib/backends/zookeeper/client/requests.js';
 import { ZookeeperRefusal, ZookeeperSilence } from '../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import { healthOf } from '../../lib/backends/zookeeper/server-words.js';
-import { systemClock } from '../../lib/seam/clock.js';
+import { systemClock } from '../../lib/common/clock.js';
 import { IS_SAMPLED } from '../support/variants.js';
 
 const RUNS = { seed: 2181, numRuns: IS_SAMPLED ? 100 : 1_000, endOnFailure: true };

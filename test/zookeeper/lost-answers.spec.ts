@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { isGrant, type Grant, type Place } from '../../lib/seam/lock-backend.js';
+import { isGrant, type Grant, type Place } from '../../lib/spi/lock-backend.js';
 import { failureOf } from '../support/guarded-app.js';
 import { until } from '../support/until.js';
 import { isRelease, ticketOn } from '../support/zookeeper-line.js';

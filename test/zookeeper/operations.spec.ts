@@ -5,7 +5,7 @@ import { ANYBODY, create, getData, setData } from '../../lib/backends/zookeeper/
 import { LockTree } from '../../lib/backends/zookeeper/lock-tree.js';
 import { Overview } from '../../lib/backends/zookeeper/overview.js';
 import { Locks } from '../../lib/core/locks.js';
-import { isGrant, type LockBackend } from '../../lib/seam/lock-backend.js';
+import { isGrant, type LockBackend } from '../../lib/spi/lock-backend.js';
 import { runAttemptMix } from '../support/attempt-mix.js';
 import { granted, waiting } from '../support/claim-results.js';
 import { until } from '../support/until.js';

@@ -17,7 +17,7 @@ import {
   type LockBackend,
   type Place,
   type RenewOutcome,
-} from '../../lib/seam/lock-backend.js';
+} from '../../lib/spi/lock-backend.js';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { failureOf } from '../support/guarded-app.js';
 import { until } from '../support/until.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockConfigurationError } from 'nestjs-interlock';
 import { zookeeper, type ZookeeperOptions } from 'nestjs-interlock/zookeeper';
-import type { LockBackend } from '../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';
 import { failureOf } from '../support/guarded-app.js';
 import { freePort } from '../support/ports.js';

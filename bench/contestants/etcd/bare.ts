@@ -1,5 +1,5 @@
 import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
-import { systemClock } from '../../../lib/seam/clock.js';
+import { systemClock } from '../../../lib/common/clock.js';
 import { untilGranted, type OpenLocks } from '../contestant.js';
 import './count.js';
 

@@ -1,5 +1,5 @@
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
-import { systemClock } from '../../../lib/seam/clock.js';
+import { systemClock } from '../../../lib/common/clock.js';
 import './count.js';
 
 /** One of our client, with nothing around it. */

@@ -1,5 +1,5 @@
-import type { Claim, LockMode } from '../../seam/lock-backend.js';
-import { Memo } from '../../seam/memo.js';
+import type { Claim, LockMode } from '../../spi/lock-backend.js';
+import { Memo } from '../../common/memo.js';
 import type { Share } from '../company.js';
 import type { Compare, KeyValue } from './client/messages.js';
 

@@ -1,4 +1,4 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { EtcdFailure, Said } from './client/etcd-failure.js';
 
 /** What to do about a refusal, where the words of the server do not say it. */

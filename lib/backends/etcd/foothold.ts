@@ -1,4 +1,4 @@
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';
 import type { Lease } from './lease.js';

@@ -1,4 +1,4 @@
-import type { Claim, Grant, RenewOutcome } from '../../seam/lock-backend.js';
+import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Operation } from './client/messages.js';
 import { entryOf, unchanged, type Entry, type Timed } from './entry.js';

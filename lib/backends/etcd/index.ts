@@ -1,4 +1,4 @@
-import type { LockBackend } from '../../seam/lock-backend.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import { checkTarget } from '../given-target.js';
 import { EtcdBackend } from './etcd-backend.js';
 import { EXAMPLE, settingsOf, type EtcdOptions } from './etcd-settings.js';

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../seam/clock.js';
+import type { Clock, Timer } from '../../common/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { isRefusal, Said } from './client/etcd-failure.js';
 import { Lease } from './lease.js';

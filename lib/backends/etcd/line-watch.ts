@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../seam/clock.js';
+import type { Clock, Timer } from '../../common/clock.js';
 import type { Event } from './client/messages.js';
 import type { WatchListener, Watched, Watcher } from './client/watcher.js';
 

@@ -1,4 +1,4 @@
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Compare, KeyValue, Operation, Outcome, RangeRequest } from './client/messages.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import { obstacleOf } from '../standing.js';
 import type { Watcher } from './client/watcher.js';
 import type { Entry, EntryNames } from './entry.js';

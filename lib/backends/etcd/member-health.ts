@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { NodeHealth } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { NodeHealth } from '../../spi/lock-backend.js';
 import { within } from '../time-limit.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure, isRefusal, Said } from './client/etcd-failure.js';

@@ -1,4 +1,4 @@
-import type { HolderSnapshot, LockSnapshot } from '../../seam/lock-backend.js';
+import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { Company } from '../company.js';
 import { holdersOf } from '../standing.js';
 import type { KeyValue } from './client/messages.js';

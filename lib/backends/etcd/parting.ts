@@ -1,6 +1,6 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { PendingRelease } from '../pending-releases.js';
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { Lease } from './lease.js';
 

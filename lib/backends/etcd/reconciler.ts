@@ -1,5 +1,5 @@
-import type { Timer } from '../../seam/clock.js';
-import type { BackendContext, Claim } from '../../seam/lock-backend.js';
+import type { Timer } from '../../common/clock.js';
+import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../reconnect-delay.js';
 import { entryOf, type Entry } from './entry.js';
 import type { Lease } from './lease.js';

@@ -1,4 +1,4 @@
-import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../seam/lock-backend.js';
+import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../spi/lock-backend.js';
 import { EtcdClient } from './client/etcd-client.js';
 import { Watcher } from './client/watcher.js';
 import { EntryNames } from './entry.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { Busy, Claim, Grant, Place } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { Gate } from './gate.js';
 import type { Leases } from './leases.js';

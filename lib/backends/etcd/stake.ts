@@ -1,5 +1,5 @@
-import { asError } from '../../seam/errors.js';
-import type { Busy, Claim, Grant, Place } from '../../seam/lock-backend.js';
+import { asError } from '../../common/errors.js';
+import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../denied-claim.js';
 import { holdersOf } from '../standing.js';
 import { Waker } from '../waker.js';

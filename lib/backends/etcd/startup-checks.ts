@@ -1,4 +1,4 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { isRefusal, Said } from './client/etcd-failure.js';
 import { EntryNames } from './entry.js';

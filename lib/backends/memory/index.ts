@@ -1,6 +1,6 @@
-import type { Clock } from '../../seam/clock.js';
-import type { Duration } from '../../seam/duration.js';
-import type { LockBackend } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { Duration } from '../../common/duration.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import { lockDelayMsOf } from '../lock-settings.js';
 import { MemoryBackend } from './memory-backend.js';
 import { MemoryServer } from './memory-server.js';

@@ -1,4 +1,4 @@
-import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../seam/lock-backend.js';
+import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { Company } from '../company.js';
 import type { Waker } from '../waker.js';
 

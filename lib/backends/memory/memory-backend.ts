@@ -1,4 +1,4 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { BackendUsers } from '../backend-users.js';
 import type {
   BackendContext,
@@ -12,8 +12,8 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../seam/lock-backend.js';
-import type { MemoryLink } from '../../seam/server-link.js';
+} from '../../spi/lock-backend.js';
+import type { MemoryLink } from '../../spi/server-link.js';
 import type { Waker } from '../waker.js';
 import { POLL_MS } from './lock.js';
 import type { MemoryServer } from './memory-server.js';

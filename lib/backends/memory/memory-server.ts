@@ -1,12 +1,12 @@
-import type { Clock } from '../../seam/clock.js';
-import { BackendError } from '../../seam/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
-import type { Busy, Claim, Grant, LockSnapshot, RenewOutcome } from '../../seam/lock-backend.js';
+import type { Busy, Claim, Grant, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
 import { Departed } from '../departed.js';
 import { Waker } from '../waker.js';
 import { Lock, type Holder, type Waiter } from './lock.js';
-import { queueMicrotask } from '../turns.js';
-import type { MemoryLink } from '../../seam/server-link.js';
+import { queueMicrotask } from '../../common/native-scheduling.js';
+import type { MemoryLink } from '../../spi/server-link.js';
 
 /** How many other keys each claim looks at, so that what expired unseen does not stay for ever. */
 const SWEPT_BY_CLAIM = 2;

@@ -1,5 +1,5 @@
 import { checkTarget, refuseTarget } from '../given-target.js';
-import type { LockBackend } from '../../seam/lock-backend.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../sql/sql-backend.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import {

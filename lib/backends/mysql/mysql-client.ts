@@ -1,6 +1,6 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
-import { LockConfigurationError } from '../../seam/errors.js';
+import { LockConfigurationError } from '../../common/errors.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
 /** A mysql2 query. */

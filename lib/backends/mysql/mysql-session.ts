@@ -1,9 +1,9 @@
-import type { Clock } from '../../seam/clock.js';
-import { BackendError } from '../../seam/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../hints.js';
-import type { BackendContext, NodeHealth } from '../../seam/lock-backend.js';
+import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import { poolEnd } from '../sql/pool-end.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, sqlError } from '../sql/sql-error.js';
 import { QuickSteps, type QuickStep } from '../sql/quick-steps.js';
 import {

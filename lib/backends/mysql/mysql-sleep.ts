@@ -1,7 +1,7 @@
-import type { Clock, Timer } from '../../seam/clock.js';
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import type { Dreamer, Holding, Sleep } from '../sql/sleep.js';
-import { setImmediate } from '../turns.js';
+import { setImmediate } from '../../common/native-scheduling.js';
 import { within } from '../time-limit.js';
 import {
   coreOf,

@@ -1,8 +1,8 @@
-import type { Clock } from '../../seam/clock.js';
-import { BackendError } from '../../seam/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { poolEnd } from '../sql/pool-end.js';
 import { NotSent } from '../sql/sql-error.js';
-import { redact } from '../../seam/redact.js';
+import { redact } from '../../common/redact.js';
 import type { DriverOptions } from '../connection-options.js';
 import { parametersOf, splitUrl } from '../connection-string.js';
 import {

@@ -1,8 +1,8 @@
 // Earlier releases ignored `?schema=` and most options beside a URL. Applying them to a running deployment would
 // give old and new processes different lock tables, so existing tables take precedence.
 import { createHash } from 'node:crypto';
-import { BackendError } from '../../seam/backend-error.js';
-import { show } from '../../seam/errors.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { show } from '../../common/errors.js';
 import type { DriverOptions } from '../connection-options.js';
 import { parametersOf } from '../connection-string.js';
 import { cannotStart } from '../sql/sql-error.js';

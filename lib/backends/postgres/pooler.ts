@@ -1,4 +1,4 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 import { within } from '../time-limit.js';
 import { hangUp, type PostgresClient, type PostgresConnection } from './postgres-client.js';
 

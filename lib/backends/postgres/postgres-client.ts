@@ -1,5 +1,5 @@
 import type { EventEmitter } from 'node:events';
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { Stream } from '../sql/pool-end.js';
 import { unusableDriver } from '../driver-version.js';
 import type { PostgresLockSettings } from './postgres-settings.js';

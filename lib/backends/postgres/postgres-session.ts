@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import type { Clock } from '../../seam/clock.js';
-import { BackendError } from '../../seam/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../hints.js';
-import type { BackendContext, NodeHealth } from '../../seam/lock-backend.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS, sqlError } from '../sql/sql-error.js';
 import { QuickSteps } from '../sql/quick-steps.js';
 import { VERB_LABELS, type SqlSession, type SqlValue, type SqlVerb } from '../sql/sql-session.js';

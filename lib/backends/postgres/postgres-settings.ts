@@ -1,5 +1,5 @@
 import { lockDelayMsOf } from '../lock-settings.js';
-import { LockConfigurationError, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
 import { isUrlObject } from '../connection-string.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';

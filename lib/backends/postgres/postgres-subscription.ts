@@ -1,7 +1,7 @@
-import type { Timer } from '../../seam/clock.js';
-import { BackendError } from '../../seam/backend-error.js';
+import type { Timer } from '../../common/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
 import type { Hints } from '../hints.js';
-import type { BackendContext } from '../../seam/lock-backend.js';
+import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../reconnect-delay.js';
 import { messageOf } from '../sql/sql-error.js';
 import { within } from '../time-limit.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 import { poolEnd } from '../sql/pool-end.js';
 import { messageOf } from '../sql/sql-error.js';
 import { within } from '../time-limit.js';

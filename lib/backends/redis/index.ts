@@ -1,5 +1,5 @@
 import { checkTarget } from '../given-target.js';
-import type { LockBackend } from '../../seam/lock-backend.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import { RedisBackend } from './redis-backend.js';
 import { redisConfig } from './client/connection-config.js';
 import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';

@@ -10,8 +10,8 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../seam/lock-backend.js';
-import type { RedisLink } from '../../seam/server-link.js';
+} from '../../spi/lock-backend.js';
+import type { RedisLink } from '../../spi/server-link.js';
 import { BackendUsers } from '../backend-users.js';
 import { takenOver } from '../hand-over.js';
 import type { HintListener } from '../hints.js';

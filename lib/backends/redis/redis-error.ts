@@ -1,4 +1,4 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
 import { closedClient } from '../closed-client.js';
 import { certificateProblemOf } from '../tls-error.js';

@@ -1,5 +1,5 @@
-import { BackendError } from '../../seam/backend-error.js';
-import type { RedisLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { RedisLink } from '../../spi/server-link.js';
 import type { RedisConnection } from './client/redis-connection.js';
 import { RedisScript } from './scripts/redis-script.js';
 import type { Replication } from './servers/replication.js';

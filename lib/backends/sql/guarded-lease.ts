@@ -1,5 +1,5 @@
-import { LockConfigurationError, LockKeyError, quote, show } from '../../seam/errors.js';
-import { canonicalKey, checkPrefix } from '../../seam/key.js';
+import { LockConfigurationError, LockKeyError, quote, show } from '../../common/errors.js';
+import { canonicalKey, checkPrefix } from '../../common/key.js';
 
 /** The lease properties that `fenceGuard` needs. */
 export interface GuardedLease {

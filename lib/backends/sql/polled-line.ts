@@ -1,5 +1,5 @@
 import type { HandedOver } from '../hints.js';
-import type { Busy, Claim } from '../../seam/lock-backend.js';
+import type { Busy, Claim } from '../../spi/lock-backend.js';
 
 /** How often the first of a line asks: at first, and after a while. */
 const FIRST_FROM_MS = 4;

@@ -1,7 +1,7 @@
-import type { Timer } from '../../seam/clock.js';
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Timer } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import type { HandedOver } from '../hints.js';
-import { setImmediate } from '../turns.js';
+import { setImmediate } from '../../common/native-scheduling.js';
 import { PolledLine, type Crowd, type Waiter, type Waiting } from './polled-line.js';
 import type { Dreamer, Holding } from './sleep.js';
 import type { SqlSession } from './sql-session.js';

@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionConfig } from '../connection-options.js';
 
 /** The default of pg and mysql2. */

@@ -1,4 +1,4 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 import type { SqlValue, SqlVerb } from './sql-session.js';
 
 /** A key that somebody waited for is not tried the quick way for so long after it was granted. */

@@ -1,7 +1,7 @@
-import { BackendError } from '../../seam/backend-error.js';
-import type { Timer } from '../../seam/clock.js';
-import type { BackendContext } from '../../seam/lock-backend.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { Timer } from '../../common/clock.js';
+import type { BackendContext } from '../../spi/lock-backend.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import type { RecoveringLink, SchemaCheck } from '../../sql/schema/feature-table.js';
 import { messageOf } from './sql-error.js';
 import type { SqlSession } from './sql-session.js';

@@ -1,4 +1,4 @@
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Claim } from '../../spi/lock-backend.js';
 
 /** Who had a key for himself when a sleep was ended. */
 export interface Holding {

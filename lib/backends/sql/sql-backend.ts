@@ -1,4 +1,4 @@
-import { BackendError } from '../../seam/backend-error.js';
+import { BackendError } from '../../spi/backend-error.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { PendingReleases, type PendingRelease } from '../pending-releases.js';
@@ -14,7 +14,7 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../seam/lock-backend.js';
+} from '../../spi/lock-backend.js';
 import { WaitingPlace } from '../waiting-place.js';
 import { Poller } from './poller.js';
 import { SchemaRecovery } from './schema-recovery.js';

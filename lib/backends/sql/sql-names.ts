@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 
 /** Where the locks are kept in a database. */
 export interface SqlNames {

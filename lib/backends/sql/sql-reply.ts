@@ -5,7 +5,7 @@ import type {
   KeySight,
   LockMode,
   LockSnapshot,
-} from '../../seam/lock-backend.js';
+} from '../../spi/lock-backend.js';
 
 const LETTERS: Readonly<Record<LockMode, string>> = { exclusive: 'e', shared: 's', permits: 'p' };
 const MODES = new Map<string, LockMode>([

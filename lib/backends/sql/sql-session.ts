@@ -1,7 +1,7 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 import type { Hints } from '../hints.js';
-import type { BackendContext, NodeHealth } from '../../seam/lock-backend.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import type { Sleep } from './sleep.js';
 
 /** The steps that a database carries out; each is one statement. */

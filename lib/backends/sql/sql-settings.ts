@@ -1,5 +1,5 @@
-import type { Duration } from '../../seam/duration.js';
-import { LockConfigurationError, show } from '../../seam/errors.js';
+import type { Duration } from '../../common/duration.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import { without } from '../lock-settings.js';
 import { coerceBoolean } from '../connection-options.js';
 

@@ -1,4 +1,4 @@
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';
 import { fenceOf, JoinedUnseen, type LockTree } from './lock-tree.js';
 import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';

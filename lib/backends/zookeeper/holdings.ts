@@ -1,4 +1,4 @@
-import type { Claim, Grant, RenewOutcome } from '../../seam/lock-backend.js';
+import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { check, multi, setData, type Request } from './client/requests.js';
 import { textOf, type LockTree } from './lock-tree.js';
 import { ownerIdOf, type LockNode } from './node-name.js';

@@ -1,4 +1,4 @@
-import type { Busy } from '../../seam/lock-backend.js';
+import type { Busy } from '../../spi/lock-backend.js';
 import type { LockTree } from './lock-tree.js';
 import type { LockNode } from './node-name.js';
 import { holdersOf } from '../standing.js';

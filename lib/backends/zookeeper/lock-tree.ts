@@ -1,6 +1,6 @@
-import type { Clock } from '../../seam/clock.js';
-import { quote } from '../../seam/errors.js';
-import { Recent } from '../recent.js';
+import type { Clock } from '../../common/clock.js';
+import { quote } from '../../common/errors.js';
+import { Recent } from '../../common/expiring-set.js';
 import type { Session, WatchListener } from './client/session.js';
 import {
   check,

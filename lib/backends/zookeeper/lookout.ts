@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { Claim } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
 import { holdersOf, obstacleOf } from '../standing.js';
 import { forget, getData } from './client/requests.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';

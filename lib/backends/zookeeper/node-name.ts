@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { Claim, LockMode } from '../../seam/lock-backend.js';
+import type { Claim, LockMode } from '../../spi/lock-backend.js';
 
 /**
  * A node below that of its key, which holds it, waits for it, or keeps it busy for a while. Its name says all that others

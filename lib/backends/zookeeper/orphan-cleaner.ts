@@ -1,4 +1,4 @@
-import type { Timer } from '../../seam/clock.js';
+import type { Timer } from '../../common/clock.js';
 import { getEphemerals, isUnknown } from './client/requests.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';
 import { keyOfName, ownerIdOf, parseNode } from './node-name.js';

@@ -1,4 +1,4 @@
-import type { HolderSnapshot, LockSnapshot } from '../../seam/lock-backend.js';
+import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { Company } from '../company.js';
 import { getChildren } from './client/requests.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
-import { systemClock } from '../../seam/clock.js';
+import { systemClock } from '../../common/clock.js';
 import { healthOf } from './server-words.js';
 
 it.each([

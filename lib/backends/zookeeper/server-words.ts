@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { NodeHealth } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { NodeHealth } from '../../spi/lock-backend.js';
 import { within } from '../time-limit.js';
 import { dial, type Host, type Way } from './client/connection.js';
 import { nameOf } from './client/session.js';

@@ -1,8 +1,8 @@
-import { asError } from '../../seam/errors.js';
-import type { Clock } from '../../seam/clock.js';
-import type { Busy, Claim, Grant, Place } from '../../seam/lock-backend.js';
+import { asError } from '../../common/errors.js';
+import type { Clock } from '../../common/clock.js';
+import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../denied-claim.js';
-import { nextTick } from '../turns.js';
+import { nextTick } from '../../common/native-scheduling.js';
 import { Waker } from '../waker.js';
 import { ClaimedNode } from './claimed-node.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import type { BackendContext, Claim, Grant, Place } from '../../seam/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { DueTimes, type Due } from '../due-times.js';
 import { within } from '../time-limit.js';
 import type { LockTree } from './lock-tree.js';

@@ -1,5 +1,5 @@
-import type { Timer } from '../../seam/clock.js';
-import type { BackendContext, Claim, Grant, Place } from '../../seam/lock-backend.js';
+import type { Timer } from '../../common/clock.js';
+import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import type { Host } from './client/connection.js';
 import { ANYBODY, CREATOR } from './client/requests.js';
 import { Session } from './client/session.js';

@@ -1,6 +1,6 @@
-import { BackendError } from '../../seam/backend-error.js';
-import { systemClock } from '../../seam/clock.js';
-import { quote } from '../../seam/errors.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { systemClock } from '../../common/clock.js';
+import { quote } from '../../common/errors.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -11,7 +11,7 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../seam/lock-backend.js';
+} from '../../spi/lock-backend.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { Departed } from '../departed.js';

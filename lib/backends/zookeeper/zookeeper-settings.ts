@@ -1,5 +1,5 @@
 import type { ConnectionOptions } from 'node:tls';
-import { LockConfigurationError, show } from '../../seam/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../connection-diagnostics.js';
 import { coerceBoolean, resolveServerList } from '../connection-options.js';
 import { quotePart } from '../connection-string.js';

@@ -1,12 +1,12 @@
-import type { LockBackend, RenewOutcome } from '../../seam/lock-backend.js';
+import type { LockBackend, RenewOutcome } from '../../spi/lock-backend.js';
 import {
   LockConfigurationError,
   LockLostError,
   LockTimeoutError,
   LockUnavailableError,
   quote,
-} from '../../seam/errors.js';
-import { canonicalKey } from '../../seam/key.js';
+} from '../../common/errors.js';
+import { canonicalKey } from '../../common/key.js';
 import type { BackendLife } from '../backend-life.js';
 import type { Terms } from '../options.js';
 import type { ResolvedSettings } from '../settings.js';
@@ -15,7 +15,7 @@ import { unpackHandle, type HandlePart } from './handle.js';
 import { answersOf } from './keeper.js';
 import { HeldLease } from './lease.js';
 import { createHash } from 'node:crypto';
-import { onceAborted } from '../abort.js';
+import { onceAborted } from '../../common/abort.js';
 import { errorOf } from '../refusal.js';
 
 /** Goes on with leases that somebody else began, by their handles. */

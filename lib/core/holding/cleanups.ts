@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../seam/clock.js';
+import type { Clock, Timer } from '../../common/clock.js';
 import type { LockEvents } from '../events.js';
 import type { Gates } from '../gates.js';
 

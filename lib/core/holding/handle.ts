@@ -1,5 +1,5 @@
-import type { Claim, Grant, LockMode } from '../../seam/lock-backend.js';
-import { LockConfigurationError } from '../../seam/errors.js';
+import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
+import { LockConfigurationError } from '../../common/errors.js';
 
 /** What a handle carries for each key: the grant, and the key as its caller wrote it. */
 export interface HandlePart {

@@ -1,13 +1,13 @@
-import type { Claim, LockBackend } from '../../seam/lock-backend.js';
-import type { Duration } from '../../seam/duration.js';
-import { asError, LockError, LockUnavailableError, quote } from '../../seam/errors.js';
+import type { Claim, LockBackend } from '../../spi/lock-backend.js';
+import type { Duration } from '../../common/duration.js';
+import { asError, LockError, LockUnavailableError, quote } from '../../common/errors.js';
 import { holdInScope } from '../context.js';
 import type { LockEvents } from '../events.js';
 import type { Gates } from '../gates.js';
 import { ttlMsOf, type Terms } from '../options.js';
 import { outcomeOf, type Calls } from '../outcome.js';
 import type { RequestMonitor } from '../request-monitor.js';
-import { RootClock } from '../root-clock.js';
+import { RootClock } from '../../common/root-clock.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { Line } from '../waiting/line.js';
 import type { Granted } from '../waiting/verdict.js';

@@ -1,7 +1,7 @@
-import type { Grant, LockMode } from '../../seam/lock-backend.js';
-import type { Link } from '../linked-list.js';
-import type { Clock } from '../../seam/clock.js';
-import { LockLostError, type LossReason, quote } from '../../seam/errors.js';
+import type { Grant, LockMode } from '../../spi/lock-backend.js';
+import type { Link } from '../../common/linked-list.js';
+import type { Clock } from '../../common/clock.js';
+import { LockLostError, type LossReason, quote } from '../../common/errors.js';
 import type { LockSubject } from '../events.js';
 import type { Failure } from '../outcome.js';
 import { outsideOfScopes } from '../scope-storage.js';

@@ -4,11 +4,11 @@ import type {
   LockBackend,
   LockSnapshot,
   RenewOutcome,
-} from '../../seam/lock-backend.js';
+} from '../../spi/lock-backend.js';
 import { byServer } from '../by-server.js';
-import { LinkedList } from '../linked-list.js';
-import type { Clock, Timer } from '../../seam/clock.js';
-import type { LossReason } from '../../seam/errors.js';
+import { LinkedList } from '../../common/linked-list.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { LossReason } from '../../common/errors.js';
 import type { LockEvent } from '../events.js';
 import { deadlineOf, subjectOf, type Hold } from './hold.js';
 import type { Calls } from '../outcome.js';

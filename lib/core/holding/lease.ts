@@ -1,6 +1,6 @@
-import { forgetAbort, onceAborted } from '../abort.js';
-import { LockError, LockUnavailableError, type LockLostError, quote } from '../../seam/errors.js';
-import type { Duration } from '../../seam/duration.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import { LockError, LockUnavailableError, type LockLostError, quote } from '../../common/errors.js';
+import type { Duration } from '../../common/duration.js';
 import type { Hold } from './hold.js';
 
 /** One list for all leases that end with no other. */

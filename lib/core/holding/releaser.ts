@@ -1,7 +1,7 @@
-import type { LockBackend } from '../../seam/lock-backend.js';
-import type { Clock } from '../../seam/clock.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
 import type { Cleanups } from './cleanups.js';
-import { LockUnavailableError, quote } from '../../seam/errors.js';
+import { LockUnavailableError, quote } from '../../common/errors.js';
 import type { LockEvents } from '../events.js';
 import type { Errand, Gate } from '../gate.js';
 import type { Gates } from '../gates.js';

@@ -1,4 +1,4 @@
-import type { Grant } from '../../seam/lock-backend.js';
+import type { Grant } from '../../spi/lock-backend.js';
 import type { Terms } from '../options.js';
 
 /** No more turns than that fit into a millisecond. */

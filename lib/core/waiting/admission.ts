@@ -1,7 +1,7 @@
-import type { LockBackend } from '../../seam/lock-backend.js';
-import { LockConfigurationError, LockError } from '../../seam/errors.js';
-import { KeyNames, type Keys, type NamedKey } from '../../seam/key.js';
-import { EitherSignal, unlessAborted } from '../abort.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
+import { LockConfigurationError, LockError } from '../../common/errors.js';
+import { KeyNames, type Keys, type NamedKey } from '../../common/key.js';
+import { EitherSignal, unlessAborted } from '../../common/abort.js';
 import { currentScope, limitedLeases } from '../context.js';
 import { HeldLease } from '../holding/lease.js';
 import type { Terms } from '../options.js';

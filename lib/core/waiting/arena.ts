@@ -1,9 +1,9 @@
-import type { Claim, LockBackend, LockMode } from '../../seam/lock-backend.js';
-import type { Clock } from '../../seam/clock.js';
+import type { Claim, LockBackend, LockMode } from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
 import type { FenceMonitor } from '../fence-monitor.js';
 import type { Gates } from '../gates.js';
 import type { Hold } from '../holding/hold.js';
-import type { Link, LinkedList } from '../linked-list.js';
+import type { Link, LinkedList } from '../../common/linked-list.js';
 import type { Terms } from '../options.js';
 import type { Calls } from '../outcome.js';
 import type { Refusal } from '../refusal.js';

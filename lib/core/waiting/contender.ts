@@ -5,10 +5,10 @@ import {
   type Grant,
   type LockMode,
   type Place,
-} from '../../seam/lock-backend.js';
-import { forgetAbort, onceAborted } from '../abort.js';
+} from '../../spi/lock-backend.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Errand, Gate, Turn } from '../gate.js';
-import type { Timer } from '../../seam/clock.js';
+import type { Timer } from '../../common/clock.js';
 import { deadlineOf } from '../holding/hold.js';
 import { turnsOf, type Legacy } from '../holding/turns.js';
 import type { Arena, Asker, Entrant } from './arena.js';

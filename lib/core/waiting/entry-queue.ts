@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import { forgetAbort, onceAborted } from '../abort.js';
+import type { Clock } from '../../common/clock.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
 
 /** A FIFO mutex for the calls that share one key at one nesting level. */
 export class EntryQueue {

@@ -1,5 +1,5 @@
-import { BackendError } from '../../seam/backend-error.js';
-import { isGrant, type Grant, type Place } from '../../seam/lock-backend.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { isGrant, type Grant, type Place } from '../../spi/lock-backend.js';
 import type { Failure } from '../outcome.js';
 
 /** Backends may be anybody's, so what they answer is looked at before it is believed. */

@@ -1,6 +1,6 @@
-import type { Claim, LockBackend } from '../../seam/lock-backend.js';
+import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import { byServer } from '../by-server.js';
-import type { Clock, Timer } from '../../seam/clock.js';
+import type { Clock, Timer } from '../../common/clock.js';
 import type { Calls } from '../outcome.js';
 
 /** So many places show life as often as any; the more there are, the less often each of them does. */

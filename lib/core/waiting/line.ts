@@ -1,4 +1,4 @@
-import type { Busy, Claim, LockMode } from '../../seam/lock-backend.js';
+import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
 import type { Legacy } from '../holding/turns.js';
 import type { Failure } from '../outcome.js';
 import { Followers } from './followers.js';

@@ -1,7 +1,7 @@
-import type { Clock } from '../../seam/clock.js';
-import { LockConfigurationError, LockError, quote } from '../../seam/errors.js';
-import type { NamedKey } from '../../seam/key.js';
-import { forgetAbort, onceAborted } from '../abort.js';
+import type { Clock } from '../../common/clock.js';
+import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
+import type { NamedKey } from '../../common/key.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { callSite, type UsageWarnings } from '../usage-warnings.js';
 import { keysHeldByCaller, scopesHolding } from '../context.js';
 import { HeldLease } from '../holding/lease.js';

@@ -1,4 +1,4 @@
-import type { Busy } from '../../seam/lock-backend.js';
+import type { Busy } from '../../spi/lock-backend.js';
 
 const FIRST_BACKOFF_MS = 25;
 const LONGEST_BACKOFF_MS = 1_000;

@@ -1,5 +1,5 @@
-import type { Certainty } from '../../seam/backend-error.js';
-import type { Busy, Grant } from '../../seam/lock-backend.js';
+import type { Certainty } from '../../spi/backend-error.js';
+import type { Busy, Grant } from '../../spi/lock-backend.js';
 import type { Progress } from '../gate.js';
 import type { Legacy } from '../holding/turns.js';
 

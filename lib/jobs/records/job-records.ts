@@ -1,6 +1,6 @@
 import { refuseUnknown } from '../../core/options.js';
 import type { ServerAccess } from '../../core/server-access.js';
-import { LockConfigurationError, LockError, quote, show } from '../../seam/errors.js';
+import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import type { CronTimeClass } from '../cron-time-class.js';
 import { checkSchedule, checkTicks, type JobSchedule } from '../job-schedule.js';
 import type { JobCause, JobOutcome, JobPlan } from './job-entry.js';

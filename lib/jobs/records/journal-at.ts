@@ -1,4 +1,4 @@
-import type { ServerLink } from '../../seam/server-link.js';
+import type { ServerLink } from '../../spi/server-link.js';
 import type { Journal } from './journal.js';
 import { MemoryJournal } from './memory-journal.js';
 import { RedisJournal } from './redis-journal.js';

@@ -1,6 +1,6 @@
 import type { ServerAccess } from '../../core/server-access.js';
-import { LockError, quote } from '../../seam/errors.js';
-import { canonicalKey } from '../../seam/key.js';
+import { LockError, quote } from '../../common/errors.js';
+import { canonicalKey } from '../../common/key.js';
 import { ascii } from './ascii.js';
 import { ControlState, type ControlEntry } from './control-state.js';
 import type { JobEntry } from './job-entry.js';

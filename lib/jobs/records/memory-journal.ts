@@ -1,4 +1,4 @@
-import type { MemoryLink } from '../../seam/server-link.js';
+import type { MemoryLink } from '../../spi/server-link.js';
 import { wallNowMs } from '../wall-clock.js';
 import { isNews, UNLISTED, type Answer, type Journal, type Mark, type Post } from './journal.js';
 

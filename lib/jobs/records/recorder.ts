@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { Logger } from '@nestjs/common';
-import { settledWithin } from '../../core/bounded.js';
+import { settledWithin } from '../../common/timeouts.js';
 import type { GuardRunner } from '../../locks/guard-runner.js';
-import { errorMessage } from '../../seam/errors.js';
+import { errorMessage } from '../../common/errors.js';
 import type { JobEntry, JobOutcome, JobPlan, Order } from './job-entry.js';
 import {
   firstAttemptId,

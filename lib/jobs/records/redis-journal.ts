@@ -1,4 +1,4 @@
-import type { RedisLink } from '../../seam/server-link.js';
+import type { RedisLink } from '../../spi/server-link.js';
 import { KEPT_MS, type Answer, type Journal, type Mark, type Page, type Post } from './journal.js';
 import { scripts } from './redis/scripts.generated.js';
 

@@ -1,4 +1,4 @@
-import type { LockSnapshot } from '../../seam/lock-backend.js';
+import type { LockSnapshot } from '../../spi/lock-backend.js';
 import type { KnownJob } from '../known-job.js';
 import { wallNowMs } from '../wall-clock.js';
 import {

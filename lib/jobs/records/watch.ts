@@ -1,7 +1,7 @@
-import type { Timer } from '../../seam/clock.js';
+import type { Timer } from '../../common/clock.js';
 import type { GuardRunner } from '../../locks/guard-runner.js';
-import { BackendError } from '../../seam/backend-error.js';
-import { errorMessage, LockError } from '../../seam/errors.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { errorMessage, LockError } from '../../common/errors.js';
 import type { DueOrder, RunNote } from './job-state.js';
 import type { KnownJob } from '../known-job.js';
 import { isSameSchedule } from '../job-plan.js';

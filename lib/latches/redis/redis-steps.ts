@@ -1,4 +1,4 @@
-import type { Letterbox, RedisLink } from '../../seam/server-link.js';
+import type { Letterbox, RedisLink } from '../../spi/server-link.js';
 import type { Bells } from '../bells.js';
 import type { Arrival, LatchState, Reserved, Standing, Steps, Sum } from '../steps.js';
 import { scripts } from './scripts.generated.js';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { provideTable } from '../../sql/schema/feature-table.js';
 import { CELLS } from '../../sql/schema/cell-table.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import type { Bind, LatchProjection } from './latch-projection.js';
 
 /** What is in a cell, by the server's time in ms. */

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { pause } from '../../core/bounded.js';
-import { BackendError } from '../../seam/backend-error.js';
-import type { Clock } from '../../seam/clock.js';
-import type { Letterbox, SqlLink } from '../../seam/server-link.js';
+import { pause } from '../../common/timeouts.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import type { Letterbox, SqlLink } from '../../spi/server-link.js';
 import type { Bells } from '../bells.js';
 import type { Cells, LatchMembers, Rule } from '../cells/cells.js';
 import { reserve } from '../cells/counter-rules.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../seam/clock.js';
-import { queueMicrotask } from '../../backends/turns.js';
+import type { Clock } from '../../common/clock.js';
+import { queueMicrotask } from '../../common/native-scheduling.js';
 import type { QueueEar } from '../queue-store.js';
 
 /** A process, or what stands for one here. */

@@ -1,5 +1,5 @@
-import type { RenewOutcome } from '../../seam/lock-backend.js';
-import type { MemoryLink } from '../../seam/server-link.js';
+import type { RenewOutcome } from '../../spi/lock-backend.js';
+import type { MemoryLink } from '../../spi/server-link.js';
 import { deadOf, isDead } from '../queue-name.js';
 import type {
   Arrival,

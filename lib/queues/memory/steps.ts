@@ -1,5 +1,5 @@
-import { BackendError } from '../../seam/backend-error.js';
-import type { Clock } from '../../seam/clock.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
 import type { StepMark } from '../queue-store.js';
 
 const REMEMBERED_MS = 60_000;

@@ -1,6 +1,6 @@
-import { BackendError } from '../../seam/backend-error.js';
-import type { RenewOutcome } from '../../seam/lock-backend.js';
-import type { Letterbox, RedisLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { RenewOutcome } from '../../spi/lock-backend.js';
+import type { Letterbox, RedisLink } from '../../spi/server-link.js';
 import { isDead, queueOf } from '../queue-name.js';
 import type {
   Arrival,

@@ -1,4 +1,4 @@
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import { DIALECTS, placeholders } from '../../sql/schema/queues/routine.js';
 
 const BATCH = 500;

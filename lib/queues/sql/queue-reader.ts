@@ -1,4 +1,4 @@
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../queue-store.js';
 import { deadLetterPage, decodeCursor, decodeDeath, decodePayload, withinBytes } from '../stored-format.js';
 import { queueNames } from '../../sql/schema/queues/definitions.js';

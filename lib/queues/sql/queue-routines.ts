@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { provide, provideTable } from '../../sql/schema/feature-table.js';
 import { REFUSALS } from '../../backends/sql/sql-error.js';
-import { BackendError } from '../../seam/backend-error.js';
-import { LockConfigurationError } from '../../seam/errors.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { LockConfigurationError } from '../../common/errors.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import {
   queueDefinitions,
   queueRoutines,

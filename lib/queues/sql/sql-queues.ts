@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { BackendError } from '../../seam/backend-error.js';
-import type { RenewOutcome } from '../../seam/lock-backend.js';
-import type { Letterbox, SqlLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { RenewOutcome } from '../../spi/lock-backend.js';
+import type { Letterbox, SqlLink } from '../../spi/server-link.js';
 import { deadOf, isDead } from '../queue-name.js';
 import type {
   Arrival,

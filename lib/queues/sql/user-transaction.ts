@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../seam/errors.js';
+import { LockConfigurationError } from '../../common/errors.js';
 import type { QueueTransaction } from '../queue-store.js';
 
 /** The members by which the objects of pg, mysql2 and TypeORM are recognized. */

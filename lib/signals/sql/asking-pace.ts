@@ -1,4 +1,4 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 
 const FIRST_MS = 25;
 const LONGEST_MS = 250;

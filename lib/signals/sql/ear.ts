@@ -1,4 +1,4 @@
-import type { Clock } from '../../seam/clock.js';
+import type { Clock } from '../../common/clock.js';
 import type { Address } from '../letter.js';
 import type { Visit } from '../signal-server.js';
 import { listOf, slicesOf, type At, type Mailroom } from './mailroom.js';

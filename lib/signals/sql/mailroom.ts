@@ -1,4 +1,4 @@
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 import { provideTables, type SignalTables } from '../../sql/schema/signal-tables.js';
 
 /** What stands in a text in the place of a value. */

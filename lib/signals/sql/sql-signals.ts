@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { settledWithin } from '../../core/bounded.js';
-import { BackendError } from '../../seam/backend-error.js';
-import type { Clock } from '../../seam/clock.js';
-import type { Letterbox, Mail, SqlLink } from '../../seam/server-link.js';
+import { settledWithin } from '../../common/timeouts.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import type { Letterbox, Mail, SqlLink } from '../../spi/server-link.js';
 import type { Address } from '../letter.js';
 import type { Posting, Reception, SignalServer, Visit } from '../signal-server.js';
 import { AskingPace } from './asking-pace.js';

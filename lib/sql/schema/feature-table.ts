@@ -1,5 +1,5 @@
-import { BackendError } from '../../seam/backend-error.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { SqlLink } from '../../spi/server-link.js';
 
 /** Rejects if part of the schema is missing and `create` is false; otherwise creates it. */
 export type SchemaCheck = (create: boolean) => Promise<unknown>;

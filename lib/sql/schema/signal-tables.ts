@@ -1,5 +1,5 @@
 import { provideTable, type FeatureTable } from './feature-table.js';
-import type { SqlLink } from '../../seam/server-link.js';
+import type { SqlLink } from '../../spi/server-link.js';
 
 /** The quoted names of the tables. */
 export interface SignalTables {

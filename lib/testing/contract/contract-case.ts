@@ -1,4 +1,4 @@
-import type { BackendTraits, LockMode } from '../../seam/lock-backend.js';
+import type { BackendTraits, LockMode } from '../../spi/lock-backend.js';
 import type { ClaimedTraits } from './contract-options.js';
 import type { Trial } from './trial.js';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { Certainty } from '../../seam/backend-error.js';
-import { isGrant, type Grant, type Place } from '../../seam/lock-backend.js';
+import type { Certainty } from '../../spi/backend-error.js';
+import { isGrant, type Grant, type Place } from '../../spi/lock-backend.js';
 
 export function expectGrant(answer: Grant | Place): Grant {
   if (isGrant(answer)) return answer;

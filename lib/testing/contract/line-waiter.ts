@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { Clock, Timer } from '../../seam/clock.js';
-import { isGrant, type Grant, type Place } from '../../seam/lock-backend.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import { isGrant, type Grant, type Place } from '../../spi/lock-backend.js';
 import type { TrackedPlace } from './tracked-backend.js';
 
 /** Waits in a place as the core does: asks at each hint and the holder's expiry, and shows life between. */

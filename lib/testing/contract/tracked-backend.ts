@@ -9,8 +9,8 @@ import {
   type NodeHealth,
   type Place,
   type RenewOutcome,
-} from '../../seam/lock-backend.js';
-import type { Clock } from '../../seam/clock.js';
+} from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
 import type { Strain } from './strain.js';
 
 const RENEWALS_MORE = 3;

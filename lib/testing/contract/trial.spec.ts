@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { memory, MemoryServer } from '../../backends/memory/index.js';
-import type { LockBackend } from '../../seam/lock-backend.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import { ManualClock } from '../manual-clock.js';
 import { Trial } from './trial.js';
 

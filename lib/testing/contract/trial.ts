@@ -8,8 +8,8 @@ import {
   type LockMode,
   type LockSnapshot,
   type Place,
-} from '../../seam/lock-backend.js';
-import { SystemClock, type Clock } from '../../seam/clock.js';
+} from '../../spi/lock-backend.js';
+import { SystemClock, type Clock } from '../../common/clock.js';
 import type { ClaimedTraits, ContractOptions } from './contract-options.js';
 import { expectGrant, expectPlace } from './expectations.js';
 import { LineWaiter } from './line-waiter.js';

@@ -10,7 +10,7 @@ import {
   type LockHealth,
   type LockService,
 } from '../../../lib/index.js';
-import type { LockBackend } from '../../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { Departures } from '../../support/departures.js';
 import { Ledger, type Proof } from '../../support/ledger.js';
 import {

@@ -117,7 +117,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['21R'],
     patches: [
       {
-        file: 'seam/clock.ts',
+        file: 'common/clock.ts',
         find: 'const monotonicMs = performance.now();\n    const leadMs',
         replace: 'if (this) return Date.now();\n    const monotonicMs = performance.now();\n    const leadMs',
       },

@@ -3,7 +3,7 @@ import {
   LockLostError,
   LockTimeoutError,
   LockUnavailableError,
-} from '../../../lib/seam/errors.js';
+} from '../../../lib/common/errors.js';
 import type { Lease } from '../../../lib/core/holding/lease.js';
 import type { GuardOptions } from '../../../lib/core/options.js';
 import { EXCLUSIVE, type Share } from '../judges/share.js';

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../lib/seam/clock.js';
+import type { Clock, Timer } from '../../../lib/common/clock.js';
 import type { Random } from './random.js';
 import type { Planned, VirtualTime } from './virtual-time.js';
 

@@ -1,4 +1,4 @@
-import { BackendError } from '../../../lib/seam/backend-error.js';
+import { BackendError } from '../../../lib/spi/backend-error.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -11,7 +11,7 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../../lib/seam/lock-backend.js';
+} from '../../../lib/spi/lock-backend.js';
 import type { HandedOver } from '../../../lib/backends/hints.js';
 import type { Host } from './host.js';
 

@@ -1,4 +1,4 @@
-import type { LockBackend } from '../../../lib/seam/lock-backend.js';
+import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import type { Lease } from '../../../lib/core/holding/lease.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Share } from '../judges/share.js';

@@ -1,4 +1,4 @@
-import { BackendError } from '../../../lib/seam/backend-error.js';
+import { BackendError } from '../../../lib/spi/backend-error.js';
 import {
   isGrant,
   type BackendContext,
@@ -10,7 +10,7 @@ import {
   type NodeHealth,
   type Place,
   type RenewOutcome,
-} from '../../../lib/seam/lock-backend.js';
+} from '../../../lib/spi/lock-backend.js';
 import { takenOver } from '../../../lib/backends/hand-over.js';
 import type { HandedOver, SignOfLife } from '../../../lib/backends/hints.js';
 import { WaitingPlace } from '../../../lib/backends/waiting-place.js';

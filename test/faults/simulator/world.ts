@@ -1,4 +1,4 @@
-import type { Claim, LockBackend } from '../../../lib/seam/lock-backend.js';
+import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { worstOverlap, type Belief } from '../judges/belief.js';
 import { fencedViolation, type FencedHold } from '../judges/fenced-holds.js';

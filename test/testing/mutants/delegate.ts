@@ -8,7 +8,7 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../../lib/seam/lock-backend.js';
+} from '../../../lib/spi/lock-backend.js';
 
 /** A backend that does what another one does; a mutant overrides what it does wrong. */
 export class Delegate implements LockBackend {

@@ -6,7 +6,7 @@ import {
   type LockBackend,
   type LockSnapshot,
   type Place,
-} from '../../../lib/seam/lock-backend.js';
+} from '../../../lib/spi/lock-backend.js';
 import { Delegate, placeOf } from './delegate.js';
 import { mutant, type Mutant } from './mutant.js';
 

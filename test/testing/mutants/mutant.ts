@@ -1,4 +1,4 @@
-import type { LockBackend, LockMode } from '../../../lib/seam/lock-backend.js';
+import type { LockBackend, LockMode } from '../../../lib/spi/lock-backend.js';
 
 /** A backend with one planted bug, and the cases of the contract that have to find it. */
 export interface Mutant {

@@ -1,4 +1,4 @@
-import { BackendError } from '../../../lib/seam/backend-error.js';
+import { BackendError } from '../../../lib/spi/backend-error.js';
 import {
   isGrant,
   type BackendContext,
@@ -6,7 +6,7 @@ import {
   type Grant,
   type NodeHealth,
   type Place,
-} from '../../../lib/seam/lock-backend.js';
+} from '../../../lib/spi/lock-backend.js';
 import { Delegate } from './delegate.js';
 import { mutant, type Mutant } from './mutant.js';
 

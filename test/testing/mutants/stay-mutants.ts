@@ -1,4 +1,4 @@
-import type { Claim } from '../../../lib/seam/lock-backend.js';
+import type { Claim } from '../../../lib/spi/lock-backend.js';
 import { Delegate } from './delegate.js';
 import { mutant, type Mutant } from './mutant.js';
 

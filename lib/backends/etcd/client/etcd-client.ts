@@ -1,5 +1,5 @@
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
-import type { Clock } from '../../../seam/clock.js';
+import type { Clock } from '../../../common/clock.js';
 import { EtcdFailure, isRefusal, Said } from './etcd-failure.js';
 import { loadSpeech, type Method, type Speech } from './grpc.js';
 import { Member } from './member.js';

@@ -1,4 +1,4 @@
-import { errorMessage } from '../../../seam/errors.js';
+import { errorMessage } from '../../../common/errors.js';
 
 /** What servers refuse by, as they say it. */
 export const Said = {

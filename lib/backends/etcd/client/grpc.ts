@@ -1,7 +1,7 @@
 import type * as Grpc from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/proto-loader';
-import { BackendError } from '../../../seam/backend-error.js';
-import { Memo } from '../../../seam/memo.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import { Memo } from '../../../common/memo.js';
 import { unusableDriver } from '../../driver-version.js';
 import { SCHEMA, type Methods } from './messages.js';
 

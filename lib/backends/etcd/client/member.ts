@@ -1,5 +1,5 @@
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
-import type { Clock, Timer } from '../../../seam/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, Speech } from './grpc.js';
 import type { Answer, Methods } from './messages.js';

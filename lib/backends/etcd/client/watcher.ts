@@ -1,5 +1,5 @@
 import type { ClientDuplexStream } from '@grpc/grpc-js';
-import type { Clock, Timer } from '../../../seam/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../reconnect-delay.js';
 import type { EtcdClient } from './etcd-client.js';
 import type { Member } from './member.js';

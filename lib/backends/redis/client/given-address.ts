@@ -1,4 +1,4 @@
-import { LockConfigurationError, show } from '../../../seam/errors.js';
+import { LockConfigurationError, show } from '../../../common/errors.js';
 import type { RedisAddress, RedisOptions } from './redis-client.js';
 
 /** By what other clients take a server or a database; ioredis passes over it, and goes to its own default. */

@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../../seam/errors.js';
+import { LockConfigurationError } from '../../../common/errors.js';
 import {
   isNodeRedisClient,
   isNodeRedisCluster,

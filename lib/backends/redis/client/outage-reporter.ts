@@ -1,5 +1,5 @@
-import type { BackendContext } from '../../../seam/lock-backend.js';
-import { BackendError } from '../../../seam/backend-error.js';
+import type { BackendContext } from '../../../spi/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisClient } from './redis-client.js';
 
 /**

@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { reconnectDelayMs } from '../../reconnect-delay.js';
 import { Connector } from './connector.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';

@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../../seam/errors.js';
+import { LockConfigurationError } from '../../../common/errors.js';
 import type { RedisLockSettings } from '../redis-settings.js';
 
 /** The required subset of an ioredis 5 or 6 client, standalone or cluster. */

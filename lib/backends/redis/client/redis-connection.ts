@@ -1,6 +1,6 @@
-import type { Clock } from '../../../seam/clock.js';
-import type { BackendContext, NodeHealth } from '../../../seam/lock-backend.js';
-import { BackendError } from '../../../seam/backend-error.js';
+import type { Clock } from '../../../common/clock.js';
+import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterServers } from '../servers/cluster-servers.js';
 import { OneServer } from '../servers/one-server.js';
 import { closeClient, createClient } from './own-client.js';
@@ -28,7 +28,7 @@ import { within } from '../../time-limit.js';
 import { reportWarning } from '../../connection-diagnostics.js';
 import { untestedDriver } from '../../driver-version.js';
 import type { RedisConfig } from './connection-config.js';
-import { nextTick } from '../../turns.js';
+import { nextTick } from '../../../common/native-scheduling.js';
 
 /** A server that has not answered by then is said to be down. */
 const START_LIMIT_MS = 5000;

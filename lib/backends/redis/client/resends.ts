@@ -1,4 +1,4 @@
-import type { Clock } from '../../../seam/clock.js';
+import type { Clock } from '../../../common/clock.js';
 import { isCluster, knownOptions, type RedisClient, type RedisCluster } from './redis-client.js';
 
 /** Whether a step may have been sent again, so that its answer is the second one; asked when the answer is there. */

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../seam/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import type { RedisNode } from './redis-client.js';
 
 const LOOK_MS = 1000;

@@ -1,4 +1,4 @@
-import { LockConfigurationError } from '../../../seam/errors.js';
+import { LockConfigurationError } from '../../../common/errors.js';
 import type { DriverOptions } from '../../connection-options.js';
 import { credentialsOf, parametersOf, splitUrl } from '../../connection-string.js';
 import { ESCAPE_PASSWORD } from '../../unreadable-url.js';

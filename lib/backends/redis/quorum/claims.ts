@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { Busy, Claim, Grant, Place } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Busy, Claim, Grant, Place } from '../../../spi/lock-backend.js';
 import { abandoned } from '../../denied-claim.js';
 import type { PendingRelease, PendingReleases } from '../../pending-releases.js';
 import { countVotes, isOwner } from './count.js';

@@ -1,4 +1,4 @@
-import type { Busy } from '../../../seam/lock-backend.js';
+import type { Busy } from '../../../spi/lock-backend.js';
 import type { Poll } from './poll.js';
 import type { Holder, Vote } from './voter.js';
 

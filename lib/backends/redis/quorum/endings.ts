@@ -1,4 +1,4 @@
-import type { Claim } from '../../../seam/lock-backend.js';
+import type { Claim } from '../../../spi/lock-backend.js';
 import { noQuorum } from './no-quorum.js';
 import { Poll, type Assembly } from './poll.js';
 import type { Voter } from './voter.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../seam/clock.js';
+import type { Clock } from '../../../common/clock.js';
 
 /** More than that are left to their ttl. */
 const MOST = 10_000;

@@ -1,4 +1,4 @@
-import type { NodeHealth } from '../../../seam/lock-backend.js';
+import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { Seat } from './seat.js';
 
 /** A node of a quorum as one, whatever is behind it: up when it takes part in everything. Never rejects. */

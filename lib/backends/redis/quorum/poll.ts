@@ -1,4 +1,4 @@
-import type { Clock } from '../../../seam/clock.js';
+import type { Clock } from '../../../common/clock.js';
 import type { Question, TimeLimits } from './time-limits.js';
 import type { Panel, Voter } from './voter.js';
 

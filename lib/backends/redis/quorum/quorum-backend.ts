@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -9,7 +9,7 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
-} from '../../../seam/lock-backend.js';
+} from '../../../spi/lock-backend.js';
 import { BackendUsers } from '../../backend-users.js';
 import { PendingReleases } from '../../pending-releases.js';
 import { Claims } from './claims.js';

@@ -1,5 +1,5 @@
-import type { Timer } from '../../../seam/clock.js';
-import type { Busy, Claim, Grant, Place } from '../../../seam/lock-backend.js';
+import type { Timer } from '../../../common/clock.js';
+import type { Busy, Claim, Grant, Place } from '../../../spi/lock-backend.js';
 import { takenOver } from '../../hand-over.js';
 import type { HandedOver } from '../../hints.js';
 import type { Assembly } from './poll.js';

@@ -1,6 +1,6 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { Clock, Timer } from '../../../seam/clock.js';
-import type { BackendContext } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Clock, Timer } from '../../../common/clock.js';
+import type { BackendContext } from '../../../spi/lock-backend.js';
 import { canFailOver } from '../client/redis-client.js';
 import { RedisConnection } from '../client/redis-connection.js';
 import type { Nodes, OpenNodes } from './quorum-backend.js';

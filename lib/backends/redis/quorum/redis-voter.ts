@@ -1,6 +1,6 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { Clock } from '../../../seam/clock.js';
-import type { Claim, Grant, NodeHealth } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Clock } from '../../../common/clock.js';
+import type { Claim, Grant, NodeHealth } from '../../../spi/lock-backend.js';
 import { takesOver } from '../../hand-over.js';
 import type { HintListener } from '../../hints.js';
 import { keyPrefixOf } from '../client/redis-client.js';

@@ -1,4 +1,4 @@
-import type { LockBackend } from '../../../seam/lock-backend.js';
+import type { LockBackend } from '../../../spi/lock-backend.js';
 import { QuorumBackend } from './quorum-backend.js';
 import { redlockOf, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';

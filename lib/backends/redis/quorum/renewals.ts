@@ -1,4 +1,4 @@
-import type { Grant, RenewOutcome } from '../../../seam/lock-backend.js';
+import type { Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import { noQuorum } from './no-quorum.js';
 import { Poll, type Assembly } from './poll.js';
 

@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisNode } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 

@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { HolderSnapshot, LockSnapshot } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { HolderSnapshot, LockSnapshot } from '../../../spi/lock-backend.js';
 import { within } from '../../time-limit.js';
 import { isOwner } from './count.js';
 import { noQuorum } from './no-quorum.js';

@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { Clock } from '../../../seam/clock.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Clock } from '../../../common/clock.js';
 import { canFailOver, type RedisNode } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { ServerIdentity } from './server-identity.js';

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../seam/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 
 /** After an event loop that stood still timers fire before the sockets are read; one more turn, and they have been. */
 const ANSWERS_IN_HAND_MS = 0;

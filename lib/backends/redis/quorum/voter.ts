@@ -1,5 +1,5 @@
 import type { HintListener } from '../../hints.js';
-import type { Claim, Grant, NodeHealth } from '../../../seam/lock-backend.js';
+import type { Claim, Grant, NodeHealth } from '../../../spi/lock-backend.js';
 
 /** One of several tries of a claim. */
 export interface Try {

@@ -1,6 +1,6 @@
-import type { Timer } from '../../../seam/clock.js';
-import type { BackendContext, LockMode, NodeHealth } from '../../../seam/lock-backend.js';
-import { BackendError } from '../../../seam/backend-error.js';
+import type { Timer } from '../../../common/clock.js';
+import type { BackendContext, LockMode, NodeHealth } from '../../../spi/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterSubscription } from '../wake-ups/cluster-subscription.js';
 import { holdersName, lockName } from '../steps/key-names.js';
 import { SAMPLE, takesTogether } from './key-rules.js';

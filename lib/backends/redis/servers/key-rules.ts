@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisClient } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
 import { lockName } from '../steps/key-names.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../seam/clock.js';
-import type { NodeHealth } from '../../../seam/lock-backend.js';
+import type { Clock } from '../../../common/clock.js';
+import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import { NotSent, reasonOf } from '../redis-error.js';
 import { parseInfo } from './redis-server-info.js';

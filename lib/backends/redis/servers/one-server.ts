@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { BackendContext, NodeHealth } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import { FailoverWatch } from './failover-watch.js';
 import { fenceName, lockName, prefixOf } from '../steps/key-names.js';
 import { HEALTH_LIMIT_MS, healthByVisit, healthOf, isDown, VISIT } from './node-health.js';

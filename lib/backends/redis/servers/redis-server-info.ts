@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../../remedies.js';
 
 export type RedisMode = 'standalone' | 'cluster';

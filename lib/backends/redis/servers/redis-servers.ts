@@ -1,4 +1,4 @@
-import type { LockMode, NodeHealth } from '../../../seam/lock-backend.js';
+import type { LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import type { Subscription, Listener } from '../wake-ups/subscription.js';
 

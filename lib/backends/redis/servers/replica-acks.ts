@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { addressOf, type RedisNode } from '../client/redis-client.js';
 import { messageOf, redisError } from '../redis-error.js';
 

@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import type { Claim, Grant, RenewOutcome } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import { lockName } from '../steps/key-names.js';
 import { keyPrefixOf, type RedisNode } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';

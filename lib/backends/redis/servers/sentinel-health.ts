@@ -1,5 +1,5 @@
-import type { Clock } from '../../../seam/clock.js';
-import type { NodeHealth } from '../../../seam/lock-backend.js';
+import type { Clock } from '../../../common/clock.js';
+import type { NodeHealth } from '../../../spi/lock-backend.js';
 import { HEALTH_LIMIT_MS, healthByVisit, healthOf, isDown } from './node-health.js';
 import { knownOptions, type RedisNode } from '../client/redis-client.js';
 import { lineTo, lineToSentinel, sentinelsOf, type Address } from './sentinels.js';

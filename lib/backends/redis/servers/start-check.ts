@@ -1,4 +1,4 @@
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { databaseOf, type RedisNode } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
 import { allowedScript, allScripts } from '../scripts/redis-script.js';

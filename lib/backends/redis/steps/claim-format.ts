@@ -1,5 +1,5 @@
 import { takesOver } from '../../hand-over.js';
-import type { Claim } from '../../../seam/lock-backend.js';
+import type { Claim } from '../../../spi/lock-backend.js';
 
 /** How claims are written for the scripts: a kind, whom to tell, and who is told or has a place. */
 export class ClaimFormat {

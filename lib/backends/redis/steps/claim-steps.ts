@@ -1,5 +1,5 @@
-import { BackendError } from '../../../seam/backend-error.js';
-import { isGrant, type Claim, type Grant, type Place } from '../../../seam/lock-backend.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import { isGrant, type Claim, type Grant, type Place } from '../../../spi/lock-backend.js';
 import { abandoned, assertPossible } from '../../denied-claim.js';
 import type { PendingRelease, PendingReleases } from '../../pending-releases.js';
 import { WaitingPlace, type Asking } from '../../waiting-place.js';
@@ -10,8 +10,8 @@ import type { ClaimFormat } from './claim-format.js';
 import { lockName } from './key-names.js';
 import { readBusy } from './redis-reply.js';
 import { StepKeys } from './step-keys.js';
-import { Memo } from '../../../seam/memo.js';
-import { nextTick } from '../../turns.js';
+import { Memo } from '../../../common/memo.js';
+import { nextTick } from '../../../common/native-scheduling.js';
 
 /**
  * Whoever asked for the lock so short a time ago gives it back by the shortest way; whoever asked before may have kept

@@ -1,4 +1,4 @@
-import type { Claim, Grant, RenewOutcome } from '../../../seam/lock-backend.js';
+import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import type { SignOfLife } from '../../hints.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { renewScript, stayScript } from '../scripts/redis-script.js';

@@ -1,4 +1,4 @@
-import type { KeySight } from '../../../seam/lock-backend.js';
+import type { KeySight } from '../../../spi/lock-backend.js';
 import { lockOf, namePattern } from './key-names.js';
 import { keyPrefixOf } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';

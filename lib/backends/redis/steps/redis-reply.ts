@@ -1,4 +1,4 @@
-import type { Busy, HolderSnapshot, LockMode, LockSnapshot } from '../../../seam/lock-backend.js';
+import type { Busy, HolderSnapshot, LockMode, LockSnapshot } from '../../../spi/lock-backend.js';
 
 /** How the scripts answer, as the client hands it over: integers as numbers, or as strings when it was told to. */
 type Fact = string | number;

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../seam/clock.js';
+import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../reconnect-delay.js';
 import { closeClient } from '../client/own-client.js';
 import { speaksResp3, type RedisCluster, type RedisNode } from '../client/redis-client.js';

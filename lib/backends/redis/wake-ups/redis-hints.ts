@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { BackendError } from '../../../seam/backend-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
 import { Hints } from '../../hints.js';
 import type { Subscription, Listener } from './subscription.js';
 import { messageOf } from '../redis-error.js';

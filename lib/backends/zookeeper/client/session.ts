@@ -1,4 +1,4 @@
-import type { Timer } from '../../../seam/clock.js';
+import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../reconnect-delay.js';
 import { within } from '../../time-limit.js';
 import { committedZxid } from './committed-zxid.js';

@@ -1,4 +1,4 @@
-import type { SqlLink } from '../../../seam/server-link.js';
+import type { SqlLink } from '../../../spi/server-link.js';
 import { listenFunction, tellFunction } from './notify-functions.js';
 import { push } from './push.js';
 import { definitionOf, DIALECTS, type Routine } from './routine.js';

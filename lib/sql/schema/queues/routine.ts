@@ -3,7 +3,7 @@ import { BY_INDEX } from '../../postgres/planner-settings.js';
 import { isLatest, latest } from '../../postgres/latest.js';
 import { LOCK_LIMIT } from '../../postgres/lock-limit.js';
 import { MICROS } from '../../postgres/moments.js';
-import type { SqlLink } from '../../../seam/server-link.js';
+import type { SqlLink } from '../../../spi/server-link.js';
 import { typeOf } from './tables.js';
 
 export type Kind = SqlLink['kind'];

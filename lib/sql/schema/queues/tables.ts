@@ -1,5 +1,5 @@
 import type { FeatureTable } from '../feature-table.js';
-import type { SqlLink } from '../../../seam/server-link.js';
+import type { SqlLink } from '../../../spi/server-link.js';
 
 type Kind = SqlLink['kind'];
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { isGrant, type Grant, type Place } from '../../../seam/lock-backend.js';
+import { isGrant, type Grant, type Place } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import { LONG_TTL_MS, TRIAL_LIMIT_MS, type Trial } from '../trial.js';

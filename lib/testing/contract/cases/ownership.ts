@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Grant, LockMode } from '../../../seam/lock-backend.js';
+import type { Grant, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant } from '../expectations.js';
 import type { Trial } from '../trial.js';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockMode } from '../../../seam/lock-backend.js';
+import type { LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import type { Trial } from '../trial.js';

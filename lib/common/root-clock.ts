@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, Timer } from '../seam/clock.js';
+import type { Clock, Timer } from './clock.js';
 
 /**
  * The time of what a service does by itself, for all of its locks: its timers fire in nobody's request, whoever's call

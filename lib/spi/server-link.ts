@@ -1,4 +1,4 @@
-import type { Clock } from './clock.js';
+import type { Clock } from '../common/clock.js';
 
 /**
  * Lets other features run their own operations over the lock backend's connection. There is one link type per

@@ -1,4 +1,4 @@
-import type { Clock } from '../seam/clock.js';
+import type { Clock } from './clock.js';
 import { forgetAbort, onceAborted } from './abort.js';
 
 /** Resolves when the work has settled, however, or after `limitMs`; says whether it has settled. */
