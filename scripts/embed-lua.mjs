@@ -9,7 +9,7 @@ import { root, script } from './run.mjs';
 
 const folders = [
   'lib/backends/redis/scripts',
-  'lib/backends/redis/quorum/scripts',
+  'lib/backends/redlock/scripts',
   'lib/latches/redis',
   'lib/queues/redis',
   'lib/signals/redis',

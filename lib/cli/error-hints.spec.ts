@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { cannotStart as noRedis } from '../backends/redis/redis-error.js';
 import { assertUsable, parseInfo } from '../backends/redis/servers/redis-server-info.js';
-import { cannotStart as noDatabase, REFUSALS, type Refusal } from '../backends/sql/sql-error.js';
-import { unreadableUrl } from '../backends/unreadable-url.js';
+import { cannotStart as noDatabase, REFUSALS, type Refusal } from '../backends/shared/sql/sql-error.js';
+import { unreadableUrl } from '../backends/shared/connection/unreadable-url.js';
 import { BackendError } from '../spi/backend-error.js';
 import { errorMessage, LockUnavailableError } from '../common/errors.js';
 import { withHints } from './error-hints.js';

@@ -1,4 +1,4 @@
-import { addressOption, REMEDIES, type RemedyCode } from '../backends/remedies.js';
+import { addressOption, REMEDIES, type RemedyCode } from '../backends/shared/connection/remedies.js';
 import { BackendError } from '../spi/backend-error.js';
 import { errorMessage, LockError } from '../common/errors.js';
 

@@ -1,4 +1,4 @@
-import { cleanUrl } from '../backends/connection-string.js';
+import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { show } from '../common/errors.js';
 import { WrongUsage, type Tables } from './command-line.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { isLostStatement, refusalOf } from '../../lib/backends/postgres/postgres-error.js';
-import { NotSent } from '../../lib/backends/sql/sql-error.js';
+import { NotSent } from '../../lib/backends/shared/sql/sql-error.js';
 
 /** As pg makes it of what the server says; the severity is in the server's language (`lc_messages`). */
 function said(severity: string, code: string): Error {

@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import type { Claim, Grant, LockBackend } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { lockName } from '../../lib/backends/redis/steps/key-names.js';
-import { WaitingPlace } from '../../lib/backends/waiting-place.js';
+import { WaitingPlace } from '../../lib/backends/shared/waiting-place.js';
 import { handOverSuite } from '../conformance/hand-over-suite.js';
 import { busy, granted, listenTo, RedisTrial, until } from '../support/redis-trial.js';
 

@@ -4,13 +4,13 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redlock, type RedlockOptions } from '../../lib/backends/redis/index.js';
 import type { RedisScript } from '../../lib/backends/redis/scripts/redis-script.js';
-import { voteName } from '../../lib/backends/redis/quorum/vote-names.js';
+import { voteName } from '../../lib/backends/redlock/vote-names.js';
 import {
   abandonScript,
   evictScript,
   voteScript,
   withdrawScript,
-} from '../../lib/backends/redis/quorum/vote-scripts.js';
+} from '../../lib/backends/redlock/vote-scripts.js';
 import { Locks } from '../../lib/core/locks.js';
 import { isGrant } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backend-trial.js';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { HandedOver } from '../../lib/backends/hints.js';
+import type { HandedOver } from '../../lib/backends/shared/hints.js';
 import { SystemClock } from '../../lib/common/clock.js';
 import type { Claim, Grant } from '../../lib/spi/lock-backend.js';
-import { redlockOf } from '../../lib/backends/redis/quorum/quorum-settings.js';
-import { RedisNodes } from '../../lib/backends/redis/quorum/redis-nodes.js';
-import type { Try, Voter } from '../../lib/backends/redis/quorum/voter.js';
+import { redlockOf } from '../../lib/backends/redlock/quorum-settings.js';
+import { RedisNodes } from '../../lib/backends/redlock/redis-nodes.js';
+import type { Try, Voter } from '../../lib/backends/redlock/voter.js';
 import { RedisQuorum } from '../support/redis-quorum.js';
 import { SimulatedNode, SimulatedVoter } from '../support/simulated-node.js';
 import { until } from '../support/until.js';

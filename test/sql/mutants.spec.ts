@@ -4,7 +4,7 @@ import pg from 'pg';
 import { contractCases, describeLockBackend } from 'nestjs-interlock/testing';
 import type { BackendContext, Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
 import { migrationStatements, mysql } from '../../lib/backends/mysql/index.js';
-import { QuickSteps } from '../../lib/backends/sql/quick-steps.js';
+import { QuickSteps } from '../../lib/backends/shared/sql/quick-steps.js';
 import { migration, postgres } from '../../lib/backends/postgres/index.js';
 import type { Clock } from '../../lib/common/clock.js';
 import { MysqlTrial } from '../support/mysql-trial.js';

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { Claim } from '../../lib/spi/lock-backend.js';
-import { Poller } from '../../lib/backends/sql/poller.js';
-import type { Sleep } from '../../lib/backends/sql/sleep.js';
-import type { SqlSession } from '../../lib/backends/sql/sql-session.js';
+import { Poller } from '../../lib/backends/shared/sql/poller.js';
+import type { Sleep } from '../../lib/backends/shared/sql/sleep.js';
+import type { SqlSession } from '../../lib/backends/shared/sql/sql-session.js';
 
 describe('the questions of those whom nobody tells of their turn', () => {
   /** Where others can end the sleep of this process. */

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Sweeper } from '../../lib/backends/sql/sweeper.js';
-import type { SqlSession } from '../../lib/backends/sql/sql-session.js';
+import { Sweeper } from '../../lib/backends/shared/sql/sweeper.js';
+import type { SqlSession } from '../../lib/backends/shared/sql/sql-session.js';
 import { Random } from '../faults/simulator/random.js';
 
 const LIVES = 6_000;

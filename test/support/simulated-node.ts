@@ -1,9 +1,9 @@
 import { BackendError } from '../../lib/spi/backend-error.js';
 import type { Clock } from '../../lib/common/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../lib/spi/lock-backend.js';
-import { takesOver } from '../../lib/backends/hand-over.js';
-import type { HandedOver, HintListener } from '../../lib/backends/hints.js';
-import type { Passing, Sight, Try, Vote, Voter } from '../../lib/backends/redis/quorum/voter.js';
+import { takesOver } from '../../lib/backends/shared/hand-over.js';
+import type { HandedOver, HintListener } from '../../lib/backends/shared/hints.js';
+import type { Passing, Sight, Try, Vote, Voter } from '../../lib/backends/redlock/voter.js';
 
 interface Given {
   readonly owner: string;

@@ -1,7 +1,7 @@
 import type { Clock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import { QuorumBackend } from '../../lib/backends/redis/quorum/quorum-backend.js';
-import { Panel } from '../../lib/backends/redis/quorum/voter.js';
+import { QuorumBackend } from '../../lib/backends/redlock/quorum-backend.js';
+import { Panel } from '../../lib/backends/redlock/voter.js';
 import { SimulatedNode, SimulatedVoter } from './simulated-node.js';
 
 export const NODE_TIMEOUT_MS = 250;

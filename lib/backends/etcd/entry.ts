@@ -1,6 +1,6 @@
 import type { Claim, LockMode } from '../../spi/lock-backend.js';
 import { Memo } from '../../common/memo.js';
-import type { Share } from '../company.js';
+import type { Share } from '../shared/company.js';
 import type { Compare, KeyValue } from './client/messages.js';
 
 /**

@@ -12,11 +12,11 @@ import type {
   Place,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { BackendUsers } from '../backend-users.js';
-import { abandoned, assertPossible } from '../denied-claim.js';
-import { Departed } from '../departed.js';
-import { PendingReleases } from '../pending-releases.js';
-import { isCertificateError } from '../tls-error.js';
+import { BackendUsers } from '../shared/backend-users.js';
+import { abandoned, assertPossible } from '../shared/denied-claim.js';
+import { Departed } from '../shared/departed.js';
+import { PendingReleases } from '../shared/pending-releases.js';
+import { isCertificateError } from '../shared/connection/tls-error.js';
 import { isRefusal, Said } from './client/etcd-failure.js';
 import { isAboutSettings, stepFailed } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';

@@ -1,7 +1,7 @@
 import { LockConfigurationError, show } from '../../common/errors.js';
-import type { ConnectionDiagnostics } from '../connection-diagnostics.js';
-import { coerceBoolean, resolveServerList } from '../connection-options.js';
-import { quotePart } from '../connection-string.js';
+import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
+import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
+import { quotePart } from '../shared/connection/connection-string.js';
 import type { EtcdCertificates, Login } from './client/etcd-client.js';
 
 /** The options of `etcd()`. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import { obstacleOf } from '../standing.js';
+import { obstacleOf } from '../shared/standing.js';
 import type { Watcher } from './client/watcher.js';
 import type { Entry, EntryNames } from './entry.js';
 import { LineWatch } from './line-watch.js';

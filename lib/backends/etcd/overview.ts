@@ -1,6 +1,6 @@
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
-import { Company } from '../company.js';
-import { holdersOf } from '../standing.js';
+import { Company } from '../shared/company.js';
+import { holdersOf } from '../shared/standing.js';
 import type { KeyValue } from './client/messages.js';
 import { lineOf, type Entry } from './entry.js';
 import type { Lines } from './lines.js';

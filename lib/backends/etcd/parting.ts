@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import type { PendingRelease } from '../pending-releases.js';
+import type { PendingRelease } from '../shared/pending-releases.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { Lease } from './lease.js';

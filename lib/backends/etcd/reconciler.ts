@@ -1,6 +1,6 @@
 import type { Timer } from '../../common/clock.js';
 import type { BackendContext, Claim } from '../../spi/lock-backend.js';
-import { reconnectDelayMs } from '../reconnect-delay.js';
+import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { entryOf, type Entry } from './entry.js';
 import type { Lease } from './lease.js';
 import type { Stakes } from './stakes.js';

@@ -1,8 +1,8 @@
 import { asError } from '../../common/errors.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { abandoned } from '../denied-claim.js';
-import { holdersOf } from '../standing.js';
-import { Waker } from '../waker.js';
+import { abandoned } from '../shared/denied-claim.js';
+import { holdersOf } from '../shared/standing.js';
+import { Waker } from '../shared/waker.js';
 import { EtcdFailure, isRefusal, Said } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';
 import { Foothold } from './foothold.js';

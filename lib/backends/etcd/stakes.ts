@@ -1,8 +1,8 @@
 import type { Clock } from '../../common/clock.js';
 import type { BackendContext, Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { AGAIN_MS, DueTimes, type Due } from '../due-times.js';
-import { holdersOf } from '../standing.js';
-import { within } from '../time-limit.js';
+import { AGAIN_MS, DueTimes, type Due } from '../shared/due-times.js';
+import { holdersOf } from '../shared/standing.js';
+import { within } from '../shared/time-limit.js';
 import { unchanged, type Entry } from './entry.js';
 import type { Gate } from './gate.js';
 import type { Lease } from './lease.js';

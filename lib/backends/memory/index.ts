@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.js';
 import type { Duration } from '../../common/duration.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { lockDelayMsOf } from '../lock-settings.js';
+import { lockDelayMsOf } from '../shared/lock-settings.js';
 import { MemoryBackend } from './memory-backend.js';
 import { MemoryServer } from './memory-server.js';
 

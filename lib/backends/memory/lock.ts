@@ -1,6 +1,6 @@
 import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
-import { Company } from '../company.js';
-import type { Waker } from '../waker.js';
+import { Company } from '../shared/company.js';
+import type { Waker } from '../shared/waker.js';
 
 /** How often a waiting place is retried without a hint. */
 export const POLL_MS = 300;

@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { BackendUsers } from '../backend-users.js';
+import { BackendUsers } from '../shared/backend-users.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -14,7 +14,7 @@ import type {
   RenewOutcome,
 } from '../../spi/lock-backend.js';
 import type { MemoryLink } from '../../spi/server-link.js';
-import type { Waker } from '../waker.js';
+import type { Waker } from '../shared/waker.js';
 import { POLL_MS } from './lock.js';
 import type { MemoryServer } from './memory-server.js';
 

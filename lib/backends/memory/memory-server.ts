@@ -1,9 +1,9 @@
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { abandoned, assertPossible } from '../denied-claim.js';
+import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import type { Busy, Claim, Grant, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
-import { Departed } from '../departed.js';
-import { Waker } from '../waker.js';
+import { Departed } from '../shared/departed.js';
+import { Waker } from '../shared/waker.js';
 import { Lock, type Holder, type Waiter } from './lock.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
 import type { MemoryLink } from '../../spi/server-link.js';

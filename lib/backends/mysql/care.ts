@@ -1,5 +1,5 @@
-import type { SqlLockSettings } from '../sql/sql-settings.js';
-import { cannotStart } from '../sql/sql-error.js';
+import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
+import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import { optionsOf, coreOf, type MysqlConnection, type MysqlPool } from './mysql-client.js';

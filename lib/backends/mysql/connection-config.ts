@@ -1,7 +1,7 @@
-import { resolveConnection, type AddressSyntax, type ConnectionConfig } from '../connection-options.js';
-import { parametersOf, splitUrl, withoutParameters } from '../connection-string.js';
-import { withValidPoolSize } from '../sql/pool-size.js';
-import { withoutLockSettings } from '../sql/sql-settings.js';
+import { resolveConnection, type AddressSyntax, type ConnectionConfig } from '../shared/connection/connection-options.js';
+import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
+import { withValidPoolSize } from '../shared/sql/pool-size.js';
+import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
 import { ANSWER_LIMIT_MS } from './mysql-request.js';
 import { openSocket } from './mysql-socket.js';

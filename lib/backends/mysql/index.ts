@@ -1,6 +1,6 @@
-import { checkTarget, refuseTarget } from '../given-target.js';
+import { checkTarget, refuseTarget } from '../shared/connection/given-target.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { SqlBackend } from '../sql/sql-backend.js';
+import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import {
   coreOf,
@@ -26,9 +26,9 @@ export type {
   MysqlQuery,
 } from './mysql-client.js';
 export type { MysqlLockSettings } from './mysql-settings.js';
-export type { GuardedLease } from '../sql/guarded-lease.js';
-import { isUrlObject } from '../connection-string.js';
-import { concurrencyOf } from '../sql/pool-size.js';
+export type { GuardedLease } from '../shared/sql/guarded-lease.js';
+import { isUrlObject } from '../shared/connection/connection-string.js';
+import { concurrencyOf } from '../shared/sql/pool-size.js';
 import { mysqlConfig } from './connection-config.js';
 
 /**

@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../sql/pool-end.js';
+import type { Stream } from '../shared/sql/pool-end.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 

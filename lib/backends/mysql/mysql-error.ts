@@ -1,4 +1,4 @@
-import { NotSent, type Refusal } from '../sql/sql-error.js';
+import { NotSent, type Refusal } from '../shared/sql/sql-error.js';
 
 /** By the server's own number. */
 const REASONS = new Map<number, Refusal>([

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../common/clock.js';
-import { NotSent } from '../sql/sql-error.js';
+import { NotSent } from '../shared/sql/sql-error.js';
 import {
   hangUp,
   send,

@@ -1,22 +1,22 @@
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { Hints } from '../hints.js';
+import { Hints } from '../shared/hints.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
-import { poolEnd } from '../sql/pool-end.js';
+import { poolEnd } from '../shared/sql/pool-end.js';
 import type { SqlLink } from '../../spi/server-link.js';
-import { cannotStart, messageOf, REFUSALS, sqlError } from '../sql/sql-error.js';
-import { QuickSteps, type QuickStep } from '../sql/quick-steps.js';
+import { cannotStart, messageOf, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
+import { QuickSteps, type QuickStep } from '../shared/sql/quick-steps.js';
 import {
   VERB_LABELS,
   type SqlRoutine,
   type SqlSession,
   type SqlValue,
   type SqlVerb,
-} from '../sql/sql-session.js';
-import { within } from '../time-limit.js';
-import { reportWarning } from '../connection-diagnostics.js';
-import type { ConnectionConfig } from '../connection-options.js';
-import { untestedDriver } from '../driver-version.js';
+} from '../shared/sql/sql-session.js';
+import { within } from '../shared/time-limit.js';
+import { reportWarning } from '../shared/connection/connection-diagnostics.js';
+import type { ConnectionConfig } from '../shared/connection/connection-options.js';
+import { untestedDriver } from '../shared/connection/driver-version.js';
 import { createOwnPool } from './connection-config.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {

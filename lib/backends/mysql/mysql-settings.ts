@@ -1,5 +1,5 @@
-import { lockDelayMsOf } from '../lock-settings.js';
-import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
+import { lockDelayMsOf } from '../shared/lock-settings.js';
+import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { mysqlNames, type MysqlNames } from './mysql-names.js';
 
 /** Lock settings for MySQL and MariaDB. */

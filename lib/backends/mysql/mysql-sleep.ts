@@ -1,8 +1,8 @@
 import type { Clock, Timer } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import type { Dreamer, Holding, Sleep } from '../sql/sleep.js';
+import type { Dreamer, Holding, Sleep } from '../shared/sql/sleep.js';
 import { setImmediate } from '../../common/native-scheduling.js';
-import { within } from '../time-limit.js';
+import { within } from '../shared/time-limit.js';
 import {
   coreOf,
   hangUp,

@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import { frugalSocket } from '../frugal-socket.js';
+import { frugalSocket } from '../shared/connection/frugal-socket.js';
 
 /** What mysql2 makes of a URL and options, as far as it concerns a connection. */
 interface Settings {

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { cannotStart } from '../sql/sql-error.js';
+import { cannotStart } from '../shared/sql/sql-error.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 
 it.each([

@@ -1,6 +1,6 @@
 // Without TLS, the default login of MySQL 8 and later encrypts the password with the server's public key, unless
 // the server has the account in its cache. Recent versions of mysql2 fetch that key only if allowed to.
-import { PUBLIC_KEY_REMEDY } from '../sql/login-error.js';
+import { PUBLIC_KEY_REMEDY } from '../shared/sql/login-error.js';
 import type { CorePool, MysqlConnection } from './mysql-client.js';
 
 interface LoginConfig {

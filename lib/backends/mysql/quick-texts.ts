@@ -1,4 +1,4 @@
-import type { QuickVerb } from '../sql/quick-steps.js';
+import type { QuickVerb } from '../shared/sql/quick-steps.js';
 import type { MysqlNames } from './mysql-names.js';
 import { NOW } from '../../sql/mysql/fragments.js';
 

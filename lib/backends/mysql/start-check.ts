@@ -1,5 +1,5 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { REMEDIES, type RemedyCode } from '../remedies.js';
+import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { migrationOf } from './migration.js';
 import { isReadOnly, type MysqlConnection } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';

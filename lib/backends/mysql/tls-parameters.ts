@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { isSet, type ConnectionConfig } from '../connection-options.js';
-import { parametersOf, withoutParameters } from '../connection-string.js';
+import { isSet, type ConnectionConfig } from '../shared/connection/connection-options.js';
+import { parametersOf, withoutParameters } from '../shared/connection/connection-string.js';
 
 /** In ascending order of strictness. */
 const LEVELS = ['off', 'preferred', 'encrypt', 'ca', 'identity'] as const;

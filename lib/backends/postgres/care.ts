@@ -1,5 +1,5 @@
-import type { SqlLockSettings } from '../sql/sql-settings.js';
-import { cannotStart } from '../sql/sql-error.js';
+import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
+import { cannotStart } from '../shared/sql/sql-error.js';
 import { postgresConfig } from './connection-config.js';
 import { addressOf, withClient } from './connections.js';
 import { locateLocks } from './lock-location.js';

@@ -4,9 +4,9 @@ import {
   type AddressSyntax,
   type ConnectionConfig,
   type DriverOptions,
-} from '../connection-options.js';
-import { isUrlObject, parametersOf, splitUrl } from '../connection-string.js';
-import { withValidPoolSize } from '../sql/pool-size.js';
+} from '../shared/connection/connection-options.js';
+import { isUrlObject, parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import { withValidPoolSize } from '../shared/sql/pool-size.js';
 import { loadPg } from './postgres-client.js';
 
 const SYNTAX: AddressSyntax = {

@@ -1,10 +1,10 @@
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { poolEnd } from '../sql/pool-end.js';
-import { NotSent } from '../sql/sql-error.js';
+import { poolEnd } from '../shared/sql/pool-end.js';
+import { NotSent } from '../shared/sql/sql-error.js';
 import { redact } from '../../common/redact.js';
-import type { DriverOptions } from '../connection-options.js';
-import { parametersOf, splitUrl } from '../connection-string.js';
+import type { DriverOptions } from '../shared/connection/connection-options.js';
+import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
 import {
   clientLike,
   hangUp,

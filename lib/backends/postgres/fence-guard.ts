@@ -1,4 +1,4 @@
-import { serverKeyOf, type GuardedLease, type GuardSettings } from '../sql/guarded-lease.js';
+import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { postgresNames } from './postgres-names.js';
 
 /** Location of the lease's lock. */

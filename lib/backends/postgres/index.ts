@@ -1,6 +1,6 @@
-import { checkTarget, refuseTarget } from '../given-target.js';
+import { checkTarget, refuseTarget } from '../shared/connection/given-target.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { SqlBackend } from '../sql/sql-backend.js';
+import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { differenceOf } from './migration.js';
 import {
   isClient,
@@ -22,9 +22,9 @@ export type {
   PostgresQuery,
 } from './postgres-client.js';
 export type { PostgresLockSettings } from './postgres-settings.js';
-export type { GuardedLease } from '../sql/guarded-lease.js';
-import { isUrlObject } from '../connection-string.js';
-import { concurrencyOf } from '../sql/pool-size.js';
+export type { GuardedLease } from '../shared/sql/guarded-lease.js';
+import { isUrlObject } from '../shared/connection/connection-string.js';
+import { concurrencyOf } from '../shared/sql/pool-size.js';
 import { postgresConfig } from './connection-config.js';
 
 /**

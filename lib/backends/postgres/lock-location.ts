@@ -3,10 +3,10 @@
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../spi/backend-error.js';
 import { show } from '../../common/errors.js';
-import type { DriverOptions } from '../connection-options.js';
-import { parametersOf } from '../connection-string.js';
-import { cannotStart } from '../sql/sql-error.js';
-import { withoutLockSettings } from '../sql/sql-settings.js';
+import type { DriverOptions } from '../shared/connection/connection-options.js';
+import { parametersOf } from '../shared/connection/connection-string.js';
+import { cannotStart } from '../shared/sql/sql-error.js';
+import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import {
   mergeOptions,
   resolveParameters,

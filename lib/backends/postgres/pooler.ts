@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/clock.js';
-import { within } from '../time-limit.js';
+import { within } from '../shared/time-limit.js';
 import { hangUp, type PostgresClient, type PostgresConnection } from './postgres-client.js';
 
 /** A pooler may have no further connection to give. */

@@ -1,7 +1,7 @@
 import type { EventEmitter } from 'node:events';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../sql/pool-end.js';
-import { unusableDriver } from '../driver-version.js';
+import type { Stream } from '../shared/sql/pool-end.js';
+import { unusableDriver } from '../shared/connection/driver-version.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
 /** A pg query. */

@@ -1,4 +1,4 @@
-import { NotSent, type Refusal } from '../sql/sql-error.js';
+import { NotSent, type Refusal } from '../shared/sql/sql-error.js';
 
 /** By SQLSTATE, or its class. */
 const REASONS = new Map<string, Refusal>([

@@ -1,4 +1,4 @@
-import { checkName, checkSchema, DEFAULT_NAME } from '../sql/sql-names.js';
+import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
 /** A change of the functions gets a number of its own, so that two releases of the package can share one schema. */
 const VERSION = 'v5';

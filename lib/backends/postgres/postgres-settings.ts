@@ -1,7 +1,7 @@
-import { lockDelayMsOf } from '../lock-settings.js';
+import { lockDelayMsOf } from '../shared/lock-settings.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { createOf, type SqlLockSettings } from '../sql/sql-settings.js';
-import { isUrlObject } from '../connection-string.js';
+import { createOf, type SqlLockSettings } from '../shared/sql/sql-settings.js';
+import { isUrlObject } from '../shared/connection/connection-string.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
 
 /** Lock settings for PostgreSQL. */

@@ -1,10 +1,10 @@
 import type { Timer } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Hints } from '../hints.js';
+import type { Hints } from '../shared/hints.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
-import { reconnectDelayMs } from '../reconnect-delay.js';
-import { messageOf } from '../sql/sql-error.js';
-import { within } from '../time-limit.js';
+import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
+import { messageOf } from '../shared/sql/sql-error.js';
+import { within } from '../shared/time-limit.js';
 import { hangUp, type PostgresClient } from './postgres-client.js';
 import { presence } from '../../sql/postgres/presence.js';
 

@@ -1,4 +1,4 @@
-import type { QuickVerb } from '../sql/quick-steps.js';
+import type { QuickVerb } from '../shared/sql/quick-steps.js';
 import { FREED, markOf } from './freed.js';
 import { isLatest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';

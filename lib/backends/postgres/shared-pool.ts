@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.js';
-import { poolEnd } from '../sql/pool-end.js';
-import { messageOf } from '../sql/sql-error.js';
-import { within } from '../time-limit.js';
+import { poolEnd } from '../shared/sql/pool-end.js';
+import { messageOf } from '../shared/sql/sql-error.js';
+import { within } from '../shared/time-limit.js';
 import {
   isExhausted,
   poolLike,

@@ -1,6 +1,6 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { REMEDIES, type RemedyCode } from '../remedies.js';
-import { messageOf } from '../sql/sql-error.js';
+import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { messageOf } from '../shared/sql/sql-error.js';
 import { createPrivately } from './api-roles.js';
 import { migrationOf, waitForOthers } from './migration.js';
 import type { PostgresConnection } from './postgres-client.js';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { QuickVerb } from '../sql/quick-steps.js';
-import type { SqlRoutine, SqlVerb } from '../sql/sql-session.js';
+import type { QuickVerb } from '../shared/sql/quick-steps.js';
+import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-session.js';
 import { MICROS } from '../../sql/postgres/moments.js';
 import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
 import { anchor, latest } from '../../sql/postgres/latest.js';

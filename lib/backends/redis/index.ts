@@ -1,4 +1,4 @@
-import { checkTarget } from '../given-target.js';
+import { checkTarget } from '../shared/connection/given-target.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { RedisBackend } from './redis-backend.js';
 import { redisConfig } from './client/connection-config.js';
@@ -16,8 +16,8 @@ export type {
 } from './client/redis-client.js';
 export type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
 export type { RedisLockSettings } from './redis-settings.js';
-export type { RedlockNode, RedlockOptions } from './quorum/quorum-settings.js';
-export { redlock } from './quorum/redlock.js';
+export type { RedlockNode, RedlockOptions } from '../redlock/quorum-settings.js';
+export { redlock } from '../redlock/redlock.js';
 
 /**
  * Creates a backend for Redis or Valkey 6.2 or newer. Requires `ioredis` 5 or 6, or a client from `redis` 5.1

@@ -12,11 +12,11 @@ import type {
   RenewOutcome,
 } from '../../spi/lock-backend.js';
 import type { RedisLink } from '../../spi/server-link.js';
-import { BackendUsers } from '../backend-users.js';
-import { takenOver } from '../hand-over.js';
-import type { HintListener } from '../hints.js';
-import { PendingReleases } from '../pending-releases.js';
-import type { Asking, WaitingPlace } from '../waiting-place.js';
+import { BackendUsers } from '../shared/backend-users.js';
+import { takenOver } from '../shared/hand-over.js';
+import type { HintListener } from '../shared/hints.js';
+import { PendingReleases } from '../shared/pending-releases.js';
+import type { Asking, WaitingPlace } from '../shared/waiting-place.js';
 import { RedisConnection, type RedisTarget } from './client/redis-connection.js';
 import { notRunning } from './redis-error.js';
 import { linkBy } from './redis-link.js';

@@ -1,7 +1,7 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { addressOption, REMEDIES, type RemedyCode } from '../remedies.js';
-import { closedClient } from '../closed-client.js';
-import { certificateProblemOf } from '../tls-error.js';
+import { addressOption, REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
+import { closedClient } from '../shared/connection/closed-client.js';
+import { certificateProblemOf } from '../shared/connection/tls-error.js';
 
 /**
  * Replies by which the server says that it did not do it, and what to do about that. Everything else that

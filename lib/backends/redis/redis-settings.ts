@@ -1,7 +1,7 @@
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import { lockDelayMsOf, without } from '../lock-settings.js';
-import { coerceInteger } from '../connection-options.js';
+import { lockDelayMsOf, without } from '../shared/lock-settings.js';
+import { coerceInteger } from '../shared/connection/connection-options.js';
 
 /** Lock settings for Redis. */
 export interface RedisLockSettings {

@@ -2,7 +2,7 @@ import type { Claim } from '../../spi/lock-backend.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';
 import { fenceOf, JoinedUnseen, type LockTree } from './lock-tree.js';
 import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
-import { holdersOf } from '../standing.js';
+import { holdersOf } from '../shared/standing.js';
 
 /** The node of one claim, found again when the answer to its making was lost. */
 export class ClaimedNode {

@@ -1,7 +1,7 @@
 import type { Busy } from '../../spi/lock-backend.js';
 import type { LockTree } from './lock-tree.js';
 import type { LockNode } from './node-name.js';
-import { holdersOf } from '../standing.js';
+import { holdersOf } from '../shared/standing.js';
 
 /** Finds out for one who waits who is in the way. A holder that stays the same is not read again. */
 export class InTheWay {

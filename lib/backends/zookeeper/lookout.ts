@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import { holdersOf, obstacleOf } from '../standing.js';
+import { holdersOf, obstacleOf } from '../shared/standing.js';
 import { forget, getData } from './client/requests.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';
 import type { LockTree } from './lock-tree.js';

@@ -1,10 +1,10 @@
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
-import { Company } from '../company.js';
+import { Company } from '../shared/company.js';
 import { getChildren } from './client/requests.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';
 import { fenceOf, type LockTree } from './lock-tree.js';
 import { keyOfName, type LockNode } from './node-name.js';
-import { holdersOf } from '../standing.js';
+import { holdersOf } from '../shared/standing.js';
 
 /** Holders that were gone when they were to be read make room for others; it looks again so many times. */
 const MOST_LOOKS = 10;

@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { within } from '../time-limit.js';
+import { within } from '../shared/time-limit.js';
 import { dial, type Host, type Way } from './client/connection.js';
 import { nameOf } from './client/session.js';
 import { messageOf } from './client/zookeeper-failure.js';

@@ -1,16 +1,16 @@
 import { asError } from '../../common/errors.js';
 import type { Clock } from '../../common/clock.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { abandoned } from '../denied-claim.js';
+import { abandoned } from '../shared/denied-claim.js';
 import { nextTick } from '../../common/native-scheduling.js';
-import { Waker } from '../waker.js';
+import { Waker } from '../shared/waker.js';
 import { ClaimedNode } from './claimed-node.js';
 import { ZookeeperSilence } from './client/zookeeper-failure.js';
 import { InTheWay } from './in-the-way.js';
 import type { LockTree } from './lock-tree.js';
 import { Lookout } from './lookout.js';
 import type { LockNode } from './node-name.js';
-import { holdersOf } from '../standing.js';
+import { holdersOf } from '../shared/standing.js';
 import { StepTurns } from './step-turns.js';
 
 /** Whoever waits and is not asked about for so long is dropped from the line: three polls, and a little. */

@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { DueTimes, type Due } from '../due-times.js';
-import { within } from '../time-limit.js';
+import { DueTimes, type Due } from '../shared/due-times.js';
+import { within } from '../shared/time-limit.js';
 import type { LockTree } from './lock-tree.js';
 import { Stake, type StakeHost } from './stake.js';
 

@@ -12,10 +12,10 @@ import type {
   Place,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { BackendUsers } from '../backend-users.js';
-import { abandoned, assertPossible } from '../denied-claim.js';
-import { Departed } from '../departed.js';
-import { isCertificateError } from '../tls-error.js';
+import { BackendUsers } from '../shared/backend-users.js';
+import { abandoned, assertPossible } from '../shared/denied-claim.js';
+import { Departed } from '../shared/departed.js';
+import { isCertificateError } from '../shared/connection/tls-error.js';
 import { nameOf } from './client/session.js';
 import { Code, isRefusal } from './client/zookeeper-failure.js';
 import { healthOf } from './server-words.js';

@@ -1,8 +1,8 @@
 import type { ConnectionOptions } from 'node:tls';
 import { LockConfigurationError, show } from '../../common/errors.js';
-import type { ConnectionDiagnostics } from '../connection-diagnostics.js';
-import { coerceBoolean, resolveServerList } from '../connection-options.js';
-import { quotePart } from '../connection-string.js';
+import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
+import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
+import { quotePart } from '../shared/connection/connection-string.js';
 import type { Host, Login } from './client/connection.js';
 import { nameOf } from './client/session.js';
 

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { provide, provideTable } from '../../sql/schema/feature-table.js';
-import { REFUSALS } from '../../backends/sql/sql-error.js';
+import { REFUSALS } from '../../backends/shared/sql/sql-error.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { SqlLink } from '../../spi/server-link.js';

@@ -170,7 +170,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['27R'],
     patches: [
       {
-        file: 'backends/waiting-place.ts',
+        file: 'backends/shared/waiting-place.ts',
         find: 'aliveUntil === stood.aliveUntil',
         replace: 'true',
       },
@@ -229,7 +229,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a dropped schema is not recreated',
     cells: ['34P', '34Y'],
     patches: [
-      { file: 'backends/sql/schema-recovery.ts', find: 'statement.catch(this.onError);', replace: '' },
+      { file: 'backends/shared/sql/schema-recovery.ts', find: 'statement.catch(this.onError);', replace: '' },
     ],
   },
   {

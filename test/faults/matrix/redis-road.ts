@@ -4,7 +4,7 @@ import {
   releaseScript,
   renewScript,
 } from '../../../lib/backends/redis/scripts/redis-script.js';
-import * as votes from '../../../lib/backends/redis/quorum/vote-scripts.js';
+import * as votes from '../../../lib/backends/redlock/vote-scripts.js';
 import type { StoppedReply } from '../../support/wire.js';
 import { nth, Wire } from '../../support/wire.js';
 import type { Road, Verb } from './road.js';

@@ -12,7 +12,7 @@ import type {
   Place,
   RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
-import type { HandedOver } from '../../../lib/backends/hints.js';
+import type { HandedOver } from '../../../lib/backends/shared/hints.js';
 import type { Host } from './host.js';
 
 /** What the server gets wrong on purpose. */

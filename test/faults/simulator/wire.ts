@@ -11,9 +11,9 @@ import {
   type Place,
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
-import { takenOver } from '../../../lib/backends/hand-over.js';
-import type { HandedOver, SignOfLife } from '../../../lib/backends/hints.js';
-import { WaitingPlace } from '../../../lib/backends/waiting-place.js';
+import { takenOver } from '../../../lib/backends/shared/hand-over.js';
+import type { HandedOver, SignOfLife } from '../../../lib/backends/shared/hints.js';
+import { WaitingPlace } from '../../../lib/backends/shared/waiting-place.js';
 import type { Host } from './host.js';
 import type { HandingOver } from './lock-server.js';
 import type { Random } from './random.js';

@@ -1,6 +1,6 @@
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
-import { reconnectDelayMs } from '../../reconnect-delay.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { EtcdClient } from './etcd-client.js';
 import type { Member } from './member.js';
 import type { Event, WatchRequest, WatchResponse } from './messages.js';

@@ -1,4 +1,4 @@
-import { FEW, keptWithMe } from '../../sql/counted-holders.js';
+import { FEW, keptWithMe } from '../../shared/sql/counted-holders.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { TAKE } from './heirs.js';

@@ -1,4 +1,4 @@
-import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../sql/counted-holders.js';
+import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../shared/sql/counted-holders.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { NOW } from '../../../sql/mysql/fragments.js';

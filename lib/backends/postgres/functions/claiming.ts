@@ -1,4 +1,4 @@
-import { FEW, keptWithMe } from '../../sql/counted-holders.js';
+import { FEW, keptWithMe } from '../../shared/sql/counted-holders.js';
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { FREED, markOf } from '../freed.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';

@@ -1,4 +1,4 @@
-import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../sql/counted-holders.js';
+import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../shared/sql/counted-holders.js';
 import { isLatest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { MICROS } from '../../../sql/postgres/moments.js';

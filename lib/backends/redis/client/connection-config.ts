@@ -1,5 +1,5 @@
 import { LockConfigurationError } from '../../../common/errors.js';
-import type { ConnectionDiagnostics } from '../../connection-diagnostics.js';
+import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {
   checkEndpoint,
   checkUrl,
@@ -8,8 +8,8 @@ import {
   type AddressSyntax,
   type ConnectionConfig,
   type DriverOptions,
-} from '../../connection-options.js';
-import { isUrlObject, parametersOf, splitUrl, withoutParameters } from '../../connection-string.js';
+} from '../../shared/connection/connection-options.js';
+import { isUrlObject, parametersOf, splitUrl, withoutParameters } from '../../shared/connection/connection-string.js';
 import { wholeOptions, wholeUrl } from './given-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 

@@ -1,6 +1,6 @@
 import type { Socket, SocketConnectOpts } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
-import { frugalSocket } from '../../frugal-socket.js';
+import { frugalSocket } from '../../shared/connection/frugal-socket.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
 /** What ioredis makes of a URL and options, as far as it concerns a connection. */

@@ -1,5 +1,5 @@
 import { BackendError } from '../../../spi/backend-error.js';
-import { reconnectDelayMs } from '../../reconnect-delay.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { Connector } from './connector.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
 

@@ -24,9 +24,9 @@ import { ScriptCall, takesScriptCalls } from '../steps/script-call.js';
 import type { Step } from '../steps/step.js';
 import { settingsWarnings } from './risky-settings.js';
 import { SilenceWatch } from './silence-watch.js';
-import { within } from '../../time-limit.js';
-import { reportWarning } from '../../connection-diagnostics.js';
-import { untestedDriver } from '../../driver-version.js';
+import { within } from '../../shared/time-limit.js';
+import { reportWarning } from '../../shared/connection/connection-diagnostics.js';
+import { untestedDriver } from '../../shared/connection/driver-version.js';
 import type { RedisConfig } from './connection-config.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 

@@ -1,7 +1,7 @@
 import { LockConfigurationError } from '../../../common/errors.js';
-import type { DriverOptions } from '../../connection-options.js';
-import { credentialsOf, parametersOf, splitUrl } from '../../connection-string.js';
-import { ESCAPE_PASSWORD } from '../../unreadable-url.js';
+import type { DriverOptions } from '../../shared/connection/connection-options.js';
+import { credentialsOf, parametersOf, splitUrl } from '../../shared/connection/connection-string.js';
+import { ESCAPE_PASSWORD } from '../../shared/connection/unreadable-url.js';
 
 const DEFAULT_SENTINEL_PORT = 26_379;
 

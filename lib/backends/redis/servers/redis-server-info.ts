@@ -1,5 +1,5 @@
 import { BackendError } from '../../../spi/backend-error.js';
-import { REMEDIES, type RemedyCode } from '../../remedies.js';
+import { REMEDIES, type RemedyCode } from '../../shared/connection/remedies.js';
 
 export type RedisMode = 'standalone' | 'cluster';
 

@@ -1,4 +1,4 @@
-import { takesOver } from '../../hand-over.js';
+import { takesOver } from '../../shared/hand-over.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 
 /** How claims are written for the scripts: a kind, whom to tell, and who is told or has a place. */

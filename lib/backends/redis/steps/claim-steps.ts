@@ -1,8 +1,8 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import { isGrant, type Claim, type Grant, type Place } from '../../../spi/lock-backend.js';
-import { abandoned, assertPossible } from '../../denied-claim.js';
-import type { PendingRelease, PendingReleases } from '../../pending-releases.js';
-import { WaitingPlace, type Asking } from '../../waiting-place.js';
+import { abandoned, assertPossible } from '../../shared/denied-claim.js';
+import type { PendingRelease, PendingReleases } from '../../shared/pending-releases.js';
+import { WaitingPlace, type Asking } from '../../shared/waiting-place.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { claimScript, passScript, releaseScript, reserveScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';

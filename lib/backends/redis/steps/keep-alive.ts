@@ -1,5 +1,5 @@
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
-import type { SignOfLife } from '../../hints.js';
+import type { SignOfLife } from '../../shared/hints.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { renewScript, stayScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../common/clock.js';
-import { reconnectDelayMs } from '../../reconnect-delay.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient } from '../client/own-client.js';
 import { speaksResp3, type RedisCluster, type RedisNode } from '../client/redis-client.js';
 import { forgetSubscription, hangUp, secondLine, type Subscription, type Listener } from './subscription.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
-import { Hints } from '../../hints.js';
+import { Hints } from '../../shared/hints.js';
 import type { Subscription, Listener } from './subscription.js';
 import { messageOf } from '../redis-error.js';
 

@@ -1,4 +1,4 @@
-import { reconnectDelayMs } from '../../reconnect-delay.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { OutageReporter } from '../client/outage-reporter.js';
 import { ASKS_NOTHING, closeClient, DISCONNECT_LIMIT_MS } from '../client/own-client.js';
 import { isConnected, speaksResp3, type RedisNode } from '../client/redis-client.js';

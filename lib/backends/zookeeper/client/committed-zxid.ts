@@ -1,4 +1,4 @@
-import { within } from '../../time-limit.js';
+import { within } from '../../shared/time-limit.js';
 import { Connection, type Host, type Way } from './connection.js';
 import { check, closeSession, multi } from './requests.js';
 

@@ -1,7 +1,7 @@
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
 import type { Clock, Timer } from '../../../common/clock.js';
-import { frugalSocket } from '../../frugal-socket.js';
+import { frugalSocket } from '../../shared/connection/frugal-socket.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
 import { needsMajority, type Request } from './requests.js';

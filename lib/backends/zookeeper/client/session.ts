@@ -1,6 +1,6 @@
 import type { Timer } from '../../../common/clock.js';
-import { reconnectDelayMs } from '../../reconnect-delay.js';
-import { within } from '../../time-limit.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
+import { within } from '../../shared/time-limit.js';
 import { committedZxid } from './committed-zxid.js';
 import { Connection, TurnedAway, type Host, type SessionTicket, type Way } from './connection.js';
 import { closeSession, type Request } from './requests.js';

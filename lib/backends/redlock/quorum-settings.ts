@@ -1,0 +1,103 @@
+import { durationMs, type Duration } from '../../common/duration.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import { coerceBoolean } from '../shared/connection/connection-options.js';
+import { redisConfig } from '../redis/client/connection-config.js';
+import {
+  assertNoClient,
+  isRedisClient,
+  type RedisClient,
+  type RedisOptions,
+} from '../redis/client/redis-client.js';
+import type { RedisTarget } from '../redis/client/redis-connection.js';
+import { lockSettingsOf, withoutLockSettings, type ResolvedLockSettings } from '../redis/redis-settings.js';
+
+/** A Redlock node: a URL, `redis()` options, or an application-owned client. */
+export type RedlockNode = string | URL | RedisOptions | RedisClient;
+
+/** The options of `redlock()`. */
+export interface RedlockOptions {
+  /** Three or more independent primaries, preferably an odd number. */
+  readonly nodes: readonly RedlockNode[];
+  /**
+   * Maximum TTL of any lock. A restarted node does not vote for this long, because it may have lost votes.
+   * Default: the module's `ttl`.
+   */
+  readonly maxTtl?: Duration;
+  /**
+   * Set if every node syncs each write before responding (`appendfsync always`); restarted nodes then vote
+   * immediately. Default false.
+   */
+  readonly durable?: boolean;
+  /** If false, nodes do not store fencing tokens, so tokens may repeat or decrease. Default true. */
+  readonly fenced?: boolean;
+  /** Per-node response timeout, after which the other nodes decide. Default '250ms'. */
+  readonly nodeTimeout?: Duration;
+}
+
+/** A node to be. */
+export interface NodePlan {
+  readonly target: RedisTarget;
+  readonly settings: ResolvedLockSettings;
+}
+
+export interface ResolvedRedlock {
+  readonly nodes: readonly NodePlan[];
+  /** Undefined: that of the module. */
+  readonly maxTtlMs: number | undefined;
+  readonly isDurable: boolean;
+  readonly isFenced: boolean;
+  readonly nodeTimeoutMs: number;
+}
+
+const NAMES: ReadonlySet<string> = new Set(['nodes', 'maxTtl', 'durable', 'fenced', 'nodeTimeout']);
+const MAX_TTL = { minMs: 100, maxMs: 86_400_000 };
+const NODE_TIMEOUT = { minMs: 5, maxMs: 10_000 };
+const FEWEST = 3;
+
+/** @throws LockConfigurationError if an option is invalid */
+export function redlockOf(given: RedlockOptions): ResolvedRedlock {
+  if (typeof given !== 'object' || given === null || !Array.isArray(given.nodes))
+    throw new LockConfigurationError(
+      `redlock() received ${show(given)}; pass its nodes: redlock({ nodes: [url, url, url] }).`,
+    );
+  const unknown = Object.keys(given).find((name) => !NAMES.has(name));
+  if (unknown !== undefined)
+    throw new LockConfigurationError(
+      `redlock() has no option ${unknown}; valid options: ${[...NAMES].join(', ')}.`,
+    );
+  const { nodes, maxTtl, durable = false, fenced = true, nodeTimeout = 250 } = given;
+  if (nodes.length < FEWEST)
+    throw new LockConfigurationError(
+      `redlock() received ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}, too few to tolerate a failure; pass three or more, or use redis() with one.`,
+    );
+  return {
+    nodes: nodes.map(planOf),
+    maxTtlMs: maxTtl === undefined ? undefined : durationMs('maxTtl', maxTtl, MAX_TTL),
+    isDurable: flag('durable', durable),
+    isFenced: flag('fenced', fenced),
+    nodeTimeoutMs: durationMs('nodeTimeout', nodeTimeout, NODE_TIMEOUT),
+  };
+}
+
+function planOf(node: RedlockNode, nth: number): NodePlan {
+  if (isRedisClient(node)) return { target: { client: node }, settings: lockSettingsOf() };
+  assertNoClient(node);
+  const isText = typeof node === 'string' && node.trim() !== '';
+  if (!isText && (typeof node !== 'object' || node === null))
+    throw new LockConfigurationError(
+      `Node ${nth + 1} of redlock() is ${show(node)}; check that the setting is defined, and pass a URL, options or a client.`,
+    );
+  const { options, ...config } = redisConfig(node);
+  const settings = lockSettingsOf(options);
+  if (settings.lockDelayMs > 0)
+    throw new LockConfigurationError(
+      'A node of redlock() has a lockDelay, which a quorum cannot enforce; remove it.',
+    );
+  return { target: { ...config, options: withoutLockSettings(options) }, settings };
+}
+
+function flag(name: string, given: unknown): boolean {
+  const value = coerceBoolean(given);
+  if (typeof value === 'boolean') return value;
+  throw new LockConfigurationError(`${name} is ${show(value)}; pass true or false to redlock().`);
+}

@@ -1,0 +1,17 @@
+import type { LockBackend } from '../../spi/lock-backend.js';
+import { QuorumBackend } from './quorum-backend.js';
+import { redlockOf, type RedlockOptions } from './quorum-settings.js';
+import { RedisNodes } from './redis-nodes.js';
+
+/**
+ * Creates a Redlock backend on independent Redis or Valkey primaries, so that the failover of one server
+ * cannot lose a lock. Exclusive locks only. Requires `ioredis` 5 or 6.
+ *
+ * @throws LockConfigurationError synchronously, if there are fewer than three nodes or an option is invalid
+ *
+ * @example
+ * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })
+ */
+export function redlock(options: RedlockOptions): LockBackend {
+  return new QuorumBackend(new RedisNodes(redlockOf(options)));
+}

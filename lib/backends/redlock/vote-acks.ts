@@ -1,0 +1,39 @@
+import { keyPrefixOf, type RedisNode } from '../redis/client/redis-client.js';
+import type { RedisConnection } from '../redis/client/redis-connection.js';
+import type { ResolvedLockSettings } from '../redis/redis-settings.js';
+import { ReplicaAcks } from '../redis/servers/replica-acks.js';
+import { voteName } from './vote-names.js';
+
+/** Sees to it that a vote is on enough replicas of its node before it counts, so that a fail-over does not lose it. */
+export class VoteAcks {
+  private readonly acks: ReplicaAcks;
+
+  constructor(
+    private readonly connection: RedisConnection,
+    private readonly settings: ResolvedLockSettings,
+  ) {
+    this.acks = new ReplicaAcks(settings.replicas);
+  }
+
+  /**
+   * To be called right before the vote is asked for.
+   *
+   * @returns rejects with a `BackendError`, `unknown`, when too few replicas have it
+   */
+  of(what: string, key: string, owner: string): () => Promise<void> {
+    const { servers, client } = this.connection;
+    const node = servers.nodeOf(key);
+    const stream = node?.stream;
+    const limitMs = this.settings.replicaTimeoutMs;
+    return async () => {
+      if (!node) return;
+      const name = (keyPrefixOf(node) ? '' : keyPrefixOf(client)) + voteName(key);
+      const isHere = (): Promise<boolean> => isHolder(node, name, owner);
+      await this.acks.confirm({ what, node, stream, limitMs, ...(servers.redirects && { isHere }) });
+    };
+  }
+}
+
+async function isHolder(node: RedisNode, name: string, owner: string): Promise<boolean> {
+  return String(await node.call('GET', name)).startsWith(`${owner}|`);
+}

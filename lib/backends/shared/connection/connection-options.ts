@@ -1,0 +1,170 @@
+import { LockConfigurationError, show } from '../../../common/errors.js';
+import { ConnectionDiagnostics } from './connection-diagnostics.js';
+import { cleanUrl, isUrlObject, splitUrl, unquote } from './connection-string.js';
+import { checkTarget } from './given-target.js';
+
+export type DriverOptions = Record<string, unknown>;
+
+/** The addresses that a backend's driver understands. */
+export interface AddressSyntax {
+  /** The function that receives them, such as `redis`. */
+  readonly factory: string;
+  readonly example: string;
+  /** Schemes that indicate another kind of server. */
+  readonly foreignSchemes: RegExp;
+  /** The accepted forms that do not start with `scheme://`. */
+  readonly schemeless: RegExp;
+  /** The options that may hold the URL, by precedence. */
+  readonly urlOptions: readonly string[];
+}
+
+/** The normalized arguments of a backend factory. */
+export interface ConnectionConfig {
+  readonly url: string | undefined;
+  readonly options: DriverOptions;
+  readonly diagnostics: ConnectionDiagnostics;
+}
+
+const NUMERIC_OPTION =
+  /^(?:db|family|protocol|min|max|max[A-Z]\w+|keepAlive)$|(?:Limit|Timeout|Millis|Delay)$/;
+const BOOLEAN_OPTION =
+  /^(?:ssl|tls|keepAlive|noDelay|compress|waitForConnections|resetOnRelease|rejectUnauthorized|(?:enable|allow)[A-Z]\w+)$/;
+const NESTED_OPTIONS: ReadonlySet<string> = new Set(['ssl', 'tls', 'redisOptions']);
+const MAX_PORT = 65_535;
+
+/** False for the values that an unset environment variable produces. */
+export function isSet(value: unknown): boolean {
+  return value !== undefined && value !== null && value !== '';
+}
+
+/** Converts 'true', 'false', '1' and '0'; returns any other value unchanged. */
+export function coerceBoolean<T>(value: T): T | boolean {
+  const text = typeof value === 'string' ? unquote(value).toLowerCase() : '';
+  return /^(?:true|false|1|0)$/.test(text) ? text === 'true' || text === '1' : value;
+}
+
+/** Converts a string of digits; returns any other value unchanged. */
+export function coerceInteger<T>(value: T): T | number {
+  return typeof value === 'string' && /^\d+$/.test(unquote(value)) ? Number(unquote(value)) : value;
+}
+
+/** Normalizes `(url, options)`, `(options)` and `({ url, ...options })`, and checks the address. */
+export function resolveConnection(syntax: AddressSyntax, target: unknown, more?: object): ConnectionConfig {
+  const diagnostics = new ConnectionDiagnostics(syntax.factory, syntax.example);
+  const isUrl = typeof target === 'string' || isUrlObject(target);
+  const options = coerceOptions((isUrl ? more : target) ?? {});
+  // The driver's own option, such as `connectionString`, overrides the argument; `url` does not.
+  if (isUrl) options['url'] = target;
+  const address = syntax.urlOptions.map((name) => options[name]).find(isSet);
+  for (const name of syntax.urlOptions) delete options[name];
+  let url: string | undefined;
+  if (typeof address === 'string' || isUrlObject(address)) url = checkUrl(syntax, address, diagnostics);
+  else if (address) diagnostics.reject(`the URL is ${show(address)}, not a string`);
+  return { url, options: checkEndpoint(options, diagnostics, url !== undefined), diagnostics };
+}
+
+/** Returns the clean form of a URL, and records what is wrong with it. */
+export function checkUrl(
+  syntax: AddressSyntax,
+  address: string | URL,
+  diagnostics: ConnectionDiagnostics,
+): string {
+  const url = cleanUrl(address);
+  const { scheme, hosts, query, fragment } = splitUrl(url);
+  const isPasswordCut = fragment.includes('@') || /(?:^|&)[^=&]*@/.test(query);
+  if (scheme === '' && !syntax.schemeless.test(url)) diagnostics.reject(describeMalformed(url));
+  else if (/\$[{(]/.test(hosts)) diagnostics.reject('it contains a variable that was not expanded');
+  else if (isPasswordCut || /[=;"' ]/.test(hosts)) diagnostics.reject();
+  if (scheme !== '' && syntax.foreignSchemes.test(scheme))
+    diagnostics.suspect(`the scheme "${scheme}:" is not supported`);
+  diagnostics.checkCredentials(url);
+  return url;
+}
+
+/**
+ * Returns the options with a clean host and port, and records what is wrong with them.
+ *
+ * @param hasUrl true if a URL can stand in for an invalid option
+ */
+export function checkEndpoint(
+  given: object,
+  diagnostics: ConnectionDiagnostics,
+  hasUrl = false,
+): DriverOptions {
+  const options: DriverOptions = { ...given };
+  const drop = (name: string, reason: string, isFatal = !hasUrl): void => {
+    delete options[name];
+    if (isFatal) diagnostics.reject(`\`${name}\` ${reason}`);
+    else
+      diagnostics.warn(`${diagnostics.factory}() ignores \`${name}\`, which ${reason}. Check the setting.`);
+  };
+  for (const name of ['path', 'socketPath', 'host']) {
+    const value = options[name];
+    if (typeof value !== 'string' && !isUrlObject(value)) continue;
+    const text = unquote(String(value));
+    options[name] = text;
+    const isHostName = name === 'host' && !text.startsWith('/') && !options['path'] && !options['socketPath'];
+    if (/:\/\/|:.*@/s.test(text) || (isHostName && /[@/=\s]|^[^:]*:[^:]*$/.test(text)))
+      drop(name, 'contains a URL, a port or credentials');
+  }
+  const { port } = options;
+  if (port === undefined || port === null) return options;
+  const number = typeof port === 'string' ? Number.parseInt(unquote(port), 10) : Number(port);
+  options['port'] = number;
+  if (Number.isNaN(number)) drop('port', `is ${show(port)}`, false);
+  else if (number < 0 || number > MAX_PORT) drop('port', `is not between 1 and ${MAX_PORT}`);
+  return options;
+}
+
+/**
+ * Normalizes the address of a backend that takes a list of servers: a string, a `URL` or an array of them.
+ *
+ * @param target undefined selects localhost
+ * @returns the comma-separated list
+ * @throws LockConfigurationError for any other value
+ */
+export function resolveServerList(
+  factory: string,
+  example: string,
+  target: unknown,
+): { readonly address: string; readonly diagnostics: ConnectionDiagnostics } {
+  const diagnostics = new ConnectionDiagnostics(factory, example);
+  if (target === undefined) diagnostics.noteMissingHost();
+  const servers = [target ?? 'localhost'].flat().map((server: unknown) => {
+    checkTarget(factory, example, [server]);
+    if (typeof server === 'string' || isUrlObject(server)) return cleanUrl(server);
+    throw new LockConfigurationError(
+      `${factory}() received ${show(server)} as its address; pass the address first, as in ${factory}('${example}', options).`,
+    );
+  });
+  const address = servers.join(',');
+  for (const url of address.split(/,\s*(?=\w+:\/\/)/)) {
+    diagnostics.checkCredentials(url);
+    if (splitUrl(url).userInfo.includes(',')) diagnostics.suspectCredentials();
+  }
+  return { address, diagnostics };
+}
+
+function coerceOptions(given: object): DriverOptions {
+  const options: DriverOptions = { ...given };
+  for (const name of Object.keys(options)) {
+    if (NUMERIC_OPTION.test(name)) options[name] = coerceInteger(options[name]);
+    if (BOOLEAN_OPTION.test(name)) options[name] = coerceBoolean(options[name]);
+    const value = options[name];
+    if (!NESTED_OPTIONS.has(name) || typeof value !== 'object' || value === null) continue;
+    const nested = coerceOptions(value);
+    // Copied only if necessary: applications rotate certificates in place, and pg hides `key` from copies.
+    if (Object.entries(value).some(([key, before]) => nested[key] !== before))
+      options[name] = { ...nested, ...('key' in value && { key: value.key }) };
+  }
+  return options;
+}
+
+function describeMalformed(url: string): string {
+  if (url === '') return 'it is empty';
+  if (/^["'`]/.test(url)) return 'it has an unmatched quote';
+  if (url.startsWith('$')) return 'it contains a variable that was not expanded';
+  if (/\w:\/\//.test(url)) return 'it has text before the scheme, such as a variable name or a command';
+  if (/^[^?@]*=/.test(url)) return 'it is a list of key=value pairs, not a URL';
+  return 'it does not start with a scheme and "://"';
+}

@@ -1,0 +1,19 @@
+import { BackendError } from '../../spi/backend-error.js';
+import type { Claim } from '../../spi/lock-backend.js';
+
+/** Why a claim is denied that came after its own abandonment. */
+export function abandoned({ key, owner }: Claim): BackendError {
+  return new BackendError(
+    `The request from ${owner} for "${key}" arrived after it had been abandoned.`,
+    'denied',
+  );
+}
+
+/** @throws BackendError when more permits are wanted than there are */
+export function assertPossible({ key, mode, take, of }: Claim): void {
+  if (mode !== 'permits' || take <= of) return;
+  throw new BackendError(
+    `Cannot acquire ${take} of ${of} permits of "${key}"; request at most ${of}.`,
+    'denied',
+  );
+}

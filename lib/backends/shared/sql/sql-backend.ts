@@ -1,0 +1,333 @@
+import { BackendError } from '../../../spi/backend-error.js';
+import { BackendUsers } from '../backend-users.js';
+import { abandoned, assertPossible } from '../denied-claim.js';
+import { PendingReleases, type PendingRelease } from '../pending-releases.js';
+import { takenOver, takesOver } from '../hand-over.js';
+import type {
+  BackendContext,
+  BackendTraits,
+  Claim,
+  Grant,
+  KeySight,
+  LockBackend,
+  LockSnapshot,
+  NodeHealth,
+  Place,
+  RenewOutcome,
+} from '../../../spi/lock-backend.js';
+import { WaitingPlace } from '../waiting-place.js';
+import { Poller } from './poller.js';
+import { SchemaRecovery } from './schema-recovery.js';
+import { keyOf, letterOf, readClaim, readSight, readSnapshot } from './sql-reply.js';
+import type { OpenSqlSession, SqlSession, SqlValue, SqlVerb } from './sql-session.js';
+import { Sweeper } from './sweeper.js';
+
+/** So many leases or places are kept in one statement. */
+const BATCH = 1_000;
+/** A claim that arrives after it was abandoned is refused for so long. */
+const ABANDONED_MS = 60_000;
+const PAGE = 250;
+/** Of keys alone, which take a hundredth of the time. */
+const LARGE_PAGE = 10_000;
+const HEALTH_LIMIT_MS = 1_000;
+/** Below every character that a key may have, and above the blank by which MySQL fills up the shorter one. */
+const NEXT = '!';
+/** Above every one of them. */
+const LAST = '\x7f';
+
+const RENEWALS = new Map<string, RenewOutcome>([
+  ['0', 'gone'],
+  ['1', 'renewed'],
+]);
+
+const POLL_MS = 300;
+/** A place is gone a second after its last sign of life, and one that seems to be from more than a second ahead as well. */
+const LONGEST_POLL_MS = 1_200;
+
+/** What distinguishes one database from another, for the core. */
+export interface SqlTraits extends Pick<BackendTraits, 'name' | 'wakeUp' | 'sideBySide'> {
+  readonly lockDelayMs: number;
+}
+
+/** Locks in the tables of a database. Each verb is one statement, so one atomic step. */
+export class SqlBackend implements LockBackend {
+  readonly traits: BackendTraits & SqlTraits;
+  private readonly users: BackendUsers;
+  private opening: Promise<SqlSession> | undefined;
+  private session: SqlSession | undefined;
+  private sweeper: Sweeper | undefined;
+  /** Where nobody tells this process of its turns. */
+  private poller: Poller | undefined;
+  /** Absent with `create: false`. */
+  private recovery: SchemaRecovery | undefined;
+  private readonly releases = new PendingReleases();
+
+  constructor(
+    traits: SqlTraits,
+    private readonly open: OpenSqlSession,
+  ) {
+    const modes = ['exclusive', 'shared', 'permits'] as const;
+    this.traits = {
+      ...traits,
+      pollMs: POLL_MS,
+      longestPollMs: LONGEST_POLL_MS,
+      modes,
+      fence: 'strict',
+      remote: true,
+    };
+    this.users = new BackendUsers(traits.name);
+  }
+
+  async start(context: BackendContext): Promise<void> {
+    this.users.add(context);
+    try {
+      this.opening ??= this.open(this.users.asOne(context));
+      this.session = await this.opening;
+      this.sweeper ??= new Sweeper(this.session);
+      if (this.session.link.creates)
+        this.recovery ??= new SchemaRecovery(this.session, this.users.asOne(context));
+      if (this.session.channel === '') this.poller ??= new Poller(this.session);
+    } catch (error) {
+      this.opening = undefined;
+      this.users.leave();
+      throw error;
+    }
+  }
+
+  serverOf(): unknown {
+    return this.session?.address;
+  }
+
+  claim(claim: Claim): Promise<Grant | Place> {
+    return this.ask(claim);
+  }
+
+  async abandon(claim: Claim): Promise<void> {
+    const { key, owner } = claim;
+    this.opened.hints.forget(owner);
+    this.poller?.forget(claim);
+    await this.step('abandon', key, [key, owner, ABANDONED_MS]);
+    this.poller?.freed(key);
+  }
+
+  async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
+    const outcomes: RenewOutcome[] = [];
+    for (const batch of batchesOf(grants)) {
+      const claims = batch.map(({ claim }) => claim);
+      const ttls = claims.map(({ ttlMs }) => ttlMs);
+      const [answers = ''] = await this.step('renew', nameOf(claims), [...namesOf(claims), ttls]);
+      outcomes.push(...batch.map((_, nth) => RENEWALS.get(answers[nth] ?? '') ?? 'unknown'));
+    }
+    return outcomes;
+  }
+
+  async stay(claims: readonly Claim[], nextMs: number = POLL_MS): Promise<readonly boolean[]> {
+    const ask: boolean[] = [];
+    for (const batch of batchesOf(claims)) ask.push(...(await this.stayBatch(batch, nextMs - POLL_MS)));
+    return ask;
+  }
+
+  release({ claim }: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
+    const send = (): Promise<'released' | 'gone'> => this.sendRelease(claim, lingerMs);
+    return followed && claim.mode === 'exclusive' && lingerMs === 0
+      ? this.releases.defer(claim, send)
+      : send();
+  }
+
+  async reserve({ claim: { key, owner } }: Grant, count: number): Promise<bigint | undefined> {
+    const [first = ''] = await this.step('reserve', key, [key, owner, count]);
+    return first === '' ? undefined : BigInt(first);
+  }
+
+  async inspect(key: string): Promise<LockSnapshot | null> {
+    const [row] = await this.step('list', key, [key, key, 1]);
+    return row === undefined ? null : readSnapshot(row);
+  }
+
+  async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
+    const rows = keys.length > 0 ? await this.step('look', `${keys.length} locks`, [keys]) : [];
+    const found = new Map(rows.map((row) => [keyOf(row), readSnapshot(row)]));
+    return keys.map((key) => found.get(key) ?? null);
+  }
+
+  async *list(prefix: string): AsyncGenerator<LockSnapshot> {
+    for await (const rows of this.pages('list', prefix, PAGE, keyOf))
+      for (const snapshot of rows.map(readSnapshot)) if (snapshot) yield snapshot;
+  }
+
+  async *keys(prefix: string): AsyncGenerator<readonly KeySight[]> {
+    for await (const rows of this.pages('keys', prefix, LARGE_PAGE, (row) => readSight(row).key))
+      yield rows.map(readSight);
+  }
+
+  private async *pages(
+    verb: 'keys' | 'list',
+    prefix: string,
+    size: number,
+    keyIn: (row: string) => string,
+  ): AsyncGenerator<readonly string[]> {
+    let from = prefix;
+    for (;;) {
+      const rows = await this.step(verb, prefix, [from, prefix + LAST, size]);
+      yield rows;
+      const last = rows.at(-1);
+      if (last === undefined || rows.length < size) return;
+      from = keyIn(last) + NEXT;
+    }
+  }
+
+  async evict(key: string): Promise<boolean> {
+    const [reply = ''] = await this.step('evict', key, [key]);
+    const [found, ...owners] = reply.split(' ');
+    // where the server tells nobody, at least those in this process hear of it at once
+    for (const owner of owners) this.opened.hints.receive(`!${owner}`);
+    return found === '1';
+  }
+
+  async nodes(limitMs = HEALTH_LIMIT_MS): Promise<readonly NodeHealth[]> {
+    if (this.session) return this.session.health(limitMs);
+    const { name } = this.traits;
+    return [{ node: name, role: 'unknown', state: 'down', error: `The ${name} backend is not running.` }];
+  }
+
+  link(): SqlSession['link'] {
+    return this.recovery?.link ?? this.opened.link;
+  }
+
+  async stop(): Promise<void> {
+    if (!this.users.leave()) return;
+    this.releases.flush();
+    const { session } = this;
+    this.opening = undefined;
+    this.session = undefined;
+    this.sweeper = undefined;
+    this.recovery?.close();
+    this.recovery = undefined;
+    this.poller?.close();
+    this.poller = undefined;
+    await session?.close();
+  }
+
+  /** @internal One step of a claim. */
+  async ask(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+    assertPossible(claim);
+    const sentAtMs = this.opened.clock.now();
+    const release = this.releases.takeFor(claim);
+    if (release) return this.answer(claim, await this.passOn(release, claim), sentAtMs, place);
+    const [reply = ''] = await this.step('claim', claim.key, this.termsOf(claim));
+    return this.answer(claim, reply, sentAtMs, place);
+  }
+
+  /** @internal */
+  listen(claim: Claim, place: WaitingPlace): void {
+    if (!claim.queue) return;
+    if (this.poller) this.poller.listen(claim, place);
+    else this.session?.hints.listen(claim.owner, place);
+  }
+
+  /** @internal */
+  forget(claim: Claim): void {
+    this.session?.hints.forget(claim.owner);
+    this.poller?.forget(claim);
+  }
+
+  /** @internal */
+  takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
+    const { session } = this;
+    const grant = session && takenOver(claim, fence, stoodAtMs, session.clock.now());
+    if (!grant) return undefined;
+    this.forget(claim);
+    this.sweeper?.granted(claim.key);
+    return grant;
+  }
+
+  private answer(
+    claim: Claim,
+    reply: string,
+    sentAtMs: number,
+    place: WaitingPlace | undefined,
+  ): Grant | Place {
+    const read = readClaim(reply);
+    if (read === 'abandoned') throw abandoned(claim);
+    if ('busy' in read) {
+      this.poller?.asked(claim);
+      const sign = { sentAtMs, aliveUntil: read.aliveUntil };
+      if (!place) return new WaitingPlace(this, claim, read.busy, sign);
+      place.goesOn(read.busy, sign);
+      return place;
+    }
+    if (place) this.session?.hints.forget(claim.owner);
+    this.poller?.forget(claim);
+    this.sweeper?.granted(claim.key);
+    return { claim, fence: read.fence, sentAtMs };
+  }
+
+  private async sendRelease({ key, owner, mode }: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
+    const [reply] = await this.send('release', key, [key, owner, lingerMs]);
+    // after a reader there are mostly others inside still
+    if (mode === 'exclusive') this.poller?.freed(key);
+    return reply === '1' ? 'released' : 'gone';
+  }
+
+  /** Release and claim in one step, on behalf of both; what the claim was answered. */
+  private async passOn(release: PendingRelease, claim: Claim): Promise<string> {
+    const reply = this.send('pass', claim.key, [release.owner, ...this.termsOf(claim)]);
+    release.pass(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
+    const [both = ''] = await reply;
+    return both.slice(2);
+  }
+
+  /** As the statements take a claim. */
+  private termsOf(claim: Claim): SqlValue[] {
+    const { key, owner, take, of, ttlMs, queue } = claim;
+    const { lockDelayMs } = this.traits;
+    const { channel, handOverChannel } = this.opened;
+    const hears = takesOver(claim, lockDelayMs) ? handOverChannel : channel;
+    return [key, owner, letterOf(claim), take, of, ttlMs, lockDelayMs, queue, hears];
+  }
+
+  /** @param longerMs how much longer than after a claim their places have to last */
+  private async stayBatch(claims: readonly Claim[], longerMs: number): Promise<readonly boolean[]> {
+    const sentAtMs = this.opened.clock.now();
+    const [reply = ''] = await this.step('stay', nameOf(claims), [...namesOf(claims), Math.round(longerMs)]);
+    const [digits = '', aliveUntil] = reply.split(' ');
+    const sign = { sentAtMs, aliveUntil: Number(aliveUntil) };
+    return claims.map(({ owner }, nth) => {
+      const isToAsk = digits[nth] !== '0';
+      if (!isToAsk) this.session?.hints.stoodAt(owner, sign);
+      return isToAsk;
+    });
+  }
+
+  private step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+    this.releases.flush();
+    return this.send(verb, what, given);
+  }
+
+  private send(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+    const rows = this.opened.step(verb, what, given);
+    return this.recovery?.watch(rows) ?? rows;
+  }
+
+  private get opened(): SqlSession {
+    if (this.session) return this.session;
+    throw new BackendError(
+      `The ${this.traits.name} backend is not running: call start() before using it.`,
+      'denied',
+    );
+  }
+}
+
+function* batchesOf<T>(all: readonly T[]): Generator<readonly T[]> {
+  for (let at = 0; at < all.length; at += BATCH) yield all.slice(at, at + BATCH);
+}
+
+/** Their keys and their owners. */
+function namesOf(claims: readonly Claim[]): SqlValue[] {
+  return [claims.map(({ key }) => key), claims.map(({ owner }) => owner)];
+}
+
+/** For people. */
+function nameOf(claims: readonly Claim[]): string {
+  return claims.length === 1 ? (claims[0]?.key ?? '') : `${claims.length} locks`;
+}

@@ -1,0 +1,34 @@
+import type { Duration } from '../../../common/duration.js';
+import { LockConfigurationError, show } from '../../../common/errors.js';
+import { without } from '../lock-settings.js';
+import { coerceBoolean } from '../connection/connection-options.js';
+
+/** Lock settings shared by the SQL backends. */
+export interface SqlLockSettings {
+  /** Prefix of the table names. Default 'interlock'. */
+  readonly name?: string;
+  /**
+   * Creates missing tables at startup; safe when processes start concurrently. If false, run the migration
+   * first. Default true.
+   */
+  readonly create?: boolean;
+  /**
+   * How long a key stays unavailable after a lease expires, for resources that cannot check a fencing token.
+   * Does not apply after a release. At most one hour. Default 0.
+   */
+  readonly lockDelay?: Duration;
+}
+
+const OURS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDelay', 'listen']);
+
+/** @throws LockConfigurationError */
+export function createOf({ create = true }: SqlLockSettings): boolean {
+  const value = coerceBoolean(create);
+  if (typeof value === 'boolean') return value;
+  throw new LockConfigurationError(`create is ${show(create)}; use true to create missing tables, or false.`);
+}
+
+/** What is left of the options for the client. */
+export function withoutLockSettings(given?: object): Record<string, unknown> {
+  return without(OURS, given);
+}
