@@ -72,9 +72,9 @@ export {
 } from './common/errors.js';
 export type { Census as LockCensus } from './core/census.js';
 export type { LockEvent, LockMessage, LockSubject } from './core/events.js';
-export type { HealthOptions, LockHealth } from './core/health.js';
+export type { HealthOptions, LockHealth } from './core/health/health.js';
 export { FenceGuard, StaleFenceError } from './core/fence-guard.js';
-export type { Lease } from './core/holding/lease.js';
+export type { Lease } from './core/lease/lease.js';
 export type { Keys } from './common/key.js';
 export type { AdoptOptions, GuardOptions, LockOptions } from './core/options.js';
 export type { LockSettings } from './core/settings.js';

@@ -6,7 +6,7 @@ import { runnerOf } from '../locks/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
 import type { Clock } from '../common/clock.js';
 import { errorMessage } from '../common/errors.js';
-import type { LockHealth } from '../core/health.js';
+import type { LockHealth } from '../core/health/health.js';
 import { GroupSight } from './group-sight.js';
 import { JobSight } from './job-sight.js';
 import { KeyIndex } from './key-index.js';

@@ -2,7 +2,7 @@ import { BackendError } from '../spi/backend-error.js';
 import type { BackendContext, LockBackend } from '../spi/lock-backend.js';
 import type { Clock } from '../common/clock.js';
 import { LockError, LockUnavailableError } from '../common/errors.js';
-import { HealthProblems } from './health-problems.js';
+import { HealthProblems } from './health/health-problems.js';
 import { outcomeOf } from './outcome.js';
 import type { ResolvedSettings } from './settings.js';
 

@@ -1,6 +1,6 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import type { Hold } from './holding/hold.js';
-import type { HeldLease, Lease } from './holding/lease.js';
+import type { Hold } from './lease/hold.js';
+import type { HeldLease, Lease } from './lease/lease.js';
 import { scopeStorage } from './scope-storage.js';
 import { findRequestScope, type RequestScope } from './request-scope.js';
 

@@ -1,17 +1,17 @@
 import type { Observable } from 'rxjs';
 import type { LockBackend, LockSnapshot } from '../spi/lock-backend.js';
 import type { Census } from './census.js';
-import { Acquirer } from './waiting/acquirer.js';
-import { Admission, refuseTurns } from './waiting/admission.js';
-import { Adoption } from './holding/adoption.js';
+import { Acquirer } from './acquire/acquirer.js';
+import { Admission, refuseTurns } from './acquire/admission.js';
+import { Adoption } from './lease/adoption.js';
 import { BackendLife } from './backend-life.js';
 import { openScope, runInScope } from './context.js';
 import { asError, LockConfigurationError, quote } from '../common/errors.js';
 import { LockEvents, type LockEvent, type LockMessage } from './events.js';
-import { Health, type HealthOptions, type LockHealth } from './health.js';
+import { Health, type HealthOptions, type LockHealth } from './health/health.js';
 import type { Keys } from '../common/key.js';
-import { assertNeverLost, HeldLease, type Lease } from './holding/lease.js';
-import { NodeWatch } from './node-watch.js';
+import { assertNeverLost, HeldLease, type Lease } from './lease/lease.js';
+import { NodeWatch } from './health/node-watch.js';
 import {
   flag,
   refuseUnknown,
@@ -21,7 +21,7 @@ import {
   type LockOptions,
   type Terms,
 } from './options.js';
-import { errorOf, leaseOf, rejecting, type Refusal, type Reply } from './refusal.js';
+import { errorOf, leaseOf, rejecting, type Refusal, type Reply } from './acquire/refusal.js';
 import { RootClock } from '../common/root-clock.js';
 import { ServerLocks } from './server-locks.js';
 import { settingsOf, type LockSettings, type ResolvedSettings } from './settings.js';
@@ -29,7 +29,7 @@ import type { LockTracer } from './tracer.js';
 import { needsReader, needsSubscriber } from './lazy-result.js';
 import { findRequestScope, RequestScope } from './request-scope.js';
 import { UsageWarnings } from './usage-warnings.js';
-import { NestedEntries } from './waiting/nested-entries.js';
+import { NestedEntries } from './acquire/nested-entries.js';
 
 /** What a health check leaves behind, should its release be lost, is gone after that. */
 const PROBE_TTL_MS = 10_000;

@@ -1,6 +1,6 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import type { Hold } from './holding/hold.js';
-import type { HeldLease } from './holding/lease.js';
+import type { Hold } from './lease/hold.js';
+import type { HeldLease } from './lease/lease.js';
 import { requestStorage } from './scope-storage.js';
 
 const storage = requestStorage as AsyncLocalStorage<RequestScope | undefined>;

@@ -2,7 +2,7 @@ import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { ServerLink } from '../spi/server-link.js';
 import type { BackendLife } from './backend-life.js';
-import type { HealthProblems } from './health-problems.js';
+import type { HealthProblems } from './health/health-problems.js';
 import type { ResolvedSettings } from './settings.js';
 
 type Kind = ServerLink['kind'];

@@ -1,7 +1,7 @@
 import type { NamedKey } from '../common/key.js';
-import type { HeldLease, Lease } from './holding/lease.js';
+import type { HeldLease, Lease } from './lease/lease.js';
 import type { Terms } from './options.js';
-import type { Refusal } from './refusal.js';
+import type { Refusal } from './acquire/refusal.js';
 
 /**
  * Whoever follows acquisitions and holds in the asynchronous contexts of their callers. Events cannot serve for that: they

@@ -1,5 +1,5 @@
 import type { LockSnapshot } from '../spi/lock-backend.js';
-import type { HeldLease } from '../core/holding/lease.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import type { ShardSettings } from './shard-settings.js';
 

@@ -2,7 +2,7 @@ import { BackendError } from '../spi/backend-error.js';
 import { identityOf } from '../core/owner.js';
 import { isInScopeOf } from '../core/context.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
-import type { HeldLease, Lease } from '../core/holding/lease.js';
+import type { HeldLease, Lease } from '../core/lease/lease.js';
 import { pause } from '../common/timeouts.js';
 import { withLimit } from '../locks/at-most.js';
 import type { ClaimedRun } from '../locks/background-work.js';

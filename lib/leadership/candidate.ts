@@ -1,5 +1,5 @@
 import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
-import type { HeldLease } from '../core/holding/lease.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import { pause, settledWithin } from '../common/timeouts.js';
 import { Contest, type ContestHost } from './contest.js';
 import type { Election } from './leadership-settings.js';

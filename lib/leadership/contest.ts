@@ -2,7 +2,7 @@ import type { Clock } from '../common/clock.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { EitherSignal } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
-import type { HeldLease } from '../core/holding/lease.js';
+import type { HeldLease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/options.js';
 import { leaderKey, type Election } from './leadership-settings.js';
 

@@ -1,6 +1,6 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { deadlineOf } from '../core/holding/hold.js';
+import { deadlineOf } from '../core/lease/hold.js';
 import { refuseUnknown } from '../core/options.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */

@@ -2,7 +2,7 @@ import { Observable } from 'rxjs';
 import type { Clock, Timer } from '../common/clock.js';
 import { isInScopeOf } from '../core/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
-import type { HeldLease, Lease } from '../core/holding/lease.js';
+import type { HeldLease, Lease } from '../core/lease/lease.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
 import { settledWithin } from '../common/timeouts.js';
 import type { Election } from './leadership-settings.js';

@@ -1,6 +1,6 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show, type LockTimeoutError } from '../common/errors.js';
-import type { Lease } from '../core/holding/lease.js';
+import type { Lease } from '../core/lease/lease.js';
 import type { Keys } from '../common/key.js';
 import {
   LOCK_OPTION_NAMES,

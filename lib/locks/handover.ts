@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable } from 'rxjs';
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import type { Clock, Timer } from '../common/clock.js';
-import type { Lease } from '../core/holding/lease.js';
+import type { Lease } from '../core/lease/lease.js';
 import type { GuardRunner } from './guard-runner.js';
 import type { GuardedCall } from './guarded-call.js';
 import { pass, type Reading } from './pass.js';

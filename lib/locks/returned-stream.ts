@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { finished, type Readable, type Transform } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
 import { forgetAbort, onceAborted } from '../common/abort.js';
-import type { Lease } from '../core/holding/lease.js';
+import type { Lease } from '../core/lease/lease.js';
 import type { GuardOptions } from '../core/options.js';
 import type { Clock, Timer } from '../common/clock.js';
 

@@ -1,4 +1,4 @@
-import { HealthProblems } from '../core/health-problems.js';
+import { HealthProblems } from '../core/health/health-problems.js';
 import { settingsOf } from '../core/settings.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { BackendTraits } from '../spi/lock-backend.js';

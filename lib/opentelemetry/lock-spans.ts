@@ -11,9 +11,9 @@ import { errorMessage, quote } from '../common/errors.js';
 import type { LockEvent } from '../core/events.js';
 import type { BackendError } from '../spi/backend-error.js';
 import type { NamedKey } from '../common/key.js';
-import type { HeldLease, Lease } from '../core/holding/lease.js';
+import type { HeldLease, Lease } from '../core/lease/lease.js';
 import type { Terms } from '../core/options.js';
-import type { Refusal } from '../core/refusal.js';
+import type { Refusal } from '../core/acquire/refusal.js';
 import type { LockTracer } from '../core/tracer.js';
 import { serverAttributes } from './server-attributes.js';
 

@@ -1,6 +1,6 @@
 import type { LockEvent } from '../core/events.js';
-import { Hold } from '../core/holding/hold.js';
-import { Keeper } from '../core/holding/keeper.js';
+import { Hold } from '../core/lease/hold.js';
+import { Keeper } from '../core/lease/keeper.js';
 import type { GuardRunner } from '../locks/guard-runner.js';
 import { BackendError } from '../spi/backend-error.js';
 import { LockLostError, type LossReason } from '../common/errors.js';

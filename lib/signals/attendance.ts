@@ -1,5 +1,5 @@
 import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
-import { Pace } from '../core/waiting/pace.js';
+import { Pace } from '../core/acquire/pace.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { asError, LockUnavailableError, quote } from '../common/errors.js';
 import type { Crowd, Waiting } from './crowd.js';

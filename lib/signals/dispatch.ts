@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { pause } from '../common/timeouts.js';
-import { Pace } from '../core/waiting/pace.js';
+import { Pace } from '../core/acquire/pace.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { quote } from '../common/errors.js';
 import { isHopeless } from './hopeless.js';

@@ -5,7 +5,7 @@ import type { NodeHealth } from '../spi/lock-backend.js';
 import { memory, MemoryServer } from '../backends/memory/index.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockError } from '../common/errors.js';
-import type { Lease } from '../core/holding/lease.js';
+import type { Lease } from '../core/lease/lease.js';
 import { Locks } from '../core/locks.js';
 import type { LockOptions } from '../core/options.js';
 import type { LockSettings } from '../core/settings.js';

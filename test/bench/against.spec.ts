@@ -41,7 +41,7 @@ test("the tree of a commit has its library, and today's bench", async () => {
   try {
     await makeTree(tree, await commitOf(RELEASED));
     expect(await read(tree, 'lib/index.ts')).toBe(await run('git', ['show', `${RELEASED}:lib/index.ts`]));
-    await expect(read(tree, 'lib/core/holding/turns.ts')).rejects.toThrow('ENOENT');
+    await expect(read(tree, 'lib/core/lease/turns.ts')).rejects.toThrow('ENOENT');
     expect(await read(tree, 'bench/main.ts')).toBe(await read(root, 'bench/main.ts'));
   } finally {
     await rm(tree, { recursive: true });

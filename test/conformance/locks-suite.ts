@@ -7,7 +7,7 @@ import { Logger } from '@nestjs/common';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { SystemClock, type Clock } from '../../lib/common/clock.js';
 import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import type { Keys } from '../../lib/common/key.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { LockOptions } from '../../lib/core/options.js';

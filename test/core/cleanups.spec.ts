@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { Cleanups } from '../../lib/core/holding/cleanups.js';
+import { Cleanups } from '../../lib/core/lease/cleanups.js';
 import { LockEvents, type LockEvent } from '../../lib/core/events.js';
 import { Gates } from '../../lib/core/gates.js';
 import { memory } from '../../lib/backends/memory/index.js';

@@ -2,7 +2,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { filter, map } from 'rxjs';
 import { describe, expect, it } from '@jest/globals';
 import { LockEvents, type LockEvent, type LockMessage } from '../../lib/core/events.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { count, setUp, type Watched } from '../support/rig.js';
 
 const k = { key: 'k', mode: 'exclusive' };

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { changed, Rig, type RigOptions } from '../support/rig.js';
 
 /** An answer that takes a few steps more than those of the memory backend, so that more lies in between. */

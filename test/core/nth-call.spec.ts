@@ -7,7 +7,7 @@ import {
   type Place,
 } from '../../lib/spi/lock-backend.js';
 import { LockError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/judges/share.js';
 import { LeaseWitness } from '../support/lease-witness.js';

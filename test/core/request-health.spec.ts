@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { HealthProblems } from '../../lib/core/health-problems.js';
+import { HealthProblems } from '../../lib/core/health/health-problems.js';
 import { runnerOf } from '../../lib/locks/runner-of.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockService } from '../../lib/locks/lock.service.js';

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { isGrant, type Grant, type LockBackend, type Place } from '../../lib/spi/lock-backend.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockTimeoutError } from '../../lib/common/errors.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { deaf } from '../support/deaf.js';

@@ -17,7 +17,7 @@ import {
   LockTelemetryModule,
   type LockTelemetryOptions,
 } from 'nestjs-interlock/opentelemetry';
-import type { HeldLease } from '../../lib/core/holding/lease.js';
+import type { HeldLease } from '../../lib/core/lease/lease.js';
 import type { Terms } from '../../lib/core/options.js';
 import { runnerOf } from '../../lib/locks/runner-of.js';
 import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';

@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { redis } from '../../lib/backends/redis/index.js';
 import { Locks } from '../../lib/core/locks.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { RedisTrial, until } from '../support/redis-trial.js';
 
 const SECOND_MS = 1_000;

@@ -5,7 +5,7 @@ import pg from 'pg';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { mysql } from '../../lib/backends/mysql/index.js';
 import { postgres } from '../../lib/backends/postgres/index.js';
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import type { BackendTrial } from '../support/backend-trial.js';
 import { MYSQL_WORLDS } from '../support/mysql-by-url.js';

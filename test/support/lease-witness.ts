@@ -1,4 +1,4 @@
-import type { Lease } from '../../lib/core/holding/lease.js';
+import type { Lease } from '../../lib/core/lease/lease.js';
 import { fallenFences, overlapsOf, type Belief } from '../faults/judges/belief.js';
 import { EXCLUSIVE, type Share } from '../faults/judges/share.js';
 

@@ -4,7 +4,7 @@ import {
   LockTimeoutError,
   LockUnavailableError,
 } from '../../../lib/common/errors.js';
-import type { Lease } from '../../../lib/core/holding/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.js';
 import type { GuardOptions } from '../../../lib/core/options.js';
 import { EXCLUSIVE, type Share } from '../judges/share.js';
 import type { Host } from './host.js';

@@ -1,4 +1,4 @@
-import type { Lease } from '../../../lib/core/holding/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.js';
 import type { Share } from '../judges/share.js';
 import type { Host } from './host.js';
 import type { Proof } from './wire.js';

@@ -1,5 +1,5 @@
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import type { Lease } from '../../../lib/core/holding/lease.js';
+import type { Lease } from '../../../lib/core/lease/lease.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Share } from '../judges/share.js';
 import { Holding } from './holding.js';

@@ -1,10 +1,10 @@
-import { Answer } from './answer.js';
-import { HeldLease } from './holding/lease.js';
-import type { LockEvent } from './events.js';
-import type { Terms } from './options.js';
-import { identityOf } from './owner.js';
-import type { Verdict } from './waiting/verdict.js';
-import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
+import { Answer } from '../answer.js';
+import { HeldLease } from '../lease/lease.js';
+import type { LockEvent } from '../events.js';
+import type { Terms } from '../options.js';
+import { identityOf } from '../owner.js';
+import type { Verdict } from './verdict.js';
+import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
 
 /** Why a request for a key was not granted. */
 export interface Refusal {

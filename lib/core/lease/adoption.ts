@@ -10,13 +10,13 @@ import { canonicalKey } from '../../common/key.js';
 import type { BackendLife } from '../backend-life.js';
 import type { Terms } from '../options.js';
 import type { ResolvedSettings } from '../settings.js';
-import type { Acquirer } from '../waiting/acquirer.js';
+import type { Acquirer } from '../acquire/acquirer.js';
 import { unpackHandle, type HandlePart } from './handle.js';
 import { answersOf } from './keeper.js';
 import { HeldLease } from './lease.js';
 import { createHash } from 'node:crypto';
 import { onceAborted } from '../../common/abort.js';
-import { errorOf } from '../refusal.js';
+import { errorOf } from '../acquire/refusal.js';
 
 /** Goes on with leases that somebody else began, by their handles. */
 export class Adoption {

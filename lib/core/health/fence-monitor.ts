@@ -1,6 +1,6 @@
-import { BackendError } from '../spi/backend-error.js';
-import { quote } from '../common/errors.js';
-import type { Grant } from '../spi/lock-backend.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { quote } from '../../common/errors.js';
+import type { Grant } from '../../spi/lock-backend.js';
 
 /** Keys per generation. Two generations are kept, which approximates an LRU cache without reordering. */
 const GENERATION_SIZE = 1_000;

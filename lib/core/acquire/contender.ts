@@ -9,8 +9,8 @@ import {
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Errand, Gate, Turn } from '../gate.js';
 import type { Timer } from '../../common/clock.js';
-import { deadlineOf } from '../holding/hold.js';
-import { turnsOf, type Legacy } from '../holding/turns.js';
+import { deadlineOf } from '../lease/hold.js';
+import { turnsOf, type Legacy } from '../lease/turns.js';
 import type { Arena, Asker, Entrant } from './arena.js';
 import { handedOver, isAnswer, leave, NO_ANSWER, OTHER_CLOCK } from './foreign-answers.js';
 import type { Line, LineMember } from './line.js';

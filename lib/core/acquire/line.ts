@@ -1,5 +1,5 @@
 import type { Busy, Claim, LockMode } from '../../spi/lock-backend.js';
-import type { Legacy } from '../holding/turns.js';
+import type { Legacy } from '../lease/turns.js';
 import type { Failure } from '../outcome.js';
 import { Followers } from './followers.js';
 

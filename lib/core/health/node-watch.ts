@@ -1,6 +1,6 @@
-import type { NodeHealth } from '../spi/lock-backend.js';
-import type { Clock, Timer } from '../common/clock.js';
-import type { LockEvent, LockEvents } from './events.js';
+import type { NodeHealth } from '../../spi/lock-backend.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { LockEvent, LockEvents } from '../events.js';
 
 const FIRST_PAUSE_MS = 1_000;
 const LONGEST_PAUSE_MS = 15_000;

@@ -1,10 +1,10 @@
-import type { LockBackend, NodeHealth } from '../spi/lock-backend.js';
-import type { Clock } from '../common/clock.js';
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, show } from '../common/errors.js';
-import { settledWithin } from '../common/timeouts.js';
-import { refuseUnknown } from './options.js';
-import { outcomeOf } from './outcome.js';
+import type { LockBackend, NodeHealth } from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import { durationMs, type Duration } from '../../common/duration.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import { settledWithin } from '../../common/timeouts.js';
+import { refuseUnknown } from '../options.js';
+import { outcomeOf } from '../outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 
 /** Health check options. */

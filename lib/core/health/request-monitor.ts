@@ -1,4 +1,4 @@
-import type { Clock } from '../common/clock.js';
+import type { Clock } from '../../common/clock.js';
 
 /** A smaller or shorter series of failures is transient and does not affect health. */
 const MIN_FAILURES = 3;

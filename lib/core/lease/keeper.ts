@@ -12,7 +12,7 @@ import type { LossReason } from '../../common/errors.js';
 import type { LockEvent } from '../events.js';
 import { deadlineOf, subjectOf, type Hold } from './hold.js';
 import type { Calls } from '../outcome.js';
-import { RENEWALS, type RequestMonitor } from '../request-monitor.js';
+import { RENEWALS, type RequestMonitor } from '../health/request-monitor.js';
 
 /** No renewal is repeated faster than this, however tiny the ttl. */
 const SHORTEST_PAUSE_MS = 10;

@@ -1,13 +1,13 @@
 import type { Claim, LockBackend, LockMode } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
-import type { FenceMonitor } from '../fence-monitor.js';
+import type { FenceMonitor } from '../health/fence-monitor.js';
 import type { Gates } from '../gates.js';
-import type { Hold } from '../holding/hold.js';
+import type { Hold } from '../lease/hold.js';
 import type { Link, LinkedList } from '../../common/linked-list.js';
 import type { Terms } from '../options.js';
 import type { Calls } from '../outcome.js';
-import type { Refusal } from '../refusal.js';
-import type { RequestMonitor } from '../request-monitor.js';
+import type { Refusal } from './refusal.js';
+import type { RequestMonitor } from '../health/request-monitor.js';
 import type { Heartbeat } from './heartbeat.js';
 import type { Line } from './line.js';
 import type { Verdict } from './verdict.js';

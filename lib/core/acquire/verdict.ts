@@ -1,7 +1,7 @@
 import type { Certainty } from '../../spi/backend-error.js';
 import type { Busy, Grant } from '../../spi/lock-backend.js';
 import type { Progress } from '../gate.js';
-import type { Legacy } from '../holding/turns.js';
+import type { Legacy } from '../lease/turns.js';
 
 /** The result of a request for one key. */
 export type Verdict =
