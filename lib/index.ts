@@ -6,7 +6,7 @@ export type {
   LockOptionsFactory,
 } from './module/lock.module.js';
 export { LockService } from './locks/lock.service.js';
-export { lockServiceToken } from './locks/lock.tokens.js';
+export { lockServiceToken } from './nest/tokens/lock.tokens.js';
 export { LockInterceptor, type RequestKey } from './locks/lock.interceptor.js';
 export { LockExceptionFilter } from './locks/lock-exception.filter.js';
 
@@ -19,7 +19,7 @@ export { OncePerTick } from './jobs/once-per-tick.decorator.js';
 export type { JobRetry, OncePerTickOptions } from './jobs/tick-settings.js';
 export { OnJobFailed, type JobListenerOptions } from './jobs/on-job-failed.decorator.js';
 export { Sharded, type ShardedOptions } from './jobs/sharded.decorator.js';
-export type { Busy as BusyCall, LockedOptions, OnBusy } from './locks/guarded-call.js';
+export type { Busy as BusyCall, LockedOptions, OnBusy } from './nest/invocation/guarded-call.js';
 export type { KeySource } from './locks/method-key.js';
 export { KeyParam } from './locks/key-param.decorator.js';
 export { InjectLocks } from './locks/inject-locks.decorator.js';

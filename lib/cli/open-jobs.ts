@@ -1,7 +1,7 @@
 import type { LockSettings } from '../core/settings.js';
 import { JobRecords } from '../jobs/records/job-records.js';
 import { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 
 /** The records of jobs beside some locks. */

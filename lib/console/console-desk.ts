@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import { QueueService } from '../queues/queue.service.js';
 import { errorMessage, LockError } from '../common/errors.js';
 import { DetailReader } from './detail-reader.js';

@@ -10,7 +10,7 @@ import {
 } from '@nestjs/common';
 import { ApplicationConfig, HttpAdapterHost } from '@nestjs/core';
 import type { LockService } from '../locks/lock.service.js';
-import { lockServiceToken } from '../locks/lock.tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { queueServiceToken } from '../queues/queue.tokens.js';
 import { ConsoleHost } from './console-host.js';

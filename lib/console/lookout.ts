@@ -2,7 +2,7 @@ import { EitherSignal } from '../common/abort.js';
 import { pause, settledWithin } from '../common/timeouts.js';
 import { RootClock } from '../common/root-clock.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
 import type { Clock } from '../common/clock.js';
 import { errorMessage } from '../common/errors.js';

@@ -2,7 +2,7 @@ import { jobDeskOf } from '../jobs/job-desk.js';
 import type { JobRecords } from '../jobs/records/index.js';
 import { leaderKey } from '../leadership/leadership-settings.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { errorMessage, LockConfigurationError, LockError, LockKeyError, quote } from '../common/errors.js';
 import type { Lookout } from './lookout.js';

@@ -1,4 +1,4 @@
-import { guardsOf, type GuardRecord } from '../locks/guard-record.js';
+import { guardsOf, type GuardRecord } from '../nest/discovery/guard-record.js';
 import type { JobPolicy } from './known-job.js';
 import type { ShardOptions } from './shard-settings.js';
 

@@ -1,9 +1,9 @@
-import { isHandlerMethod } from '../locks/handler-method.js';
-import { scheduleOf, type Schedule } from '../locks/schedule.js';
+import { isHandlerMethod } from '../nest/invocation/handler-method.js';
+import { scheduleOf, type Schedule } from '../nest/discovery/schedule.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { Guard, GuardKind } from './guard.js';
 import { isUnsafe } from './made-up-name.js';
-import { returnsObservable } from '../locks/late-observable.js';
+import { returnsObservable } from '../nest/invocation/late-observable.js';
 
 /** One guarded method of an application. */
 export interface GuardedMethod {

@@ -1,4 +1,4 @@
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { CronTicks } from './cron-ticks.js';
 import { JobBook } from './job-book.js';
 import { Repeats } from './repeats.js';

@@ -1,11 +1,11 @@
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import { StandsFor } from '../locks/class-tokens.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
-import { markedMethods } from '../locks/marked-method.js';
-import type { NestProviders } from '../locks/nest-providers.js';
-import { runnerOf } from '../locks/runner-of.js';
-import { ANY_CRON } from '../locks/schedule.js';
+import { markedMethods } from '../nest/discovery/marked-method.js';
+import type { NestProviders } from '../nest/discovery/nest-providers.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
+import { ANY_CRON } from '../nest/discovery/schedule.js';
 import type { Timer } from '../common/clock.js';
 import { errorMessage, LockConfigurationError, LockError } from '../common/errors.js';
 import { jobDeskOf } from './job-desk.js';

@@ -3,22 +3,22 @@ import type { ModulesContainer } from '@nestjs/core';
 import type { ElectionListener } from '../leadership/group.js';
 import type { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
-import type { Method } from '../locks/method-wrapper.js';
-import { StandsFor } from '../locks/class-tokens.js';
+import type { Method } from '../nest/invocation/method-wrapper.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { isLockServiceToken, lockServiceToken } from '../locks/lock.tokens.js';
-import { runnerOf } from '../locks/runner-of.js';
-import { WELCOME } from '../locks/service-property.js';
-import { ANY_CRON, scheduleOf } from '../locks/schedule.js';
+import { isLockServiceToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
+import { WELCOME } from '../nest/tokens/service-property.js';
+import { ANY_CRON, scheduleOf } from '../nest/discovery/schedule.js';
 import { guardsIn, type Guard } from './guard.js';
 import { refuseLostTicks } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
 import { jobDeskOf } from './job-desk.js';
 import { noteJobs } from './known-jobs.js';
-import { NestProviders } from '../locks/nest-providers.js';
+import { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { ShardService } from './shard.service.js';
 import { shardServiceToken } from './shard.tokens.js';
-import { invoke } from '../locks/invoke.js';
+import { invoke } from '../nest/invocation/invoke.js';
 
 /** Not what a lock service is called by: those of all names are found by that. */
 export function inventoryToken(name?: string): symbol {

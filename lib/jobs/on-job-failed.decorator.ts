@@ -1,5 +1,5 @@
 import { refuseUnknown } from '../core/options.js';
-import { markMethod } from '../locks/marked-method.js';
+import { markMethod } from '../nest/discovery/marked-method.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 export const JOB_FAILED: unique symbol = Symbol.for('nestjs-interlock.on-job-failed');

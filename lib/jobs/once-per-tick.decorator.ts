@@ -1,16 +1,16 @@
 import { LockConfigurationError } from '../common/errors.js';
-import { isNamed } from '../locks/class-name.js';
-import { recordGuard } from '../locks/guard-record.js';
-import { scheduleOfMethod } from '../locks/schedule.js';
+import { isNamed } from '../nest/discovery/class-name.js';
+import { recordGuard } from '../nest/discovery/guard-record.js';
+import { scheduleOfMethod } from '../nest/discovery/schedule.js';
 import { guardsIn, type Guard } from './guard.js';
 import { jobDeskOf } from './job-desk.js';
 import { mayChange } from './made-up-name.js';
 import { tickSettings, type OncePerTickOptions, type TickSettings } from './tick-settings.js';
-import { guardedMethod } from '../locks/guarded-method.js';
-import { wrapMethod } from '../locks/method-wrapper.js';
-import { requestLocks, runnerFor } from '../locks/service-property.js';
-import { siteOf } from '../locks/site.js';
-import { invoke } from '../locks/invoke.js';
+import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { requestLocks, runnerFor } from '../nest/tokens/service-property.js';
+import { siteOf } from '../nest/discovery/site.js';
+import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = '@OncePerTick()';
 

@@ -1,6 +1,6 @@
 import { refuseUnknown } from '../core/options.js';
-import { invoke } from '../locks/invoke.js';
-import type { Method } from '../locks/method-wrapper.js';
+import { invoke } from '../nest/invocation/invoke.js';
+import type { Method } from '../nest/invocation/method-wrapper.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { planOf } from './job-plan.js';
 import { checkSchedule, type JobSchedule } from './job-schedule.js';

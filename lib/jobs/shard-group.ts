@@ -1,7 +1,7 @@
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { pause, settledWithin } from '../common/timeouts.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';

@@ -1,6 +1,6 @@
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { HeldLease } from '../core/lease/lease.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { ShardSettings } from './shard-settings.js';
 
 /** What one note can say: a bit for each shard, in the characters that the name of an owner may have. */

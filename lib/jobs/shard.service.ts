@@ -1,11 +1,11 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import { StandsFor } from '../locks/class-tokens.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
 import { LockConfigurationError } from '../common/errors.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
-import type { ScheduledCall } from '../locks/schedule.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
+import type { ScheduledCall } from '../nest/discovery/schedule.js';
 import { jobDeskOf } from './job-desk.js';
 import { ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';

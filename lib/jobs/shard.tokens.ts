@@ -1,4 +1,4 @@
-import { checkName } from '../locks/lock.tokens.js';
+import { checkName } from '../nest/tokens/lock.tokens.js';
 
 const SHARDS = 'nestjs-interlock.shards';
 

@@ -1,15 +1,15 @@
-import { recordGuard } from '../locks/guard-record.js';
+import { recordGuard } from '../nest/discovery/guard-record.js';
 import type { Guard } from './guard.js';
-import { scheduleOfMethod } from '../locks/schedule.js';
+import { scheduleOfMethod } from '../nest/discovery/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { shardServiceToken } from './shard.tokens.js';
-import { guardedMethod } from '../locks/guarded-method.js';
-import { wrapMethod } from '../locks/method-wrapper.js';
-import { missing, requestService, serviceOf } from '../locks/service-property.js';
-import { siteOf } from '../locks/site.js';
-import { invoke } from '../locks/invoke.js';
+import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { missing, requestService, serviceOf } from '../nest/tokens/service-property.js';
+import { siteOf } from '../nest/discovery/site.js';
+import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
 

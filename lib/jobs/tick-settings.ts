@@ -1,7 +1,7 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
-import { AT_MOST } from '../locks/at-most.js';
+import { AT_MOST } from '../nest/invocation/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './known-job.js';
 
 /** The options of `@OncePerTick`. */

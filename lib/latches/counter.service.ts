@@ -2,7 +2,7 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/fence-guard.js';
 import { refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../locks/class-tokens.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
 import { deskOf, type Desk } from './desk.js';

@@ -3,7 +3,7 @@ import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
 import type { ServerAccess } from '../core/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { Clock } from '../common/clock.js';
 import { durationMs } from '../common/duration.js';
 import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';

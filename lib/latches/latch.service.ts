@@ -5,7 +5,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../locks/class-tokens.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors.js';

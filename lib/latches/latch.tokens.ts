@@ -1,4 +1,4 @@
-import { checkName } from '../locks/lock.tokens.js';
+import { checkName } from '../nest/tokens/lock.tokens.js';
 
 function tokenOf(service: string, name: string | undefined): symbol {
   const token = `nestjs-interlock.${service}`;

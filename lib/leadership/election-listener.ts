@@ -1,9 +1,9 @@
 import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
-import { recordGuard } from '../locks/guard-record.js';
+import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { requestLeaders } from './leader-property.js';
-import { siteOf } from '../locks/site.js';
+import { siteOf } from '../nest/discovery/site.js';
 
 /** The options of `@OnElected` and `@OnDeposed`. */
 export interface ElectionListenerOptions {

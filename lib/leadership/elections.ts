@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { NotLeaderError } from '../common/errors.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { Group, type GroupHost } from './group.js';
 import { DEFAULT_GROUP, ElectionPlan, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';

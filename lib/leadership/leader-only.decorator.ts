@@ -1,19 +1,19 @@
 import { defer, isObservable, type Observable } from 'rxjs';
 import { refuseUnknown } from '../core/options.js';
-import { recordGuard } from '../locks/guard-record.js';
-import { isHandlerMethod } from '../locks/handler-method.js';
+import { recordGuard } from '../nest/discovery/guard-record.js';
+import { isHandlerMethod } from '../nest/invocation/handler-method.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { checkOnFollower, type LeaderCall, type OnFollower } from './leader-runner.js';
-import { methodOf, scheduleOfMethod } from '../locks/schedule.js';
-import { guardedMethod } from '../locks/guarded-method.js';
-import { lateObservable, returnsObservable } from '../locks/late-observable.js';
+import { methodOf, scheduleOfMethod } from '../nest/discovery/schedule.js';
+import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
 import { leadersOf, requestLeaders } from './leader-property.js';
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
-import { wrapMethod } from '../locks/method-wrapper.js';
-import { missing } from '../locks/service-property.js';
-import { siteOf } from '../locks/site.js';
-import { invoke } from '../locks/invoke.js';
+import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { missing } from '../nest/tokens/service-property.js';
+import { siteOf } from '../nest/discovery/site.js';
+import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = '@LeaderOnly()';
 

@@ -1,6 +1,6 @@
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
-import { missing, requestService, serviceOf } from '../locks/service-property.js';
+import { missing, requestService, serviceOf } from '../nest/tokens/service-property.js';
 
 /** Asks Nest to hand a leader service to every instance of the class. */
 export function requestLeaders(prototype: object, name: string | undefined): void {

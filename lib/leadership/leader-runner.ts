@@ -1,7 +1,7 @@
 import { from, switchMap, type Observable } from 'rxjs';
-import type { Eligibility } from '../locks/guard-record.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
-import type { ScheduledCall } from '../locks/schedule.js';
+import type { Eligibility } from '../nest/discovery/guard-record.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import type { ScheduledCall } from '../nest/discovery/schedule.js';
 import { LockConfigurationError, NotLeaderError, show, type LeaderInfo } from '../common/errors.js';
 import type { Elections } from './elections.js';
 import type { Term } from './term.js';

@@ -2,11 +2,11 @@ import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy }
 import { defer, EMPTY, type Observable } from 'rxjs';
 import { refuseUnknown } from '../core/options.js';
 import { safeStream } from '../common/safe-stream.js';
-import { StandsFor } from '../locks/class-tokens.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
-import { WELCOME } from '../locks/service-property.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
+import { WELCOME } from '../nest/tokens/service-property.js';
 import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import { Elections } from './elections.js';
 import type { ElectionListener, Group } from './group.js';

@@ -1,10 +1,10 @@
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { aliasesOf } from './class-tokens.js';
+import { aliasesOf } from '../nest/tokens/class-tokens.js';
 import type { LockService } from './lock.service.js';
-import { lockServiceToken } from './lock.tokens.js';
-import { NestProviders } from './nest-providers.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { NestProviders } from '../nest/discovery/nest-providers.js';
 
 /** Registration options of a feature module. */
 export interface FeatureExtras {

@@ -1,5 +1,5 @@
 import { Inject } from '@nestjs/common';
-import { lockServiceToken } from './lock.tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 
 /**
  * Injects the `LockService` registered under `name`, or the default one.

@@ -1,5 +1,5 @@
 import { LockConfigurationError, show } from '../common/errors.js';
-import { siteOf } from './site.js';
+import { siteOf } from '../nest/discovery/site.js';
 
 const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
 

@@ -12,11 +12,11 @@ import { Observable } from 'rxjs';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { KeyTemplate } from '../core/key-template.js';
 import type { Keys } from '../common/key.js';
-import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from './guarded-call.js';
+import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from '../nest/invocation/guarded-call.js';
 import type { LockService } from './lock.service.js';
-import { lockServiceToken } from './lock.tokens.js';
-import { runnerOf } from './runner-of.js';
-import { disconnectSignal } from './client-disconnect.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
+import { disconnectSignal } from '../nest/requests/client-disconnect.js';
 
 /** A request's key: one or more templates over the request, or a function of the execution context. */
 export type RequestKey = string | readonly string[] | ((context: ExecutionContext) => Keys);

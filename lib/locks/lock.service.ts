@@ -8,10 +8,10 @@ import type { Cluster } from 'node:cluster';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';
-import { StandsFor } from './class-tokens.js';
-import { GuardRunner, RUNNER, type GuardHost } from './guard-runner.js';
-import { LockLog } from './lock.log.js';
-import { lockServiceToken } from './lock.tokens.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { GuardRunner, RUNNER, type GuardHost } from '../nest/invocation/guard-runner.js';
+import { LockLog } from '../nest/logging/lock.log.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 
 /** Somebody may have meant seconds. */
 const SHORT_TTL_MS = 1_000;

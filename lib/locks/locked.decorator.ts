@@ -1,17 +1,17 @@
 import { defer } from 'rxjs';
 import { currentLease } from '../core/context.js';
 import type { GuardOptions } from '../core/options.js';
-import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from './guarded-call.js';
-import { hasClaimedRuns, recordGuard } from './guard-record.js';
-import { runOrHandOver } from './handover.js';
-import { guardedMethod } from './guarded-method.js';
-import { lateObservable, returnsObservable } from './late-observable.js';
+import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from '../nest/invocation/guarded-call.js';
+import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
+import { runOrHandOver } from '../nest/invocation/handover.js';
+import { guardedMethod } from '../nest/invocation/guarded-method.js';
+import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
 import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
-import { wrapMethod } from './method-wrapper.js';
-import { scheduleOfMethod, type ScheduledCall } from './schedule.js';
-import { requestLocks, runnerFor } from './service-property.js';
-import { siteOf } from './site.js';
-import { invoke } from './invoke.js';
+import { wrapMethod } from '../nest/invocation/method-wrapper.js';
+import { scheduleOfMethod, type ScheduledCall } from '../nest/discovery/schedule.js';
+import { requestLocks, runnerFor } from '../nest/tokens/service-property.js';
+import { siteOf } from '../nest/discovery/site.js';
+import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = "@Locked('key')";
 

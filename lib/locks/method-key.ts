@@ -1,9 +1,9 @@
 import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
 import { KeyTemplate, type Placeholder } from '../core/key-template.js';
 import type { Keys } from '../common/key.js';
-import { classNameOf } from './class-name.js';
+import { classNameOf } from '../nest/discovery/class-name.js';
 import { keyParamsOf } from './key-param.decorator.js';
-import { originalOf, type Method } from './method-wrapper.js';
+import { originalOf, type Method } from '../nest/invocation/method-wrapper.js';
 import { parametersOf, type Parameters } from './parameter-names.js';
 
 /** The placeholder for the name of the instance's class. */

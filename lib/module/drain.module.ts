@@ -7,10 +7,10 @@ import {
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LeaderService } from '../leadership/leader.service.js';
-import { RUNNER, type GuardRunner } from '../locks/guard-runner.js';
+import { RUNNER, type GuardRunner } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
-import { NestProviders } from '../locks/nest-providers.js';
-import { unservedHandlers } from '../locks/unserved-handlers.js';
+import { NestProviders } from '../nest/discovery/nest-providers.js';
+import { unservedHandlers } from '../nest/discovery/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { LastModule, placeAt } from './last.module.js';

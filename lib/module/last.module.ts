@@ -1,9 +1,9 @@
 import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { RUNNER } from '../locks/guard-runner.js';
+import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import { LockInventory } from '../jobs/lock-inventory.js';
-import type { NestModule } from '../locks/nest-providers.js';
+import type { NestModule } from '../nest/discovery/nest-providers.js';
 
 /** Nest closes modules in the order of their distance from the root; global ones have the largest number. */
 const AFTER_ALL = Infinity;

@@ -16,14 +16,14 @@ import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { flag, refuseUnknown } from '../core/options.js';
 import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
-import { withdrawRequests } from '../locks/service-property.js';
+import { withdrawRequests } from '../nest/tokens/service-property.js';
 import { DrainModule } from './drain.module.js';
 import { ElectionPlan, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { lockParts, type PartSettings } from './lock.parts.js';
 import { LockService } from '../locks/lock.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
-import { checkName, isLockServiceToken, lockServiceToken } from '../locks/lock.tokens.js';
+import { checkName, isLockServiceToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
 
 /** The options of a lock service. */
 export interface LockModuleOptions extends LockSettings {

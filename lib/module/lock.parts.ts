@@ -1,18 +1,18 @@
 import type { InjectionToken, Provider } from '@nestjs/common';
 import { ExternalContextCreator, ModulesContainer } from '@nestjs/core';
-import { aliasesOf } from '../locks/class-tokens.js';
+import { aliasesOf } from '../nest/tokens/class-tokens.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { LockService } from '../locks/lock.service.js';
-import { lockServiceToken } from '../locks/lock.tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { inventoryToken, LockInventory } from '../jobs/lock-inventory.js';
 import { JobService } from '../jobs/job.service.js';
 import { jobServiceToken } from '../jobs/job.tokens.js';
-import { NestProviders } from '../locks/nest-providers.js';
+import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
-import { HandlerHook } from '../locks/handler-hook.js';
+import { HandlerHook } from '../nest/requests/handler-hook.js';
 
 /** What stands beside a lock service in its module, and is known outside of it. */
 export interface LockParts {

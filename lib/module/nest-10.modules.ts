@@ -7,8 +7,8 @@
  */
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import type { NestModule } from '../locks/nest-providers.js';
-import { IS_NEST_10 } from '../locks/nest-version.js';
+import type { NestModule } from '../nest/discovery/nest-providers.js';
+import { IS_NEST_10 } from '../nest/nest-version.js';
 import { LastModule, placeAt } from './last.module.js';
 
 type Hook = 'onModuleDestroy' | 'beforeApplicationShutdown' | 'onApplicationShutdown';

@@ -3,7 +3,7 @@ import { LockConfigurationError, show } from '../common/errors.js';
 import { VERSION } from '../common/version.js';
 import { refuseUnknown } from '../core/options.js';
 import type { LockService } from '../locks/lock.service.js';
-import { runnerOf } from '../locks/runner-of.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import { labelsOf, LockMetrics } from './lock-metrics.js';
 import { LockSpans } from './lock-spans.js';
 import { QueueMetrics } from './queue-metrics.js';

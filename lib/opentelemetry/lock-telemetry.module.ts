@@ -1,7 +1,7 @@
 import { Inject, Module, type DynamicModule, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { LockService } from '../locks/lock.service.js';
-import { isLockServiceToken } from '../locks/lock.tokens.js';
+import { isLockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { checkTelemetryOptions, instrumentLocks, type LockTelemetryOptions } from './instrument-locks.js';
 
 const OPTIONS = Symbol('options of LockTelemetryModule');

@@ -1,6 +1,6 @@
 import type { Attributes, BatchObservableResult, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { LockEvent } from '../core/events.js';
-import type { QueueTelemetry } from '../locks/queue-telemetry.js';
+import type { QueueTelemetry } from '../nest/queue-telemetry.js';
 import { BUCKETS } from './lock-metrics.js';
 
 const MAX_QUEUE_LABELS = 1_000;

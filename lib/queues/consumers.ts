@@ -1,8 +1,8 @@
 import { EitherSignal, onceAborted } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
-import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
-import type { NestProviders } from '../locks/nest-providers.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
+import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import type { Clock } from '../common/clock.js';
 import type { Duration } from '../common/duration.js';
 import { errorMessage } from '../common/errors.js';

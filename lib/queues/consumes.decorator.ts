@@ -1,7 +1,7 @@
 import { refuseUnknown } from '../core/options.js';
-import { markMethod } from '../locks/marked-method.js';
-import { checkName } from '../locks/lock.tokens.js';
-import { requireModule } from '../locks/unserved-handlers.js';
+import { markMethod } from '../nest/discovery/marked-method.js';
+import { checkName } from '../nest/tokens/lock.tokens.js';
+import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { checkQueue } from './queue-name.js';
 import { countOf, VISIBILITY } from './queue-settings.js';

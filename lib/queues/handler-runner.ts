@@ -1,7 +1,7 @@
 import { settledWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/events.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
-import type { MarkedMethod } from '../locks/marked-method.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import type { MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { Clock } from '../common/clock.js';
 import { errorMessage, LockError, quote } from '../common/errors.js';
 import type { Consumer } from './consumes.decorator.js';

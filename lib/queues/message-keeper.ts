@@ -1,7 +1,7 @@
 import type { LockEvent } from '../core/events.js';
 import { Hold } from '../core/lease/hold.js';
 import { Keeper } from '../core/lease/keeper.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { BackendError } from '../spi/backend-error.js';
 import { LockLostError, type LossReason } from '../common/errors.js';
 import type { Grant, RenewOutcome } from '../spi/lock-backend.js';

@@ -1,5 +1,5 @@
 import type { Failure } from '../core/outcome.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
 import type { Served } from './queue-store.js';

@@ -1,6 +1,6 @@
 import { pause, settledWithin } from '../common/timeouts.js';
-import type { GuardRunner } from '../locks/guard-runner.js';
-import type { QueueSample } from '../locks/queue-telemetry.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import type { QueueSample } from '../nest/queue-telemetry.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { ServerLink } from '../spi/server-link.js';
 import { Desk, type Handed } from './desk.js';

@@ -1,8 +1,8 @@
 import { refuseUnknown } from '../core/options.js';
-import { markMethod } from '../locks/marked-method.js';
+import { markMethod } from '../nest/discovery/marked-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
-import { siteOf } from '../locks/site.js';
-import { requireModule } from '../locks/unserved-handlers.js';
+import { siteOf } from '../nest/discovery/site.js';
+import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { LockConfigurationError, quote } from '../common/errors.js';
 import { checkPattern, PLACE } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';

@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { GuardRunner } from '../locks/guard-runner.js';
-import { markedMethods, type MarkedMethod } from '../locks/marked-method.js';
-import type { NestProviders } from '../locks/nest-providers.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
+import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { errorMessage, quote } from '../common/errors.js';
 import type { Waiting } from './crowd.js';
 import type { Exchange } from './exchange.js';

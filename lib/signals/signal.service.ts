@@ -6,12 +6,12 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { checkSignal, refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../locks/class-tokens.js';
-import { RUNNER, type GuardRunner } from '../locks/guard-runner.js';
+import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { RUNNER, type GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
-import type { NestProviders } from '../locks/nest-providers.js';
-import { PayloadChecker } from '../locks/payload-checker.js';
-import { runnerOf } from '../locks/runner-of.js';
+import type { NestProviders } from '../nest/discovery/nest-providers.js';
+import { PayloadChecker } from '../common/payload-checker.js';
+import { runnerOf } from '../nest/invocation/runner-of.js';
 import { durationMs, type Duration, type DurationLimits } from '../common/duration.js';
 import { LockKeyError, LockTimeoutError, show } from '../common/errors.js';
 import { Exchange } from './exchange.js';

@@ -6,7 +6,7 @@ import type { NodeHealth } from '../spi/lock-backend.js';
 import { errorMessage } from '../common/errors.js';
 import type { HealthOptions, LockHealth } from '../core/health/health.js';
 import type { LockService } from '../locks/lock.service.js';
-import { lockServiceToken } from '../locks/lock.tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 
 /** Options of the lock health check. */
 export interface LockHealthOptions extends HealthOptions {

@@ -9,7 +9,7 @@ import type { Lease } from '../core/lease/lease.js';
 import { Locks } from '../core/locks.js';
 import type { LockOptions } from '../core/options.js';
 import type { LockSettings } from '../core/settings.js';
-import { RUNNER } from '../locks/guard-runner.js';
+import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import { ClosingTime } from './closing-time.js';
 import { FaultyBackend, type Fault } from './faulty-backend.js';

@@ -3,7 +3,7 @@ import { settingsOf } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { lockParts } from '../module/lock.parts.js';
-import { checkName, lockServiceToken } from '../locks/lock.tokens.js';
+import { checkName, lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { LockDriver, type LockDriverSettings } from './lock-driver.js';
 import { passThroughLocks } from './pass-through.js';
 

@@ -1,6 +1,6 @@
 import { memory, MemoryServer } from '../backends/memory/index.js';
 import type { GuardOptions, Terms } from '../core/options.js';
-import { RUNNER } from '../locks/guard-runner.js';
+import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { ClosingTime } from './closing-time.js';

@@ -1,8 +1,8 @@
 import { LockConfigurationError, show } from '../common/errors.js';
-import { RUNNER } from '../locks/guard-runner.js';
-import { setService } from '../locks/service-property.js';
+import { RUNNER } from '../nest/invocation/guard-runner.js';
+import { setService } from '../nest/tokens/service-property.js';
 import type { LockService } from '../locks/lock.service.js';
-import { lockServiceToken } from '../locks/lock.tokens.js';
+import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { passThroughLocks } from './pass-through.js';
 
 /**

@@ -5,7 +5,7 @@ import { redis } from 'nestjs-interlock/redis';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { Ledger } from '../../lib/jobs/records/ledger.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { RedisServer } from '../support/redis-server.js';
 
 const JOB = 'Reports.nightly';

@@ -6,7 +6,7 @@ import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlo
 import { redis } from 'nestjs-interlock/redis';
 import { JobState } from '../../lib/jobs/records/job-state.js';
 import { journalAt } from '../../lib/jobs/records/journal-at.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { RedisServer } from '../support/redis-server.js';
 import { ScheduleSimulation } from '../support/schedule-simulation.js';
 import { until } from '../support/until.js';

@@ -3,7 +3,7 @@ import { LockModule, LockService } from 'nestjs-interlock';
 import type { ConsoleState } from 'nestjs-interlock/console';
 import { redis } from 'nestjs-interlock/redis';
 import { Ledger } from '../../lib/jobs/records/ledger.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { systemClock, type Clock } from '../../lib/common/clock.js';
 import { consoleApp } from '../support/console-app.js';
 import { closeLater } from '../support/http-app.js';

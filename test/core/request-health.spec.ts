@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { HealthProblems } from '../../lib/core/health/health-problems.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import type { Fault, FaultPlan } from '../../lib/testing/faulty-backend.js';

@@ -15,7 +15,7 @@ import {
   type Shard,
 } from 'nestjs-interlock';
 import { Random } from '../faults/simulator/random.js';
-import { RUNNER } from '../../lib/locks/guard-runner.js';
+import { RUNNER } from '../../lib/nest/invocation/guard-runner.js';
 import { Gate } from '../support/gate.js';
 import { failureOf, turns } from '../support/guarded-app.js';
 import { LeaderApps, type LeaderApp } from '../support/leader-app.js';

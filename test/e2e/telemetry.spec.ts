@@ -19,7 +19,7 @@ import {
 } from 'nestjs-interlock/opentelemetry';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
 import type { Terms } from '../../lib/core/options.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
 import { Reader } from '../support/telemetry-ledger.js';

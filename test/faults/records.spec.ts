@@ -6,7 +6,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { JobRecords } from '../../lib/jobs/records/job-records.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import { runnerOf } from '../../lib/locks/runner-of.js';
+import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { CompiledLibrary } from '../support/compiled-library.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RECORD_CHILD, RecordReplica } from '../support/record-replica.js';

@@ -1,4 +1,4 @@
-import type { GuardRunner } from '../../locks/guard-runner.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import { describeError, type JobError } from '../job-error.js';
 import type { KnownJob } from '../known-job.js';
 import { currentRunScope, RunScope, runScopes } from '../run-scope.js';

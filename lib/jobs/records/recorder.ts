@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { Logger } from '@nestjs/common';
 import { settledWithin } from '../../common/timeouts.js';
-import type { GuardRunner } from '../../locks/guard-runner.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import { errorMessage } from '../../common/errors.js';
 import type { JobEntry, JobOutcome, JobPlan, Order } from './job-entry.js';
 import {

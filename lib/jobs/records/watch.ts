@@ -1,5 +1,5 @@
 import type { Timer } from '../../common/clock.js';
-import type { GuardRunner } from '../../locks/guard-runner.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { errorMessage, LockError } from '../../common/errors.js';
 import type { DueOrder, RunNote } from './job-state.js';

@@ -9,7 +9,7 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import type { Page } from 'playwright-core';
 import { runId } from '../../../lib/jobs/records/job-state.js';
 import { Ledger } from '../../../lib/jobs/records/ledger.js';
-import { runnerOf } from '../../../lib/locks/runner-of.js';
+import { runnerOf } from '../../../lib/nest/invocation/runner-of.js';
 import { root, run } from '../../../scripts/run.mjs';
 import { consoleApp, isAdmin, StaffGuard, type Platform } from '../../support/console-app.js';
 import { until } from '../../support/until.js';

@@ -1,5 +1,5 @@
 import { Logger } from '@nestjs/common';
-import { printable } from '../common/errors.js';
+import { printable } from '../../common/errors.js';
 
 /** Where the lines of a log go, by how much they matter. */
 export interface LogLines {

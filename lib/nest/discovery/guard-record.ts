@@ -1,4 +1,4 @@
-import type { GuardOptions } from '../core/options.js';
+import type { GuardOptions } from '../../core/options.js';
 
 const RECORDS = Symbol.for('nestjs-interlock.guards');
 

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../common/clock.js';
+import type { Clock, Timer } from '../../common/clock.js';
 
 /** Tells soon after something has come up, and while more of it comes only every so often. */
 export class Paced {

@@ -1,9 +1,9 @@
-import { HealthProblems } from '../core/health/health-problems.js';
-import { settingsOf } from '../core/settings.js';
-import { LockConfigurationError } from '../common/errors.js';
-import type { BackendTraits } from '../spi/lock-backend.js';
+import { HealthProblems } from '../../core/health/health-problems.js';
+import { settingsOf } from '../../core/settings.js';
+import { LockConfigurationError } from '../../common/errors.js';
+import type { BackendTraits } from '../../spi/lock-backend.js';
 import { GuardRunner, RUNNER, type Guarding } from './guard-runner.js';
-import { LockLog } from './lock.log.js';
+import { LockLog } from '../logging/lock.log.js';
 
 const NO_BACKEND: BackendTraits = {
   name: 'none',

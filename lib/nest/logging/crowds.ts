@@ -1,6 +1,6 @@
-import type { LockEvent } from '../core/events.js';
-import type { Clock } from '../common/clock.js';
-import { quote } from '../common/errors.js';
+import type { LockEvent } from '../../core/events.js';
+import type { Clock } from '../../common/clock.js';
+import { quote } from '../../common/errors.js';
 import type { LogLines } from './log-lines.js';
 import { Paced } from './paced.js';
 

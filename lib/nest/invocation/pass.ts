@@ -1,5 +1,5 @@
 import { Subject, takeUntil, type Observable, type Subscriber } from 'rxjs';
-import { currentScope, runAsSubscriber } from '../core/context.js';
+import { currentScope, runAsSubscriber } from '../../core/context.js';
 
 /** Resolves when the last value has been read, where that takes longer than to hand it out. */
 export type Reading = (last: unknown) => Promise<void> | undefined;

@@ -1,11 +1,11 @@
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
-import { serviceOf } from './service-property.js';
+import { serviceOf } from '../tokens/service-property.js';
 import { siteOf } from './site.js';
-import { RequestScope } from '../core/request-scope.js';
-import { invoke } from './invoke.js';
+import { RequestScope } from '../../core/request-scope.js';
+import { invoke } from '../invocation/invoke.js';
 
 /** A method of a provider that a decorator of a feature has marked. */
 export interface MarkedMethod<T> {

@@ -1,7 +1,7 @@
 import { finished } from 'node:stream/promises';
 import { Logger } from '@nestjs/common';
 import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';
-import { needsReader, needsSubscriber } from '../core/lazy-result.js';
+import { needsReader, needsSubscriber } from '../../core/lazy-result.js';
 import { refuseGenerator, refuseLazy } from './guarded-method.js';
 import type { Method } from './method-wrapper.js';
 

@@ -1,4 +1,4 @@
-import { show } from '../common/errors.js';
+import { show } from '../../common/errors.js';
 import { markedMethods, markMethod } from './marked-method.js';
 import type { NestProviders } from './nest-providers.js';
 

@@ -1,5 +1,5 @@
 import { isObservable, type Connectable } from 'rxjs';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
 import type { Method } from './method-wrapper.js';
 
 /**

@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import { LockConfigurationError, quote, show } from '../common/errors.js';
+import { LockConfigurationError, quote, show } from './errors.js';
 
 const MAX_DEPTH = 100;
 const MAX_WARNINGS = 100;

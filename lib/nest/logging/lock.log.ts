@@ -1,7 +1,7 @@
-import { BackendError } from '../spi/backend-error.js';
-import type { Clock } from '../common/clock.js';
-import { errorMessage, LockUnavailableError, quote } from '../common/errors.js';
-import type { EventLog, LockEvent } from '../core/events.js';
+import { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
+import type { EventLog, LockEvent } from '../../core/events.js';
 import { Crowds } from './crowds.js';
 import { linesTo, type LogLines } from './log-lines.js';
 import { Losses } from './losses.js';

@@ -1,13 +1,13 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable } from 'rxjs';
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import type { Clock, Timer } from '../common/clock.js';
-import type { Lease } from '../core/lease/lease.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { Lease } from '../../core/lease/lease.js';
 import type { GuardRunner } from './guard-runner.js';
 import type { GuardedCall } from './guarded-call.js';
 import { pass, type Reading } from './pass.js';
 import { whileRead } from './returned-stream.js';
-import type { ScheduledCall } from './schedule.js';
+import type { ScheduledCall } from '../discovery/schedule.js';
 
 /** How long an Observable that nobody knew of beforehand keeps its lock for a first subscriber. */
 const OFFER_MS = 1_000;

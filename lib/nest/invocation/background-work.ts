@@ -1,7 +1,7 @@
-import { settledWithin } from '../common/timeouts.js';
-import type { Clock } from '../common/clock.js';
-import { LockError } from '../common/errors.js';
-import type { ScheduledCall } from './schedule.js';
+import { settledWithin } from '../../common/timeouts.js';
+import type { Clock } from '../../common/clock.js';
+import { LockError } from '../../common/errors.js';
+import type { ScheduledCall } from '../discovery/schedule.js';
 
 /** A run that was claimed, so that nobody else will do it. */
 export interface ClaimedRun {

@@ -1,27 +1,27 @@
 import { from, isObservable, Observable } from 'rxjs';
-import { EitherSignal } from '../common/abort.js';
-import type { BackendLife } from '../core/backend-life.js';
-import { currentScope, leaveWorkOut } from '../core/context.js';
-import type { LockEvent } from '../core/events.js';
-import { HeldLease, type Lease } from '../core/lease/lease.js';
-import type { GuardOptions, LockOptions, Terms } from '../core/options.js';
-import { errorOf, leaseOf, type Reply } from '../core/acquire/refusal.js';
-import { ServerAccess } from '../core/server-access.js';
-import type { ResolvedSettings } from '../core/settings.js';
-import { identityOf } from '../core/owner.js';
-import type { Clock } from '../common/clock.js';
-import { LockError, LockTimeoutError } from '../common/errors.js';
-import type { Keys } from '../common/key.js';
-import type { BackendTraits, LockBackend } from '../spi/lock-backend.js';
+import { EitherSignal } from '../../common/abort.js';
+import type { BackendLife } from '../../core/backend-life.js';
+import { currentScope, leaveWorkOut } from '../../core/context.js';
+import type { LockEvent } from '../../core/events.js';
+import { HeldLease, type Lease } from '../../core/lease/lease.js';
+import type { GuardOptions, LockOptions, Terms } from '../../core/options.js';
+import { errorOf, leaseOf, type Reply } from '../../core/acquire/refusal.js';
+import { ServerAccess } from '../../core/server-access.js';
+import type { ResolvedSettings } from '../../core/settings.js';
+import { identityOf } from '../../core/owner.js';
+import type { Clock } from '../../common/clock.js';
+import { LockError, LockTimeoutError } from '../../common/errors.js';
+import type { Keys } from '../../common/key.js';
+import type { BackendTraits, LockBackend } from '../../spi/lock-backend.js';
 import { withLimit } from './at-most.js';
 import { BackgroundWork } from './background-work.js';
-import { FeatureLifecycle } from './feature-lifecycle.js';
+import { FeatureLifecycle } from '../feature-lifecycle.js';
 import type { GuardedCall } from './guarded-call.js';
 import { pass, type Reading } from './pass.js';
-import type { QueueTelemetry } from './queue-telemetry.js';
+import type { QueueTelemetry } from '../queue-telemetry.js';
 import { whileRead } from './returned-stream.js';
-import type { ScheduledCall } from './schedule.js';
-import { findRequestScope } from '../core/request-scope.js';
+import type { ScheduledCall } from '../discovery/schedule.js';
+import { findRequestScope } from '../../core/request-scope.js';
 
 /** What a runner needs of its lock service, which keeps most of it from everybody else. */
 export interface GuardHost {

@@ -1,7 +1,7 @@
 import { Logger, type NestInterceptor } from '@nestjs/common';
 import type { ExternalContextCreator } from '@nestjs/core';
 import { trackHandler } from './handler-tracking.js';
-import type { NestProviders } from './nest-providers.js';
+import type { NestProviders } from '../discovery/nest-providers.js';
 import { ScopedRequest } from './scoped-request.js';
 
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');

@@ -1,14 +1,14 @@
-import { durationMs, type Duration } from '../common/duration.js';
-import { LockConfigurationError, show, type LockTimeoutError } from '../common/errors.js';
-import type { Lease } from '../core/lease/lease.js';
-import type { Keys } from '../common/key.js';
+import { durationMs, type Duration } from '../../common/duration.js';
+import { LockConfigurationError, show, type LockTimeoutError } from '../../common/errors.js';
+import type { Lease } from '../../core/lease/lease.js';
+import type { Keys } from '../../common/key.js';
 import {
   LOCK_OPTION_NAMES,
   LONGEST_PATTERN,
   refuseUnknown,
   termsOf,
   type GuardOptions,
-} from '../core/options.js';
+} from '../../core/options.js';
 import { AT_MOST } from './at-most.js';
 
 /** The argument of an `onBusy` callback. */

@@ -1,5 +1,5 @@
-import { enclosingScopes } from '../core/context.js';
-import { LockError, quote } from '../common/errors.js';
+import { enclosingScopes } from '../../core/context.js';
+import { LockError, quote } from '../../common/errors.js';
 
 /**
  * Runs the pipes and the handler of a request, and reports their Promise to the lock interceptors around them. An

@@ -1,10 +1,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import { finished, type Readable, type Transform } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
-import { forgetAbort, onceAborted } from '../common/abort.js';
-import type { Lease } from '../core/lease/lease.js';
-import type { GuardOptions } from '../core/options.js';
-import type { Clock, Timer } from '../common/clock.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import type { Lease } from '../../core/lease/lease.js';
+import type { GuardOptions } from '../../core/options.js';
+import type { Clock, Timer } from '../../common/clock.js';
 
 /** How long a stream that nobody reads keeps its lock. */
 const UNREAD_MS = 1_000;

@@ -1,7 +1,7 @@
-import type { Clock } from '../common/clock.js';
-import { onceAborted } from '../common/abort.js';
-import { LockError, quote } from '../common/errors.js';
-import type { HeldLease } from '../core/lease/lease.js';
+import type { Clock } from '../../common/clock.js';
+import { onceAborted } from '../../common/abort.js';
+import { LockError, quote } from '../../common/errors.js';
+import type { HeldLease } from '../../core/lease/lease.js';
 
 /** How long any run may be allowed to take. */
 export const AT_MOST = { minMs: 1, maxMs: 30 * 86_400_000 };

@@ -1,6 +1,6 @@
-import type { BackendError } from '../spi/backend-error.js';
-import type { Clock } from '../common/clock.js';
-import type { LockEvent } from '../core/events.js';
+import type { BackendError } from '../../spi/backend-error.js';
+import type { Clock } from '../../common/clock.js';
+import type { LockEvent } from '../../core/events.js';
 import type { LogLines } from './log-lines.js';
 import { Paced } from './paced.js';
 

@@ -1,6 +1,6 @@
 import { Inject, Optional } from '@nestjs/common';
-import { LockConfigurationError } from '../common/errors.js';
-import { RUNNER, type GuardRunner, type Guarding } from './guard-runner.js';
+import { LockConfigurationError } from '../../common/errors.js';
+import { RUNNER, type GuardRunner, type Guarding } from '../invocation/guard-runner.js';
 import { lockServiceToken } from './lock.tokens.js';
 
 /** What is injected into the properties of a class, by its name in Nest. */

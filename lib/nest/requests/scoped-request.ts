@@ -1,8 +1,8 @@
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
 import { isObservable, Observable, Subject, takeUntil } from 'rxjs';
-import { needsSubscriber } from '../core/lazy-result.js';
-import { RequestScope } from '../core/request-scope.js';
+import { needsSubscriber } from '../../core/lazy-result.js';
+import { RequestScope } from '../../core/request-scope.js';
 
 type Handler = () => Promise<unknown>;
 
