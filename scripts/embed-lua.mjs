@@ -10,9 +10,9 @@ import { root, script } from './run.mjs';
 const folders = [
   'lib/backends/redis/scripts',
   'lib/backends/redlock/scripts',
-  'lib/latches/redis',
-  'lib/queues/redis',
-  'lib/signals/redis',
+  'lib/latches/stores/redis',
+  'lib/queues/stores/redis',
+  'lib/signals/stores/redis',
 ];
 
 /**
@@ -57,5 +57,5 @@ async function embed(folder) {
 }
 
 await script(async () => {
-  for (const folder of [...folders, 'lib/jobs/records/redis']) await embed(folder);
+  for (const folder of [...folders, 'lib/jobs/stores/redis']) await embed(folder);
 });

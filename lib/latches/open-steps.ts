@@ -1,9 +1,9 @@
 import type { ServerAccess } from '../core/server-access.js';
 import type { Bells } from './bells.js';
-import { CellSteps } from './cells/cell-steps.js';
-import { MemoryCells } from './memory/memory-cells.js';
-import { RedisSteps } from './redis/redis-steps.js';
-import { SqlCells } from './sql/sql-cells.js';
+import { CellSteps } from './stores/documents/cell-steps.js';
+import { MemoryCells } from './stores/memory/memory-cells.js';
+import { RedisSteps } from './stores/redis/redis-steps.js';
+import { SqlCells } from './stores/sql/sql-cells.js';
 import type { Steps } from './steps.js';
 
 /** The servers that keep latches, barriers and counters. */

@@ -4,16 +4,16 @@ import type { QueueSample } from '../nest/queue-telemetry.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { ServerLink } from '../spi/server-link.js';
 import { Desk, type Handed } from './desk.js';
-import { MemoryQueues } from './memory/memory-queues.js';
+import { MemoryQueues } from './stores/memory/memory-queues.js';
 import { Message } from './message.js';
 import { MessageKeeper } from './message-keeper.js';
 import { PushLine } from './push-line.js';
 import { QueueReporter } from './queue-reporter.js';
 import type { QueuePlan, ResolvedQueue } from './queue-settings.js';
 import type { QueueEar, QueueStore } from './queue-store.js';
-import { RedisQueues } from './redis/redis-queues.js';
+import { RedisQueues } from './stores/redis/redis-queues.js';
 import type { Office } from './sender.js';
-import { SqlQueues } from './sql/sql-queues.js';
+import { SqlQueues } from './stores/sql/sql-queues.js';
 
 const PAUSE_MS = 100;
 

@@ -1,9 +1,9 @@
 import type { Clock } from '../common/clock.js';
 import type { Mail, ServerLink } from '../spi/server-link.js';
-import { MemorySignals } from './memory-signals.js';
-import { RedisSignals } from './redis-signals.js';
+import { MemorySignals } from './stores/memory/memory-signals.js';
+import { RedisSignals } from './stores/redis/redis-signals.js';
 import type { SignalServer } from './signal-server.js';
-import { SqlSignals } from './sql/sql-signals.js';
+import { SqlSignals } from './stores/sql/sql-signals.js';
 
 /** The servers that have signals. */
 export const KINDS = [

@@ -12,7 +12,7 @@ import {
   type Message,
 } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { MemoryQueues } from '../../lib/queues/memory/memory-queues.js';
+import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/handler-app.js';

@@ -11,7 +11,7 @@ import {
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
-import { MemoryQueues } from '../../lib/queues/memory/memory-queues.js';
+import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/handler-app.js';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/records/memory-journal.js';
+import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/guarded-app.js';
 import { JobApps } from '../support/job-apps.js';

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { BackendError, OncePerTick } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/records/memory-journal.js';
+import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
 import { Gate } from '../support/gate.js';
 import { JobApps, jobsOf, story } from '../support/job-apps.js';
 

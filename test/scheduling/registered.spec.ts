@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { JobService, type RegisterJobOptions } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/records/memory-journal.js';
+import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
 import { jobsOf, story } from '../support/job-apps.js';
 import { JobFixture } from '../support/job-fixture.js';
 import { LeaderApps, type LeaderApp } from '../support/leader-app.js';

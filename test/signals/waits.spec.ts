@@ -4,7 +4,7 @@ import { LockService, type LockSettings } from 'nestjs-interlock';
 import { SignalService } from 'nestjs-interlock/signals';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { entriesOf, MemorySignals } from '../../lib/signals/memory-signals.js';
+import { entriesOf, MemorySignals } from '../../lib/signals/stores/memory/memory-signals.js';
 
 /** Signals in memory, on a clock that stands still. */
 async function still(settings: LockSettings = {}) {

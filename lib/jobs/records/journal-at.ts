@@ -1,8 +1,8 @@
 import type { ServerLink } from '../../spi/server-link.js';
 import type { Journal } from './journal.js';
-import { MemoryJournal } from './memory-journal.js';
-import { RedisJournal } from './redis-journal.js';
-import { SqlJournal } from './sql-journal.js';
+import { MemoryJournal } from '../stores/memory/memory-journal.js';
+import { RedisJournal } from '../stores/redis/redis-journal.js';
+import { SqlJournal } from '../stores/sql/sql-journal.js';
 
 /** The records beside the locks of that prefix. */
 export function journalAt(link: ServerLink, prefix: string): Journal {

@@ -1,0 +1,146 @@
+import { randomBytes } from 'node:crypto';
+import { pause } from '../../../common/timeouts.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Clock } from '../../../common/clock.js';
+import type { Letterbox, SqlLink } from '../../../spi/server-link.js';
+import type { Bells } from '../../bells.js';
+import type { Cells, LatchMembers, Rule } from '../documents/cells.js';
+import { reserve } from '../documents/counter-rules.js';
+import type { Reserved } from '../../steps.js';
+import { CellTable } from './cell-table.js';
+import { LatchProjection } from './latch-projection.js';
+
+/** With messages it is for those that are lost. */
+const POLL_MS = 1_000;
+const POLL_WITHOUT_MESSAGES_MS = 250;
+/** Each time somebody else was faster; so with many processes it may take some. */
+const TRIES = 100;
+const LONGEST_PAUSE_MS = 10;
+/** For a larger batch, reading the whole latch once is cheaper than a search per member. */
+const MAX_PROJECTED_BATCH = 200;
+
+interface Pending {
+  readonly rule: Rule<object, unknown>;
+  readonly members: LatchMembers | undefined;
+  readonly resolve: (answer: unknown) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * Cells as rows of a table: read, changed here, and written if nobody else has changed them meanwhile. All that this process
+ * wants of a cell while it is at it goes into the next write.
+ */
+export class SqlCells implements Cells {
+  readonly pollMs: number;
+  readonly losesAnswers = true;
+  readonly mostParts = 10_000;
+  private readonly lines = new Map<string, Pending[]>();
+  private readonly letters: Letterbox;
+  private readonly nonce = randomBytes(12).toString('base64url');
+  private writes = 0;
+
+  private constructor(
+    private readonly link: SqlLink,
+    private readonly table: CellTable,
+    private readonly clock: Clock,
+    private readonly bells: Bells,
+  ) {
+    this.letters = link.listen(bells);
+    this.pollMs = this.letters.channel === '' ? POLL_WITHOUT_MESSAGES_MS : POLL_MS;
+  }
+
+  static async open(link: SqlLink, clock: Clock, bells: Bells): Promise<SqlCells> {
+    return new SqlCells(link, await CellTable.open(link), clock, bells);
+  }
+
+  change<S extends object, T>(
+    what: string,
+    name: string,
+    rule: Rule<S, T>,
+    members?: LatchMembers,
+  ): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const pending = { rule, members, resolve, reject } as Pending;
+      const line = this.lines.get(name);
+      if (line) {
+        line.push(pending);
+        return;
+      }
+      const begun = [pending];
+      this.lines.set(name, begun);
+      void this.serve(what, name, begun);
+    });
+  }
+
+  reserve(what: string, name: string, count: number): Promise<Reserved> {
+    return this.change(what, name, reserve(count));
+  }
+
+  earOf(topic: string): string {
+    const { channel, mark } = this.letters;
+    if (topic === '') return '';
+    return channel === '' ? `|${topic}` : `${channel}|${mark}${topic}`;
+  }
+
+  close(): void {
+    this.letters.close();
+  }
+
+  private async serve(what: string, name: string, line: Pending[]): Promise<void> {
+    while (line.length > 0) {
+      const batch = line.splice(0);
+      await this.carryOut(`${what} ${name}`, name, batch).then(
+        (answers) => batch.forEach(({ resolve }, nth) => resolve(answers[nth])),
+        (error: unknown) => batch.forEach(({ reject }) => reject(error)),
+      );
+    }
+    this.lines.delete(name);
+  }
+
+  private async carryOut(what: string, name: string, batch: readonly Pending[]): Promise<unknown[]> {
+    for (let attempt = 0; attempt < TRIES; attempt++) {
+      const projection = this.projectionFor(batch);
+      const { nowMs, version: found, state: before } = await this.table.read(what, name, projection);
+      let cell: { state: object | undefined; untilMs: number } | undefined;
+      const ears = new Set<string>();
+      const answers = batch.map(({ rule }) => {
+        const change = rule(cell ? cell.state : before, nowMs);
+        if (change.cell !== undefined) cell = change.cell ?? { state: undefined, untilMs: 0 };
+        for (const ear of change.tells ?? []) ears.add(ear);
+        return change.answer;
+      });
+      if (!cell) return answers;
+      const version = `${this.nonce}${(++this.writes).toString(36)}`;
+      // a BIGINT has no end
+      const untilMs = Math.ceil(Math.min(cell.untilMs, Number.MAX_SAFE_INTEGER));
+      if (await this.table.write(what, { name, found, version, state: cell.state, untilMs }, projection)) {
+        if (ears.size > 0) void this.tell([...ears], version);
+        return answers;
+      }
+      await pause(this.clock, Math.random() * LONGEST_PAUSE_MS);
+    }
+    throw new BackendError(
+      `could not ${what}: ${TRIES} attempts conflicted with concurrent updates; nothing was changed`,
+      'denied',
+    );
+  }
+
+  private projectionFor(batch: readonly Pending[]): LatchProjection | undefined {
+    const all = batch.map(({ members }) => members);
+    if (all.length > MAX_PROJECTED_BATCH || !all.every((members) => members !== undefined)) return undefined;
+    const members = { parts: all.flatMap(({ parts }) => parts), calls: all.flatMap(({ calls }) => calls) };
+    return new LatchProjection(members, this.link.kind === 'postgres');
+  }
+
+  /** Never rejects: who hears nothing asks. */
+  private async tell(ears: readonly string[], version: string): Promise<void> {
+    // whom the server cannot tell may at least be in this process
+    for (const ear of ears) if (ear.startsWith('|')) this.bells.receive(`${ear.slice(1)} `);
+    const others = ears.filter((ear) => !ear.startsWith('|'));
+    if (others.length === 0) return;
+    const text = `SELECT CASE WHEN pg_notify(split_part(ear, '|', 1), substr(ear, strpos(ear, '|') + 1) || $2) IS NULL THEN '' ELSE '' END
+      FROM regexp_split_to_table($1, ' ') AS ear`;
+    const values = [others.join(' '), ` ${version}`];
+    await this.link.ask({ what: 'notify waiters', text, values }).catch(() => undefined);
+  }
+}

@@ -1,0 +1,146 @@
+import { createHash } from 'node:crypto';
+import { provide, provideTable } from '../../../sql/schema/feature-table.js';
+import { REFUSALS } from '../../../backends/shared/sql/sql-error.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import { LockConfigurationError } from '../../../common/errors.js';
+import type { SqlLink } from '../../../spi/server-link.js';
+import {
+  queueDefinitions,
+  queueRoutines,
+  queueSteps,
+  version1Steps,
+  type QueueCall,
+  type Verb,
+} from '../../../sql/schema/queues/definitions.js';
+import { placeholders } from '../../../sql/schema/queues/routine.js';
+import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tables.js';
+
+export type Given = string | number;
+
+/** Refusals that say nothing about the schema. */
+const TRANSIENT = [REFUSALS.starting, REFUSALS.connections];
+
+/** The tables and routines of queues in one database. */
+export class QueueRoutines {
+  private readonly isPostgres: boolean;
+  /** The beginning of each call, and by what name a connection of PostgreSQL prepares it. */
+  private readonly texts = new Map<string, { readonly text: string; readonly name: string }>();
+  private steps: Readonly<Record<Verb, QueueCall>>;
+  /** Why the current schema is unavailable, if the version 1 routines are used instead. */
+  private obstacle: string | undefined;
+
+  constructor(private readonly link: SqlLink) {
+    this.isPostgres = link.kind === 'postgres';
+    this.steps = queueSteps(link);
+  }
+
+  get isCurrent(): boolean {
+    return this.obstacle === undefined;
+  }
+
+  get warning(): string | undefined {
+    if (this.isCurrent) return undefined;
+    return `The queue schema is outdated, so queues work as in the previous release: without transactional pushes, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry. ${this.obstacle} Run this, grant access to the new objects and restart: ${this.script}`;
+  }
+
+  /** @throws LockConfigurationError if the database has only the version 1 routines */
+  requireCurrent(what: string): void {
+    if (this.isCurrent) return;
+    throw new LockConfigurationError(
+      `Could not ${what}: the queue schema is outdated. Run the statements in the startup warning and restart.`,
+    );
+  }
+
+  /**
+   * Makes what is missing, where that is allowed.
+   *
+   * @throws BackendError that says what to do
+   */
+  async open(): Promise<void> {
+    const { link } = this;
+    try {
+      for (const table of [QUEUES, MESSAGES, NOTES]) await provideTable(link, table);
+      await this.provideCurrent().catch((error: unknown) => this.useVersion1(error));
+    } catch (error) {
+      if (!(error instanceof BackendError) || error.isFinal) throw error;
+      const cause = error.cause instanceof BackendError ? error.cause : error;
+      const { message, said } = cause;
+      // without a word of the server, or while it starts
+      if (said === undefined || message.includes(REFUSALS.starting))
+        throw new BackendError(message, 'unknown', { cause });
+      if (link.creates) throw error;
+      const advice = `If a table or routine is missing, run this: ${this.script}`;
+      throw new BackendError(`${message} ${advice}`, 'denied', { cause });
+    }
+  }
+
+  /** What a routine answers. */
+  call(
+    verb: Verb,
+    what: string,
+    given: readonly Given[],
+    rows: readonly (readonly Given[])[],
+  ): Promise<readonly string[]> {
+    const values = [...given.slice(0, this.steps[verb].arity), this.documentOf(rows)];
+    return this.link.ask({ what, ...this.callOf(verb), values });
+  }
+
+  /** Encodes rows as one parameter. */
+  documentOf(rows: readonly (readonly Given[])[]): string {
+    const document = JSON.stringify(rows);
+    // without quotes and backslashes, which not every session of MySQL reads alike
+    return this.isPostgres ? document : Buffer.from(document).toString('base64');
+  }
+
+  private async provideCurrent(): Promise<void> {
+    const { link } = this;
+    await provideTable(link, OUTBOX);
+    for (const routine of queueRoutines(link)) {
+      const { name, definition } = routine;
+      await provide(link, { what: `the routine ${name}`, definition, look: () => this.probe(routine) });
+    }
+  }
+
+  /** Lets an application start that may not change its schema. Rethrows `error` if version 1 is missing as well. */
+  private async useVersion1(error: unknown): Promise<void> {
+    if (!(error instanceof BackendError)) throw error;
+    const { message, said, certainty } = error.cause instanceof BackendError ? error.cause : error;
+    if (said === undefined || certainty === 'unknown' || TRANSIENT.some((text) => message.includes(text)))
+      throw error;
+    const steps = version1Steps(this.link);
+    for (const routine of Object.values(steps))
+      await this.probe(routine).catch((reason: unknown) => {
+        throw reason instanceof BackendError && reason.said === undefined ? reason : error;
+      });
+    this.steps = steps;
+    this.obstacle = `The database reported: ${said}.`;
+  }
+
+  private probe({ name, trial }: Omit<QueueCall, 'arity'>): Promise<unknown> {
+    return this.link.ask({ what: `call the routine ${name}`, text: trial, values: [] });
+  }
+
+  private callOf(verb: Verb): { readonly text: string; readonly name: string } {
+    const known = this.texts.get(verb);
+    if (known) return known;
+    const { name, arity: count } = this.steps[verb];
+    const text = this.isPostgres
+      ? `SELECT ${name}(${this.places(count + 1)})`
+      : `CALL ${name}(${this.places(count)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`;
+    // services with other tables may share the connections, and one name has one text there
+    const call = { text, name: `interlock_queue_${createHash('sha1').update(text).digest('hex')}` };
+    this.texts.set(verb, call);
+    return call;
+  }
+
+  private places(count: number): string {
+    return placeholders(this.link.kind, count).join(', ');
+  }
+
+  /** For the command line client, which on MySQL has to be told where a procedure ends. */
+  private get script(): string {
+    const definitions = queueDefinitions(this.link);
+    if (this.isPostgres) return `${definitions.join(';\n')};`;
+    return `\nDELIMITER //\n${definitions.map((definition) => `${definition} //`).join('\n')}\nDELIMITER ;\n`;
+  }
+}
