@@ -84,7 +84,7 @@ export default {
         '<rootDir>/test/e2e/**/*.spec.ts',
         '<rootDir>/test/conformance/redis{,-clients,-cluster,-sentinel}.spec.ts',
         '<rootDir>/test/conformance/node-redis{,-clients,-cluster}.spec.ts',
-        '<rootDir>/test/redis/cluster.spec.ts',
+        '<rootDir>/test/backends/redis/cluster.spec.ts',
         '<rootDir>/test/console/host-application.spec.ts',
       ],
     },

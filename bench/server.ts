@@ -1,12 +1,12 @@
 import { Redis } from 'ioredis';
 import { ensure, obtain } from '../scripts/prerequisites.mjs';
-import { EtcdServer } from '../test/support/etcd-server.js';
-import { MariadbServer } from '../test/support/mariadb-server.js';
-import { PostgresServer } from '../test/support/postgres-server.js';
-import { RedisQuorum } from '../test/support/redis-quorum.js';
-import { RedisServer } from '../test/support/redis-server.js';
+import { EtcdServer } from '../test/support/servers/etcd-server.js';
+import { MariadbServer } from '../test/support/servers/mariadb-server.js';
+import { PostgresServer } from '../test/support/servers/postgres-server.js';
+import { RedisQuorum } from '../test/support/servers/redis-quorum.js';
+import { RedisServer } from '../test/support/servers/redis-server.js';
 import { until } from '../test/support/until.js';
-import { ZookeeperServer } from '../test/support/zookeeper-server.js';
+import { ZookeeperServer } from '../test/support/servers/zookeeper-server.js';
 import type { ServerName } from './contestants/contestant.js';
 import { setApart } from './cores.js';
 import { cpuTimeMs } from './cpu-time.js';

@@ -29,7 +29,7 @@ const isExhaustive = matcher(
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
   'test/console/page/for-everybody',
-  'test/redis/{failover-*,node-redis-cluster}',
+  'test/backends/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,redlock/any-order,redlock/fences}',
   // scale and duration

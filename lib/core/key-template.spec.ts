@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockKeyError } from '../common/errors.js';
 import { KeyTemplate } from './key-template.js';
-import { HOSTILE_KEYS } from '../../test/support/hostile-keys.js';
+import { HOSTILE_KEYS } from '../../test/support/backends/hostile-keys.js';
 
 /** The key of a template for the values by their names. */
 const fill = (text: string, values: Record<string, unknown>): string =>

@@ -1,5 +1,5 @@
 import { ETCD_ADVICE, findEtcd } from '../../scripts/servers.mjs';
-import { EtcdServer } from '../../test/support/etcd-server.js';
+import { EtcdServer } from '../../test/support/servers/etcd-server.js';
 import type { Cleanup } from './run-sample.js';
 
 /** Starts a temporary etcd server and returns its URL. */

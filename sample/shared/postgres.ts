@@ -1,7 +1,7 @@
 import { Client } from 'pg';
 import { POSTGRES_ADVICE, scratchPostgres } from '../../scripts/servers.mjs';
-import { UNPRIVILEGED } from '../../test/support/guarded-process.js';
-import { freePort } from '../../test/support/ports.js';
+import { UNPRIVILEGED } from '../../test/support/processes/guarded-process.js';
+import { freePort } from '../../test/support/network/ports.js';
 import { FlagError, messageOf, type Cleanup } from './run-sample.js';
 import { startServer, withoutPassword } from './server.js';
 

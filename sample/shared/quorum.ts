@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import { findRedisServer, REDIS_ADVICE } from '../../scripts/servers.mjs';
-import { freePort } from '../../test/support/ports.js';
+import { freePort } from '../../test/support/network/ports.js';
 import type { Cleanup } from './run-sample.js';
 import { startServer } from './server.js';
 

@@ -1,6 +1,6 @@
 import type { Redis } from 'ioredis';
 import { findRedisServer, REDIS_ADVICE } from '../../scripts/servers.mjs';
-import { freePort } from '../../test/support/ports.js';
+import { freePort } from '../../test/support/network/ports.js';
 import { FlagError, messageOf, type Cleanup } from './run-sample.js';
 import { startServer, withoutPassword } from './server.js';
 

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { asUser } from '../../test/support/guarded-process.js';
+import { asUser } from '../../test/support/processes/guarded-process.js';
 import type { Cleanup } from './run-sample.js';
 
 /**

@@ -1,5 +1,5 @@
 import { findZookeeper, ZOOKEEPER_ADVICE } from '../../scripts/servers.mjs';
-import { ZookeeperServer } from '../../test/support/zookeeper-server.js';
+import { ZookeeperServer } from '../../test/support/servers/zookeeper-server.js';
 import type { Cleanup } from './run-sample.js';
 
 /** Starts a temporary ZooKeeper server and returns its URL. */

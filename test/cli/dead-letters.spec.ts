@@ -5,7 +5,7 @@ import { LockService } from 'nestjs-interlock';
 import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { runCommandLine } from '../../lib/cli/run.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 let server: RedisServer;
 let locks: LockService;

@@ -4,7 +4,7 @@ import { text } from 'node:stream/consumers';
 import { etcd } from '../../lib/backends/etcd/index.js';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { Locks } from '../../lib/core/locks.js';
-import { EtcdServer } from '../support/etcd-server.js';
+import { EtcdServer } from '../support/servers/etcd-server.js';
 import { until } from '../support/until.js';
 
 it('the command line lists, shows and releases what is held on etcd, and examines it', async () => {

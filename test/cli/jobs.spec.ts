@@ -6,7 +6,7 @@ import { runCommandLine } from '../../lib/cli/run.js';
 import { Ledger } from '../../lib/jobs/records/ledger.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 const JOB = 'Reports.nightly';
 const TICK_MS = Date.parse('2099-06-01T03:00:00Z');

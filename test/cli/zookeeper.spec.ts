@@ -5,7 +5,7 @@ import { runCommandLine } from '../../lib/cli/run.js';
 import { Locks } from '../../lib/core/locks.js';
 import { zookeeper } from '../../lib/backends/zookeeper/index.js';
 import { until } from '../support/until.js';
-import { ZookeeperServer } from '../support/zookeeper-server.js';
+import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 
 it('the command line lists, shows and releases what is held on ZooKeeper, and examines it', async () => {
   await using server = await ZookeeperServer.start();

@@ -16,7 +16,7 @@ import { Redis } from 'ioredis';
 import { currentLease, Locked, LockModule, LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { Gate } from '../support/gate.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 interface Mail {

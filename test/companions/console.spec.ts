@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { build } from 'esbuild';
 import { root, run } from '../../scripts/run.mjs';
-import { CompiledLibrary } from '../support/compiled-library.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
 
 const PROGRAM = 'test/companions/console-app';
 

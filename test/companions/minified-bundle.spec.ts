@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import { build } from 'esbuild';
-import { CompiledLibrary } from '../support/compiled-library.js';
-import { RedisServer } from '../support/redis-server.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import type { Told } from './two-bundles/told.js';
 

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
-import { CompiledLibrary } from '../support/compiled-library.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { PostgresServer } from '../support/postgres-server.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 
 const PROGRAM = 'test/companions/orm-fence-guard-app';
 

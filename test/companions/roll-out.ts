@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { CompiledLibrary } from '../support/compiled-library.js';
-import { RedisServer } from '../support/redis-server.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { startReplica, type Outcome, type Replica } from './replica.js';
 

@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 import { beforeAll, expect, test } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
-import { PostgresServer } from '../support/postgres-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 import { useProgram, useServer } from './roll-out.js';
 

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
-import { PostgresServer } from '../support/postgres-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { post, rollOut, useProgram, useServer } from './roll-out.js';
 
 const server = useServer(() => PostgresServer.start(), postgres);

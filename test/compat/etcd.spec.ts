@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { EtcdServer } from '../support/etcd-server.js';
+import { EtcdServer } from '../support/servers/etcd-server.js';
 import { describeSharedLocks } from './shared-locks.js';
 
 const server = await EtcdServer.start();

@@ -7,8 +7,8 @@ import { redis } from 'nestjs-interlock/redis';
 import { JobState } from '../../lib/jobs/records/job-state.js';
 import { journalAt } from '../../lib/jobs/records/journal-at.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
-import { RedisServer } from '../support/redis-server.js';
-import { ScheduleSimulation } from '../support/schedule-simulation.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { ScheduleSimulation } from '../jobs/support/schedule-simulation.js';
 import { until } from '../support/until.js';
 import { AppProcess } from './app-process.js';
 

@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { MariadbServer } from '../support/mariadb-server.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { describeSharedLocks } from './shared-locks.js';
 import { describeStoredData } from './stored-data.js';
 

@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { PostgresServer } from '../support/postgres-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { describeSharedLocks } from './shared-locks.js';
 import { describeStoredData } from './stored-data.js';
 

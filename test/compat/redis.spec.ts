@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { describeSharedLocks } from './shared-locks.js';
 import { describeStoredData } from './stored-data.js';
 

@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { RedisQuorum } from '../support/redis-quorum.js';
+import { RedisQuorum } from '../support/servers/redis-quorum.js';
 import { describeSharedLocks } from './shared-locks.js';
 
 const server = await RedisQuorum.start(3);

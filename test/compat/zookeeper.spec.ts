@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { ZookeeperServer } from '../support/zookeeper-server.js';
+import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { describeSharedLocks } from './shared-locks.js';
 
 const server = await ZookeeperServer.start();

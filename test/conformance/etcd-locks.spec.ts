@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { etcd } from 'nestjs-interlock/etcd';
-import { EtcdLine } from '../support/etcd-line.js';
-import { etcdLeftovers } from '../support/etcd-leftovers.js';
-import { EtcdServer } from '../support/etcd-server.js';
-import { Wire } from '../support/wire.js';
+import { EtcdLine } from '../support/network/etcd-line.js';
+import { etcdLeftovers } from '../support/backends/etcd-leftovers.js';
+import { EtcdServer } from '../support/servers/etcd-server.js';
+import { Wire } from '../support/network/wire.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: EtcdServer;

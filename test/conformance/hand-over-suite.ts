@@ -4,8 +4,8 @@ import type { Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backen
 import type { Duration } from '../../lib/common/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { patiently } from '../../lib/testing/contract/strain.js';
-import type { BackendTrial } from '../support/backend-trial.js';
-import { busy, granted, listenTo, until, waitFor } from '../support/redis-trial.js';
+import type { BackendTrial } from '../support/backends/backend-trial.js';
+import { busy, granted, listenTo, until, waitFor } from '../support/backends/redis-trial.js';
 
 /** So long after its last sign of life a place is kept. */
 const SILENCE_MS = 1_000;

@@ -4,10 +4,10 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { Locks } from '../../lib/core/locks.js';
-import { MARIADB } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
-import { RedisServer } from '../support/redis-server.js';
+import { MARIADB } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 interface Running {

@@ -5,12 +5,12 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { ServerLink } from '../../lib/spi/server-link.js';
-import { BackendTrial } from '../support/backend-trial.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { AS_MYSQL } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
-import { RedisServer } from '../support/redis-server.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 type Kind = ServerLink['kind'];

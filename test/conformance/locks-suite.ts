@@ -15,12 +15,12 @@ import type { LockSettings } from '../../lib/core/settings.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { patiently, type Strain } from '../../lib/testing/contract/strain.js';
 import { faulty, type FaultyBackend, type Fault } from '../../lib/testing/faulty-backend.js';
-import { CompiledLibrary } from '../support/compiled-library.js';
-import { HOSTILE_KEYS } from '../support/hostile-keys.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
 import type { Share } from '../faults/judges/share.js';
-import { LeaseWitness } from '../support/lease-witness.js';
-import type { Turn } from '../support/lock-child.js';
-import { TelemetryLedger } from '../support/telemetry-ledger.js';
+import { LeaseWitness } from '../support/apps/lease-witness.js';
+import type { Turn } from '../support/processes/lock-child.js';
+import { TelemetryLedger } from '../support/apps/telemetry-ledger.js';
 
 /** Why a line cannot be asked of a backend: said, so that it is never left out in silence. */
 export interface Absent {
@@ -55,7 +55,7 @@ const TTL_MS = 1_000;
 /** More than there are cores, and connections in a pool of one. */
 const PROCESSES = 8;
 const TURNS = 15;
-const CHILD = 'test/support/lock-child';
+const CHILD = 'test/support/processes/lock-child';
 
 interface Service {
   readonly locks: LockService;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import type { MysqlWorld } from '../support/mysql-by-url.js';
-import { mysqlLeftovers } from '../support/sql-leftovers.js';
+import type { MysqlWorld } from '../support/servers/mysql-by-url.js';
+import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';
 
 /** The scenes of locks on a MySQL or MariaDB. */

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { AS_MYSQL, MARIADB, MYSQL_WORLDS } from '../support/mysql-by-url.js';
-import { mysqlLeftovers } from '../support/sql-leftovers.js';
+import { AS_MYSQL, MARIADB, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 
 describe.each(MYSQL_WORLDS)('on $name', (world) => {
   let server: Awaited<ReturnType<typeof world.start>>;

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { createClient, createClientPool, createSentinel, RESP_TYPES } from 'redis';
 import { redis } from '../../lib/backends/redis/index.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/redis-trial.js';
-import { Wire } from '../support/wire.js';
+import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/backends/redis-trial.js';
+import { Wire } from '../support/network/wire.js';
 
 declare const NEST_MAJOR: number;
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createCluster } from 'redis';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
 
 let world: RedisClusterWorld;
 let client: ReturnType<typeof createCluster>;

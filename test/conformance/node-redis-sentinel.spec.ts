@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createSentinel } from 'redis';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
 
 let world: RedisSentinelWorld;
 let client: ReturnType<typeof createSentinel>;

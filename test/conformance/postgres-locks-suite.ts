@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { sqlLeftovers } from '../support/sql-leftovers.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { sqlLeftovers } from '../support/backends/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';
 
 /** The scenes of locks on PostgreSQL. */

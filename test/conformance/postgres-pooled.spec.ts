@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { Pgbouncer } from '../support/pgbouncer.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { sqlLeftovers } from '../support/sql-leftovers.js';
+import { Pgbouncer } from '../support/servers/pgbouncer.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { sqlLeftovers } from '../support/backends/sql-leftovers.js';
 
 describe.each(['session', 'transaction'] as const)('behind PgBouncer, by %s', (mode) => {
   let server: PostgresServer;

@@ -6,10 +6,10 @@ import { Cluster, Redis } from 'ioredis';
 import type { Place } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
-import { messagesShareAConnection } from '../support/ioredis-line.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/redis-trial.js';
-import { RedisServer } from '../support/redis-server.js';
-import { Wire } from '../support/wire.js';
+import { messagesShareAConnection } from '../support/backends/ioredis-line.js';
+import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/backends/redis-trial.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { Wire } from '../support/network/wire.js';
 
 describe('the clients that locks on Redis work with', () => {
   let trial: RedisTrial;

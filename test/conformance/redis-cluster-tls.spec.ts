@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { Certificate } from '../support/certificate.js';
-import { clusterWithNames, TLS_PORTS_ABOVE } from '../support/cluster-with-names.js';
-import type { RedisClusterWorld } from '../support/redis-cluster.js';
+import { Certificate } from '../support/servers/certificate.js';
+import { clusterWithNames, TLS_PORTS_ABOVE } from '../support/servers/cluster-with-names.js';
+import type { RedisClusterWorld } from '../support/servers/redis-cluster.js';
 
 let certificate: Certificate;
 let world: RedisClusterWorld;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
 
 let world: RedisClusterWorld;
 

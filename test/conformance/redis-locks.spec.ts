@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
-import { endlessKeys } from '../support/endless-keys.js';
-import { RedisServer } from '../support/redis-server.js';
+import { endlessKeys } from '../support/backends/endless-keys.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: RedisServer;

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { BackendTrial } from '../support/backend-trial.js';
-import type { RedisServer } from '../support/redis-server.js';
-import { failureOf } from '../support/redis-trial.js';
-import { startValkey } from '../support/valkey-server.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import type { RedisServer } from '../support/servers/redis-server.js';
+import { failureOf } from '../support/backends/redis-trial.js';
+import { startValkey } from '../support/servers/valkey-server.js';
 
 const trial = new BackendTrial();
 let server: RedisServer;

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { endlessKeys } from '../support/endless-keys.js';
-import { RedisServer } from '../support/redis-server.js';
+import { endlessKeys } from '../support/backends/endless-keys.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 let server: RedisServer;
 let client: Redis;

@@ -1,4 +1,4 @@
-import { RedisQuorum } from '../support/redis-quorum.js';
+import { RedisQuorum } from '../support/servers/redis-quorum.js';
 import { describeLocks } from './locks-suite.js';
 
 let quorum: RedisQuorum;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { Wire } from '../support/wire.js';
-import { zookeeperLeftovers } from '../support/zookeeper-leftovers.js';
-import { ZookeeperLine } from '../support/zookeeper-line.js';
-import { ZookeeperServer } from '../support/zookeeper-server.js';
+import { Wire } from '../support/network/wire.js';
+import { zookeeperLeftovers } from '../support/backends/zookeeper-leftovers.js';
+import { ZookeeperLine } from '../support/network/zookeeper-line.js';
+import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: ZookeeperServer;

@@ -6,7 +6,7 @@ import type { INestApplication } from '@nestjs/common';
 import helmet from 'helmet';
 import { LockModule, LockService, type LockEvent } from 'nestjs-interlock';
 import { LockConsoleModule, type ConsoleState } from 'nestjs-interlock/console';
-import { consoleApp, isAdmin, OWN_PAGE, PLATFORMS, StaffGuard } from '../support/console-app.js';
+import { consoleApp, isAdmin, OWN_PAGE, PLATFORMS, StaffGuard } from '../support/apps/console-app.js';
 
 const ROUTES = [
   '',

@@ -15,7 +15,7 @@ import { APP_GUARD, Reflector } from '@nestjs/core';
 import { LockModule } from 'nestjs-interlock';
 import { LockConsoleModule } from 'nestjs-interlock/console';
 import { delay, map, tap } from 'rxjs';
-import { consoleApp, isAdmin, PLATFORMS, StaffGuard } from '../support/console-app.js';
+import { consoleApp, isAdmin, PLATFORMS, StaffGuard } from '../support/apps/console-app.js';
 import { until } from '../support/until.js';
 
 interface Reply {

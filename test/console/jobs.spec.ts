@@ -4,7 +4,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { LockModule, OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
 import type { ConsoleState, LockPage, RunRow } from 'nestjs-interlock/console';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
-import { consoleApp, isAdmin, StaffGuard, type ConsoleApp } from '../support/console-app.js';
+import { consoleApp, isAdmin, StaffGuard, type ConsoleApp } from '../support/apps/console-app.js';
 import { until } from '../support/until.js';
 
 const HOSTILE = '<img src=x onerror="alert(1)">';

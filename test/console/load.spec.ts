@@ -7,8 +7,8 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { standAlone, type StandAlone } from '../../lib/console/stand-alone.js';
 import { QueueService } from '../../lib/queues/queue.service.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 const LOCKS = 100_000;

@@ -5,9 +5,9 @@ import { redis } from 'nestjs-interlock/redis';
 import { Ledger } from '../../lib/jobs/records/ledger.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { systemClock, type Clock } from '../../lib/common/clock.js';
-import { consoleApp } from '../support/console-app.js';
-import { closeLater } from '../support/http-app.js';
-import { RedisServer } from '../support/redis-server.js';
+import { consoleApp } from '../support/apps/console-app.js';
+import { closeLater } from '../support/apps/http-app.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 const HOUR_MS = 3_600_000;

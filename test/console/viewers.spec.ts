@@ -3,8 +3,8 @@ import { Duplex } from 'node:stream';
 import { describe, expect, it } from '@jest/globals';
 import { LockModule } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { consoleApp, PLATFORMS, type Platform } from '../support/console-app.js';
-import { closeLater } from '../support/http-app.js';
+import { consoleApp, PLATFORMS, type Platform } from '../support/apps/console-app.js';
+import { closeLater } from '../support/apps/http-app.js';
 import { until } from '../support/until.js';
 
 async function start(platform: Platform, write: () => Promise<boolean> = async () => false) {

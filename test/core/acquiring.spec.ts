@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Claim } from '../../lib/spi/lock-backend.js';
 import { LockTimeoutError } from '../../lib/common/errors.js';
-import { changed, count, got, setUp } from '../support/rig.js';
+import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 describe('acquiring', () => {
   it('[1] a free key is acquired, by one call to the server', async () => {

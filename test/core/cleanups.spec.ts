@@ -5,7 +5,7 @@ import { Gates } from '../../lib/core/gates.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { Calls } from '../../lib/core/outcome.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
-import { changed, count, setUp } from '../support/rig.js';
+import { changed, count, setUp } from '../support/apps/rig.js';
 
 const CALL_TIMEOUT_MS = 1_000;
 

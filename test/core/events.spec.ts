@@ -3,7 +3,7 @@ import { filter, map } from 'rxjs';
 import { describe, expect, it } from '@jest/globals';
 import { LockEvents, type LockEvent, type LockMessage } from '../../lib/core/events.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
-import { count, setUp, type Watched } from '../support/rig.js';
+import { count, setUp, type Watched } from '../support/apps/rig.js';
 
 const k = { key: 'k', mode: 'exclusive' };
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockError } from '../../lib/common/errors.js';
 import { FenceGuard, StaleFenceError } from '../../lib/core/fence-guard.js';
-import { setUp } from '../support/rig.js';
+import { setUp } from '../support/apps/rig.js';
 
 describe('the fence guard', () => {
   it('[47] accepts an equal or a newer fence, and rejects an older one', () => {

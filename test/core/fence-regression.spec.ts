@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { isGrant, type BackendTraits, type Claim } from '../../lib/spi/lock-backend.js';
-import { changed, setUp } from '../support/rig.js';
+import { changed, setUp } from '../support/apps/rig.js';
 
 /** A service whose server grants the tokens, after the delays, that the test chooses. */
 function fixture(fence: BackendTraits['fence'] = 'strict') {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockLostError } from '../../lib/common/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, got, setUp } from '../support/rig.js';
+import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 const NO_HANDLE = 'Invalid lease handle; pass the result of lease.handle() unchanged.';
 

@@ -3,7 +3,7 @@ import type { NodeHealth } from '../../lib/spi/lock-backend.js';
 import type { HealthOptions, LockHealth } from '../../lib/core/health/health.js';
 import { Locks } from '../../lib/core/locks.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { changed, count, setUp, type Replica, type Rig } from '../support/rig.js';
+import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 
 /** A rig whose backend says what the test wants of its servers, and counts how often it is asked. */
 function withNodes(nodes: () => Promise<readonly NodeHealth[]>): Rig & Replica & { asked: () => number } {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { deaf } from '../support/deaf.js';
-import { changed, count, got, Rig, setUp, type Replica } from '../support/rig.js';
+import { deaf } from '../support/network/deaf.js';
+import { changed, count, got, Rig, setUp, type Replica } from '../support/apps/rig.js';
 
 const KEYS = 50;
 const POLL_MS = 300;

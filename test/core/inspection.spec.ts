@@ -4,8 +4,8 @@ import { memory } from '../../lib/backends/memory/index.js';
 import { canonicalKey } from '../../lib/common/key.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { HOSTILE_KEYS } from '../support/hostile-keys.js';
-import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/rig.js';
+import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
+import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/apps/rig.js';
 
 async function all(list: AsyncIterable<LockSnapshot>): Promise<LockSnapshot[]> {
   const snapshots: LockSnapshot[] = [];

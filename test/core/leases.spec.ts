@@ -4,7 +4,7 @@ import type { BackendContext, Grant, LockBackend } from '../../lib/spi/lock-back
 import { LockError, LockLostError } from '../../lib/common/errors.js';
 import type { HeldLease, Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, got, setUp, type Replica, type Rig } from '../support/rig.js';
+import { changed, count, got, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 
 /** When the signal aborts, by the clock of the rig. */
 function abortTime(rig: Rig, lease: Lease): { atMs: number | undefined; reason: unknown } {

@@ -11,7 +11,7 @@ import { LockConfigurationError } from '../../lib/common/errors.js';
 import type { LockMessage } from '../../lib/core/events.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/rig.js';
+import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/apps/rig.js';
 
 describe('the start', () => {
   it('is done once, by whoever comes first, and all verbs wait for it', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
-import { changed, count, Rig, setUp, type Replica } from '../support/rig.js';
+import { changed, count, Rig, setUp, type Replica } from '../support/apps/rig.js';
 
 const ROOM = 4;
 const STEP_MS = 10;

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
-import { changed, Rig, type RigOptions } from '../support/rig.js';
+import { changed, Rig, type RigOptions } from '../support/apps/rig.js';
 
 /** An answer that takes a few steps more than those of the memory backend, so that more lies in between. */
 function slowly(steps: number): (inner: LockBackend) => LockBackend {

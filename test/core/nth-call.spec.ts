@@ -10,8 +10,8 @@ import { LockError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/judges/share.js';
-import { LeaseWitness } from '../support/lease-witness.js';
-import { changed, PATIENCE_MS, Rig, type Replica } from '../support/rig.js';
+import { LeaseWitness } from '../support/apps/lease-witness.js';
+import { changed, PATIENCE_MS, Rig, type Replica } from '../support/apps/rig.js';
 
 const CALL_TIMEOUT_MS = 400;
 const START_TIMEOUT_MS = 600;

@@ -5,7 +5,7 @@ import { Locks } from '../../lib/core/locks.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/options.js';
 import type { LockSettings } from '../../lib/core/settings.js';
 import { faulty } from '../../lib/testing/faulty-backend.js';
-import { changed, setUp } from '../support/rig.js';
+import { changed, setUp } from '../support/apps/rig.js';
 
 const THERE_ARE =
   'expected one of: ttl, wait, signal, mode, permits, take, renew, minHold, reentrant, turns, pattern, onLost, holdUntil.';

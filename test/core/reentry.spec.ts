@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { currentLease } from '../../lib/core/context.js';
 import { LockError, LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
 import type { LockOptions } from '../../lib/core/options.js';
-import { count, got, setUp } from '../support/rig.js';
+import { count, got, setUp } from '../support/apps/rig.js';
 
 describe('re-entry', () => {
   it('[34] a nested acquisition of a held key shares it, and the last release frees it', async () => {

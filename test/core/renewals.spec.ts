@@ -4,7 +4,7 @@ import type { Grant, LockBackend, RenewOutcome } from '../../lib/spi/lock-backen
 import { memory } from '../../lib/backends/memory/index.js';
 import { Locks } from '../../lib/core/locks.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
-import { changed, count, setUp, type Replica, type Rig } from '../support/rig.js';
+import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 import { until } from '../support/until.js';
 
 /** Watches the renewals of a backend, and answers them when told. */

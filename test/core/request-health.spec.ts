@@ -4,7 +4,7 @@ import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import type { Fault, FaultPlan } from '../../lib/testing/faulty-backend.js';
-import { changed, count, setUp, type RigOptions } from '../support/rig.js';
+import { changed, count, setUp, type RigOptions } from '../support/apps/rig.js';
 
 const failing =
   (keys = /./, fault: Fault = 'before'): FaultPlan =>

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockTimeoutError } from '../../lib/common/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, PATIENCE_MS, setUp } from '../support/rig.js';
+import { changed, count, PATIENCE_MS, setUp } from '../support/apps/rig.js';
 
 describe('several keys', () => {
   it('[43] are acquired together, without duplicates, each with a fence of its own', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockTimeoutError } from '../../lib/common/errors.js';
-import { changed, count, got, setUp } from '../support/rig.js';
+import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 const SHARED = { mode: 'shared' } as const;
 

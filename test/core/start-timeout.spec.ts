@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { BackendError } from '../../lib/spi/backend-error.js';
-import { changed, setUp } from '../support/rig.js';
+import { changed, setUp } from '../support/apps/rig.js';
 
 it('names the cause of the previous attempt when startup times out during a retry', async () => {
   let attempts = 0;

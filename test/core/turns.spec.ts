@@ -4,7 +4,7 @@ import { fenceGuard } from '../../lib/backends/postgres/index.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import type { GuardOptions, LockOptions } from '../../lib/core/options.js';
 import { FAULTS, type Fault } from '../../lib/testing/faulty-backend.js';
-import { changed, count, setUp, type Replica, type Rig } from '../support/rig.js';
+import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 
 const TURNS: LockOptions = { turns: '5ms', wait: '1m' };
 

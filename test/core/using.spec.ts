@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockTimeoutError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, setUp } from '../support/rig.js';
+import { changed, count, setUp } from '../support/apps/rig.js';
 
 /** Throws anything, as JavaScript can. */
 function raise(thrown: unknown): never {

@@ -6,8 +6,8 @@ import { LockTimeoutError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { deaf } from '../support/deaf.js';
-import { changed, count, PATIENCE_MS, Rig, setUp, type Watched } from '../support/rig.js';
+import { deaf } from '../support/network/deaf.js';
+import { changed, count, PATIENCE_MS, Rig, setUp, type Watched } from '../support/apps/rig.js';
 
 /** The same backend, but for what its places do with the callback for hints. */
 function hinting(inner: LockBackend, onHint: () => unknown): LockBackend {

@@ -21,11 +21,11 @@ import { redis, redlock } from 'nestjs-interlock/redis';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import type { LockBackend } from 'nestjs-interlock/testing';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { EtcdServer } from '../support/etcd-server.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
-import { ZookeeperServer } from '../support/zookeeper-server.js';
+import { EtcdServer } from '../support/servers/etcd-server.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { root, tableOf } from './pages.js';
 
 type BackendFactory = (options?: Record<string, unknown>) => LockBackend;

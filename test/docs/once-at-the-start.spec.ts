@@ -6,7 +6,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Pool } from 'pg';
-import { PostgresServer } from '../support/postgres-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { PlanSeed } from './once-at-the-start.js';
 
 let server: PostgresServer;

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { root, sectionOf } from './pages.js';
 
 mkdirSync(join(root, '.tmp'), { recursive: true });

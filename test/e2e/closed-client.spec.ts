@@ -17,10 +17,10 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { Gate } from '../support/gate.js';
-import { serve } from '../support/http-app.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { serve } from '../support/apps/http-app.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 /** A client or a pool of the application's own, as its backend takes it. */
 interface Given {

@@ -27,8 +27,8 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { firstValueFrom, from, Observable, of } from 'rxjs';
 import { WebSocket } from 'ws';
-import { failureOf, guardedApp, Room, turns } from '../support/guarded-app.js';
-import { freePort } from '../support/ports.js';
+import { failureOf, guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { freePort } from '../support/network/ports.js';
 
 async function urlOf(app: INestApplication): Promise<string> {
   await app.listen(0, '127.0.0.1');

@@ -10,7 +10,7 @@ import {
   type LockEvent,
 } from 'nestjs-interlock';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
-import { failureOf, guardedApp, type GuardedApp } from '../support/guarded-app.js';
+import { failureOf, guardedApp, type GuardedApp } from '../support/apps/guarded-app.js';
 
 let logged: string[];
 

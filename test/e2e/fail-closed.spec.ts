@@ -11,7 +11,7 @@ import {
 } from 'nestjs-interlock';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
 import { firstValueFrom, Observable, of } from 'rxjs';
-import { failureOf, guardedApp, turns } from '../support/guarded-app.js';
+import { failureOf, guardedApp, turns } from '../support/apps/guarded-app.js';
 
 const runs: string[] = [];
 /** What a body saw of its lock. */

@@ -4,8 +4,8 @@ import { MeterProvider, type DataPoint } from '@opentelemetry/sdk-metrics';
 import { LockService, type Duration, type LockEvent } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisServer } from '../support/redis-server.js';
-import { Reader } from '../support/telemetry-ledger.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { Reader } from '../support/apps/telemetry-ledger.js';
 import { until } from '../support/until.js';
 
 const CALLS = 5_000;

@@ -22,7 +22,7 @@ import {
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 const DECORATORS: Record<string, () => MethodDecorator[]> = {

@@ -4,7 +4,7 @@ import { Controller, Injectable, Post } from '@nestjs/common';
 import { currentLease, Locked } from 'nestjs-interlock';
 import { defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
 import { Gate } from '../support/gate.js';
-import { guardedApp, turns } from '../support/guarded-app.js';
+import { guardedApp, turns } from '../support/apps/guarded-app.js';
 
 /** None of these says what it returns, so nobody knows it before the call. */
 @Injectable()

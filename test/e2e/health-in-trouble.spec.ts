@@ -3,15 +3,15 @@ import { readdirSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { memory } from 'nestjs-interlock';
-import { ask, lastingApp, UP, VERDICTS, type Answer } from '../support/health-app.js';
-import type { HttpApp } from '../support/http-app.js';
+import { ask, lastingApp, UP, VERDICTS, type Answer } from '../support/apps/health-app.js';
+import type { HttpApp } from '../support/apps/http-app.js';
 import {
   TROUBLED,
   TROUBLES,
   type Scene,
   type Trouble,
   type TroubledServers,
-} from '../support/troubled-servers.js';
+} from '../support/servers/troubled-servers.js';
 
 /** For a change to be noticed: a busy machine may take its time. */
 const LIMIT_MS = 60_000;
@@ -173,9 +173,9 @@ describe('the health of an application in trouble', () => {
       'a ZooKeeper ensemble: the data is being loaded. But a server that loads does not listen yet',
       `a ZooKeeper ensemble: ${readOnly}. But it does as long as there is a majority`,
       'an etcd cluster: a server that the locks need is frozen. But any majority will do',
-      'an etcd cluster: the password is not right any more. But test/etcd has a server of its own for it',
+      'an etcd cluster: the password is not right any more. But test/backends/etcd has a server of its own for it',
       'an etcd cluster: the data is being loaded. But a server that loads does not listen yet',
-      `an etcd cluster: ${readOnly}. But test/etcd has a server of its own for it`,
+      `an etcd cluster: ${readOnly}. But test/backends/etcd has a server of its own for it`,
       `Redis under Sentinels: ${failsOver}`,
       `PostgreSQL: ${alone}`,
       `a Redis cluster: ${failsOver}`,

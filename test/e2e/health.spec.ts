@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { LockService, memory } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { app, ask, DOWN, UP } from '../support/health-app.js';
-import type { HttpApp } from '../support/http-app.js';
-import { RedisServer } from '../support/redis-server.js';
+import { app, ask, DOWN, UP } from '../support/apps/health-app.js';
+import type { HttpApp } from '../support/apps/http-app.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 describe('the health of an application', () => {

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, type ModuleMetadata } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OnElected, Sharded, ShardService, type Shard } from 'nestjs-interlock';
-import { LeaderApps } from '../support/leader-app.js';
+import { LeaderApps } from '../support/apps/leader-app.js';
 
 const HOUR_MS = 3_600_000;
 const NEVER_BY_ITSELF = '0 0 1 1 *';

@@ -3,7 +3,7 @@ import { Controller, Get, Inject, Injectable, Module, Param, Scope } from '@nest
 import { ContextIdFactory, ModuleRef, REQUEST } from '@nestjs/core';
 import { currentLease, InjectLocks, Locked, LockModule, memory, type LockService } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/guarded-app.js';
+import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/apps/guarded-app.js';
 
 const acquired = ({ events }: GuardedApp): string[] =>
   events.flatMap((event) => (event.type === 'acquired' ? [event.key] : []));

@@ -29,7 +29,7 @@ import { HttpAdapterHost } from '@nestjs/core';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { Gate, until } from '../support/gate.js';
-import { serve, type HttpApp } from '../support/http-app.js';
+import { serve, type HttpApp } from '../support/apps/http-app.js';
 
 interface Person {
   user?: { id: string };

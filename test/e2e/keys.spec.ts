@@ -9,7 +9,7 @@ import {
   type KeySource,
   type LockedOptions,
 } from 'nestjs-interlock';
-import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/guarded-app.js';
+import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/apps/guarded-app.js';
 
 const room = new Room();
 

@@ -38,8 +38,8 @@ import {
 import { Test } from '@nestjs/testing';
 import { getEventListeners } from 'node:events';
 import { Gate } from '../support/gate.js';
-import { failureOf, turns } from '../support/guarded-app.js';
-import { LeaderApps, type LeaderApp } from '../support/leader-app.js';
+import { failureOf, turns } from '../support/apps/guarded-app.js';
+import { LeaderApps, type LeaderApp } from '../support/apps/leader-app.js';
 
 const NEVER_BY_ITSELF = '0 0 1 1 *';
 

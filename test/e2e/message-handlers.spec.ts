@@ -15,7 +15,7 @@ import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals'
 import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
-import { HandlerApps } from '../support/handler-app.js';
+import { HandlerApps } from '../support/apps/handler-app.js';
 
 const apps = new HandlerApps();
 const never = (): Promise<void> => new Gate().opened;

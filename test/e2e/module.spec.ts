@@ -18,8 +18,8 @@ import {
 } from 'nestjs-interlock';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
 import { failure } from '../support/failure.js';
-import { closeLater } from '../support/http-app.js';
-import { listedKeys } from '../support/listed.js';
+import { closeLater } from '../support/apps/http-app.js';
+import { listedKeys } from '../support/backends/listed.js';
 
 afterEach(() => {
   jest.restoreAllMocks();

@@ -37,8 +37,8 @@ import {
 } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { Gate } from '../support/gate.js';
-import { guardedApp, Room, turns } from '../support/guarded-app.js';
-import { closeLater, serve } from '../support/http-app.js';
+import { guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { closeLater, serve } from '../support/apps/http-app.js';
 import { until } from '../support/until.js';
 
 declare const NEST_MAJOR: number;

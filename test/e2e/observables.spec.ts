@@ -16,7 +16,7 @@ import {
   toArray,
 } from 'rxjs';
 import { LeaderOnly, LeaderService, Locked, LockModule, LockService } from 'nestjs-interlock';
-import { closeLater } from '../support/http-app.js';
+import { closeLater } from '../support/apps/http-app.js';
 import { until } from '../support/gate.js';
 
 /** Decorates as esbuild does, which leaves no word of what a method returns. */

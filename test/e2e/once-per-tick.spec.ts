@@ -17,8 +17,8 @@ import {
 import { Random } from '../faults/simulator/random.js';
 import { RUNNER } from '../../lib/nest/invocation/guard-runner.js';
 import { Gate } from '../support/gate.js';
-import { failureOf, turns } from '../support/guarded-app.js';
-import { LeaderApps, type LeaderApp } from '../support/leader-app.js';
+import { failureOf, turns } from '../support/apps/guarded-app.js';
+import { LeaderApps, type LeaderApp } from '../support/apps/leader-app.js';
 import { WallClock } from '../support/wall-clock.js';
 
 declare const NEST_MAJOR: number;

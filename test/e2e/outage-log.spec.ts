@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { LockService, memory, ShardService, type LockEvent } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 /** What was logged, by the context of the logger. */

@@ -32,9 +32,9 @@ import { defer, from, lastValueFrom, map, NEVER, of, race, startWith, Subject, t
 import { LockConfigurationError, Locked, LockError, LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
 import { Gate } from '../support/gate.js';
-import { Room, turns } from '../support/guarded-app.js';
-import { closeLater, serve } from '../support/http-app.js';
-import { freePort } from '../support/ports.js';
+import { Room, turns } from '../support/apps/guarded-app.js';
+import { closeLater, serve } from '../support/apps/http-app.js';
+import { freePort } from '../support/network/ports.js';
 import { until } from '../support/until.js';
 
 declare const NEST_MAJOR: number;

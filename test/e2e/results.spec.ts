@@ -5,7 +5,7 @@ import { currentLease, Locked, LockKeyError, LockTimeoutError, type LockService 
 import { BehaviorSubject, concat, firstValueFrom, NEVER, Observable, of, Subject, throwError } from 'rxjs';
 import { toArray } from 'rxjs/operators';
 import { Gate } from '../support/gate.js';
-import { failureOf, guardedApp, Room, turns } from '../support/guarded-app.js';
+import { failureOf, guardedApp, Room, turns } from '../support/apps/guarded-app.js';
 
 const held = async (locks: LockService, key = 'k'): Promise<boolean> => (await locks.inspect(key)) !== null;
 

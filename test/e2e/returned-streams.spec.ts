@@ -6,7 +6,7 @@ import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@n
 import { currentLease, Locked, LockInterceptor, type Lease } from 'nestjs-interlock';
 import { lastValueFrom, Observable, of } from 'rxjs';
 import { Gate, until } from '../support/gate.js';
-import { guardedApp, turns } from '../support/guarded-app.js';
+import { guardedApp, turns } from '../support/apps/guarded-app.js';
 
 /** What its methods return, and what they found out. */
 class Source {

@@ -11,10 +11,10 @@ import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { serverAttributes } from '../../lib/opentelemetry/server-attributes.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
-import { Reader } from '../support/telemetry-ledger.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { Reader } from '../support/apps/telemetry-ledger.js';
 
 /** What the metrics and spans of one acquisition say. */
 async function telemetryOf(backend: LockBackend) {

@@ -22,7 +22,7 @@ import type { Terms } from '../../lib/core/options.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
-import { Reader } from '../support/telemetry-ledger.js';
+import { Reader } from '../support/apps/telemetry-ledger.js';
 
 const reader = new Reader();
 const meterProvider = new MeterProvider({ readers: [reader] });

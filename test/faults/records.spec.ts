@@ -7,10 +7,10 @@ import { redis } from 'nestjs-interlock/redis';
 import { JobRecords } from '../../lib/jobs/records/job-records.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
-import { CompiledLibrary } from '../support/compiled-library.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RECORD_CHILD, RecordReplica } from '../support/record-replica.js';
-import { RedisServer } from '../support/redis-server.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RECORD_CHILD, RecordReplica } from '../jobs/support/record-replica.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { variants } from '../support/variants.js';
 

@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-interlock';
 import { LatchService } from 'nestjs-interlock/latches';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 it('ten thousand who wait at a latch cost the server as much as one', async () => {
   await using server = await RedisServer.start();

@@ -6,10 +6,10 @@ import { LockService, type LockSettings } from 'nestjs-interlock';
 import { BarrierService, CounterService, LatchService } from 'nestjs-interlock/latches';
 import { redis, type RedisOptions } from 'nestjs-interlock/redis';
 import { failure } from '../support/failure.js';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { Wire, type CommandFilter } from '../support/wire.js';
+import { Wire, type CommandFilter } from '../support/network/wire.js';
 
 /** What comes at once comes within this on a busy machine, and far sooner than any timeout here. */
 const SOON_MS = 10_000;

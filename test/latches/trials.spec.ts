@@ -4,12 +4,12 @@ import { Logger } from '@nestjs/common';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { BarrierService } from 'nestjs-interlock/latches';
 import { redis } from 'nestjs-interlock/redis';
-import type { CompiledLibrary } from '../support/compiled-library.js';
+import type { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { faultRuns } from '../support/fault-runs.js';
-import { LatchProcesses } from '../support/latch-processes.js';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
-import { RedisServer } from '../support/redis-server.js';
-import { Wire } from '../support/wire.js';
+import { LatchProcesses } from './support/latch-processes.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { Wire } from '../support/network/wire.js';
 import { LatchRun } from './latch-run.js';
 
 const runs = faultRuns('LATCH_FAULT_RUNS');

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { currentLease, LockLostError, NotLeaderError, type Leadership } from 'nestjs-interlock';
 import { failure } from '../support/failure.js';
 import { Gate } from '../support/gate.js';
-import { Troupe, type Member } from '../support/troupe.js';
+import { Troupe, type Member } from '../support/apps/troupe.js';
 
 /** ttl 3 s: steps down after 2 s without a renewal, renews every 400 ms. */
 const SWIFT = { ttl: '3s' } as const;

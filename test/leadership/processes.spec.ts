@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { JobReplica, nowMs, type Happening } from '../support/job-replica.js';
-import { RedisServer } from '../support/redis-server.js';
-import { until } from '../support/redis-trial.js';
+import { JobReplica, nowMs, type Happening } from '../jobs/support/job-replica.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { until } from '../support/backends/redis-trial.js';
 
 /** `INTERLOCK_ROUNDS=20 npm test -- processes` for the long run. */
 const ROUNDS = Number(process.env['INTERLOCK_ROUNDS'] ?? 1);

@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { root } from '../../scripts/run.mjs';
-import { freePort } from '../support/ports.js';
+import { freePort } from '../support/network/ports.js';
 
 const START_LIMIT_MS = 60_000;
 /** A machine that is busy may bring the second buyer so late that the first one is done. */

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { cp, mkdir, mkdtemp, readFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
-import { GuardedProcess } from '../support/guarded-process.js';
-import { freePort } from '../support/ports.js';
-import { RedisServer } from '../support/redis-server.js';
+import { GuardedProcess } from '../support/processes/guarded-process.js';
+import { freePort } from '../support/network/ports.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 const NPM_TIMEOUT_MS = 600_000;

@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root, run, script } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/prerequisites.mjs';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 const PROBE_LIMIT_MS = 60_000;
 /** The lines of Node that are in use or about to be; npm has each as a package. */

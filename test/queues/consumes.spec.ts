@@ -4,7 +4,7 @@ import { Test } from '@nestjs/testing';
 import { LockModule, LockService, memory, type LockBackend } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService, type Message } from 'nestjs-interlock/queues';
 import { Gate } from '../support/gate.js';
-import { guardedApp } from '../support/guarded-app.js';
+import { guardedApp } from '../support/apps/guarded-app.js';
 
 @Injectable()
 class Mails {

@@ -6,9 +6,9 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { QueueService } from 'nestjs-interlock/queues';
 import { failure } from '../support/failure.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { AS_MYSQL } from '../support/mysql-by-url.js';
-import { ASKING, PostgresServer } from '../support/postgres-server.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
+import { ASKING, PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
 // what goes wrong here goes wrong on purpose

@@ -1,8 +1,8 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { storeOn } from '../../lib/queues/workshop.js';
-import { BackendTrial } from '../support/backend-trial.js';
-import { RedisServer } from '../support/redis-server.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { Peer } from './store-suite.js';
 
 const server = await RedisServer.start();

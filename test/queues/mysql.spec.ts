@@ -2,9 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
 import { storeOn } from '../../lib/queues/workshop.js';
-import type { Client } from '../support/backend-trial.js';
-import { MysqlTrial } from '../support/mysql-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/mysql-by-url.js';
+import type { Client } from '../support/backends/backend-trial.js';
+import { MysqlTrial } from '../support/backends/mysql-trial.js';
+import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 

@@ -6,9 +6,9 @@ import { postgres } from 'nestjs-interlock/postgres';
 import type { Arrival, QueueTransaction } from '../../lib/queues/queue-store.js';
 import { storeOn } from '../../lib/queues/workshop.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../support/backend-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 import { Peer } from './store-suite.js';
 

@@ -2,8 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
 import { storeOn } from '../../lib/queues/workshop.js';
-import type { Client } from '../support/backend-trial.js';
-import { PostgresTrial } from '../support/postgres-trial.js';
+import type { Client } from '../support/backends/backend-trial.js';
+import { PostgresTrial } from '../support/backends/postgres-trial.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 

@@ -5,7 +5,7 @@ import { Logger } from '@nestjs/common';
 import { LockLostError, LockService, systemClock, type Clock, type LockBackend } from 'nestjs-interlock';
 import { QueueFullError, QueueService, type QueueSettings } from 'nestjs-interlock/queues';
 import { faulty, type FaultyBackend } from 'nestjs-interlock/testing';
-import { CompiledLibrary } from '../support/compiled-library.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { until } from '../support/until.js';
 import type { Told } from './consume.js';
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { storeOn } from '../../lib/queues/workshop.js';
-import { BackendTrial } from '../support/backend-trial.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 import { REDIS_WORLDS, type World } from './worlds.js';

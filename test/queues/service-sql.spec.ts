@@ -7,9 +7,9 @@ import { LockModule, LockService, memory, type LockBackend } from 'nestjs-interl
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { AS_MYSQL } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
 const apps: TestingModule[] = [];

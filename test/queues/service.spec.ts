@@ -14,8 +14,8 @@ import { SignalService } from 'nestjs-interlock/signals';
 import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
-import { HandlerApps } from '../support/handler-app.js';
-import { Reader } from '../support/telemetry-ledger.js';
+import { HandlerApps } from '../support/apps/handler-app.js';
+import { Reader } from '../support/apps/telemetry-ledger.js';
 
 const apps = new HandlerApps();
 const range = (length: number): number[] => Array.from({ length }, (_, n) => n);

@@ -11,10 +11,10 @@ import { storeOn } from '../../lib/queues/workshop.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { RedisLink, ServerLink, SqlLink } from '../../lib/spi/server-link.js';
-import { BackendTrial } from '../support/backend-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 const PREFIX = 'virtual';
 const AGE_KEYS = `for _, key in ipairs(redis.call('KEYS', '*:once:*')) do

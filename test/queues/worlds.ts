@@ -1,9 +1,9 @@
 import { createClient } from 'redis';
 import type { LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 /** Servers on which queues are offered, and how a client reaches them. */
 export interface World {

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { PostgresServer } from '../support/postgres-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { numbersOf, documentedLine, SampleRuns, sum } from './sample-run.js';
-import { freePort } from '../support/ports.js';
+import { freePort } from '../support/network/ports.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {

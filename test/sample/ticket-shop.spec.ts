@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { numbersOf, documentedLine, SampleRuns, sum } from './sample-run.js';
-import { freePort } from '../support/ports.js';
+import { freePort } from '../support/network/ports.js';
 
 let samples: SampleRuns;
 beforeAll(async () => {

@@ -5,13 +5,13 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { SignalService } from 'nestjs-interlock/signals';
 import { failure } from '../support/failure.js';
-import { MariadbServer } from '../support/mariadb-server.js';
-import { AS_MYSQL } from '../support/mysql-by-url.js';
-import { Pgbouncer } from '../support/pgbouncer.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { MysqlLine, PostgresLine } from '../support/sql-line.js';
+import { MariadbServer } from '../support/servers/mariadb-server.js';
+import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
+import { Pgbouncer } from '../support/servers/pgbouncer.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { MysqlLine, PostgresLine } from '../support/network/sql-line.js';
 import { until } from '../support/until.js';
-import { nth, Wire, type LineKind } from '../support/wire.js';
+import { nth, Wire, type LineKind } from '../support/network/wire.js';
 
 // what goes wrong here goes wrong on purpose
 Logger.overrideLogger(false);

@@ -3,8 +3,8 @@ import { Logger } from '@nestjs/common';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { SignalService } from 'nestjs-interlock/signals';
-import { RedisClusterWorld } from '../support/redis-cluster.js';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
 import { until } from '../support/until.js';
 
 /** Until the server, which may be another one by now, has heard of all who wait. */

@@ -4,9 +4,9 @@ import { Logger } from '@nestjs/common';
 import { LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { SignalService } from 'nestjs-interlock/signals';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { nth, Wire } from '../support/wire.js';
+import { nth, Wire } from '../support/network/wire.js';
 
 /** A service whose way to the server can be disturbed. */
 interface Party {

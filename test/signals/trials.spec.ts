@@ -3,14 +3,14 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import type { LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { CompiledLibrary } from '../support/compiled-library.js';
+import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { faultRuns } from '../support/fault-runs.js';
-import { RedisSentinelWorld } from '../support/redis-sentinel.js';
-import { RedisServer } from '../support/redis-server.js';
-import { Wire } from '../support/wire.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { Wire } from '../support/network/wire.js';
 import { SignalRun } from './signal-run.js';
 
-const CHILD = 'test/support/signal-child';
+const CHILD = 'test/signals/support/signal-child';
 const runs = faultRuns('SIGNAL_FAULT_RUNS');
 
 describe('signals that are sent while', () => {

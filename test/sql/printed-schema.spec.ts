@@ -10,8 +10,8 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { migrationOf } from '../../lib/cli/lock-url.js';
 import { findProgram } from '../../scripts/servers.mjs';
-import { MYSQL_WORLDS } from '../support/mysql-by-url.js';
-import { PostgresServer } from '../support/postgres-server.js';
+import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
 async function expectEveryFeatureToWork(backend: LockBackend): Promise<void> {

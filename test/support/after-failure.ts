@@ -1,6 +1,6 @@
 /** One test that fails is not to make all others of its file wait for their time limits. */
 import { addEventHandler } from 'jest-circus';
-import { frozen } from './frozen.js';
+import { frozen } from './processes/frozen.js';
 
 /** For a hook that has failed before. */
 const HOOK_LIMIT_MS = 15_000;

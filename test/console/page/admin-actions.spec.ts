@@ -11,7 +11,7 @@ import { runId } from '../../../lib/jobs/records/job-state.js';
 import { Ledger } from '../../../lib/jobs/records/ledger.js';
 import { runnerOf } from '../../../lib/nest/invocation/runner-of.js';
 import { root, run } from '../../../scripts/run.mjs';
-import { consoleApp, isAdmin, StaffGuard, type Platform } from '../../support/console-app.js';
+import { consoleApp, isAdmin, StaffGuard, type Platform } from '../../support/apps/console-app.js';
 import { until } from '../../support/until.js';
 import { useBrowser, visitUrl } from './visit.js';
 

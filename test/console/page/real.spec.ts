@@ -7,8 +7,8 @@ import type { INestApplication } from '@nestjs/common';
 import helmet from 'helmet';
 import { LockModule, LockService } from 'nestjs-interlock';
 import { root, run } from '../../../scripts/run.mjs';
-import { consoleApp, PLATFORMS } from '../../support/console-app.js';
-import { closeLater } from '../../support/http-app.js';
+import { consoleApp, PLATFORMS } from '../../support/apps/console-app.js';
+import { closeLater } from '../../support/apps/http-app.js';
 import { useBrowser, visitUrl } from './visit.js';
 
 useBrowser();

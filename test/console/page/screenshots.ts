@@ -9,7 +9,7 @@ import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import type { ConsoleState } from '../../../lib/console/state.js';
 import { buildPage } from '../../../scripts/page.mjs';
 import { root, script } from '../../../scripts/run.mjs';
-import { startBrowser } from '../../support/browser.js';
+import { startBrowser } from '../../support/apps/browser.js';
 import { AT_MS, calm, failedRun, locks, troubled } from './scene.js';
 import { Stage } from './stage.js';
 

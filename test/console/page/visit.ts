@@ -5,8 +5,8 @@ import { afterAll, afterEach, beforeAll, expect } from '@jest/globals';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import type { ConsoleState } from '../../../lib/console/state.js';
 import { root, run } from '../../../scripts/run.mjs';
-import { startBrowser } from '../../support/browser.js';
-import { closeLater } from '../../support/http-app.js';
+import { startBrowser } from '../../support/apps/browser.js';
+import { closeLater } from '../../support/apps/http-app.js';
 import { Stage } from './stage.js';
 
 let browser: Browser;

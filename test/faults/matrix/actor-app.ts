@@ -10,7 +10,7 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { leaderKeyOf, RESULT, UNTOLD, type ActorPlan, type Contestant, type HeldLock } from './contestant.js';
 import { readLines, writeLine } from './json-lines.js';
-import type { Proof } from '../../support/ledger.js';
+import type { Proof } from '../../support/apps/ledger.js';
 import { nowMs } from './monotonic.js';
 import { ResourceClient } from './resource.js';
 

@@ -1,6 +1,6 @@
-import { EtcdLine, isClaim, isRelease, isRenewal, leasesOn } from '../../support/etcd-line.js';
-import type { EtcdServer } from '../../support/etcd-server.js';
-import { nth, Wire, type StoppedReply } from '../../support/wire.js';
+import { EtcdLine, isClaim, isRelease, isRenewal, leasesOn } from '../../support/network/etcd-line.js';
+import type { EtcdServer } from '../../support/servers/etcd-server.js';
+import { nth, Wire, type StoppedReply } from '../../support/network/wire.js';
 import type { Road, Verb } from './road.js';
 
 const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { etcdLeftovers } from '../../support/etcd-leftovers.js';
-import { EtcdCluster, EtcdServer } from '../../support/etcd-server.js';
+import { etcdLeftovers } from '../../support/backends/etcd-leftovers.js';
+import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
 import { PREFIX } from './company.js';
 import { EtcdRoad } from './etcd-road.js';
 import type { Road } from './road.js';

@@ -11,8 +11,8 @@ import {
   type LockService,
 } from '../../../lib/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import { Departures } from '../../support/departures.js';
-import { Ledger, type Proof } from '../../support/ledger.js';
+import { Departures } from '../../support/backends/departures.js';
+import { Ledger, type Proof } from '../../support/apps/ledger.js';
 import {
   CALL_TIMEOUT_MS,
   type ActorPlan,

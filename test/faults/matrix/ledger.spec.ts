@@ -2,8 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { Socket } from 'node:net';
 import { OwnerIds } from '../../../lib/core/owner.js';
 import type { BackendContext, Claim, Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
-import { Departures } from '../../support/departures.js';
-import { Ledger } from '../../support/ledger.js';
+import { Departures } from '../../support/backends/departures.js';
+import { Ledger } from '../../support/apps/ledger.js';
 
 const owners = new OwnerIds('actor');
 const claim: Claim = {

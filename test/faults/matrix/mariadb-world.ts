@@ -1,7 +1,7 @@
 import { createConnection, type Connection } from 'mysql2/promise';
-import { MariadbServer } from '../../support/mariadb-server.js';
-import { mysqlLeftovers } from '../../support/sql-leftovers.js';
-import { MysqlLine } from '../../support/sql-line.js';
+import { MariadbServer } from '../../support/servers/mariadb-server.js';
+import { mysqlLeftovers } from '../../support/backends/sql-leftovers.js';
+import { MysqlLine } from '../../support/network/sql-line.js';
 import { PREFIX } from './company.js';
 import { SqlRoad } from './sql-road.js';
 import { DISCONNECTED, SqlWorld, USER } from './sql-world.js';

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { Pgbouncer } from '../../support/pgbouncer.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { sqlLeftovers } from '../../support/sql-leftovers.js';
-import { PostgresLine } from '../../support/sql-line.js';
+import { Pgbouncer } from '../../support/servers/pgbouncer.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { sqlLeftovers } from '../../support/backends/sql-leftovers.js';
+import { PostgresLine } from '../../support/network/sql-line.js';
 import { PREFIX } from './company.js';
 import { nowMs } from './monotonic.js';
 import type { Road } from './road.js';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClockShim } from '../../support/clock-shim.js';
-import { RedisQuorum } from '../../support/redis-quorum.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import { ClockShim } from '../../support/servers/clock-shim.js';
+import { RedisQuorum } from '../../support/servers/redis-quorum.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 import { PREFIX } from './company.js';
 import { RedisRoad } from './redis-road.js';
 import { RedisWorld, SETTINGS } from './redis-world.js';

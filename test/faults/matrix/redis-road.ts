@@ -5,8 +5,8 @@ import {
   renewScript,
 } from '../../../lib/backends/redis/scripts/redis-script.js';
 import * as votes from '../../../lib/backends/redlock/vote-scripts.js';
-import type { StoppedReply } from '../../support/wire.js';
-import { nth, Wire } from '../../support/wire.js';
+import type { StoppedReply } from '../../support/network/wire.js';
+import { nth, Wire } from '../../support/network/wire.js';
 import type { Road, Verb } from './road.js';
 
 const SCRIPTS: Readonly<Record<Verb, readonly string[]>> = {

@@ -1,5 +1,5 @@
 import { CELLS, type Cell } from './cells.js';
-import { CompiledLibrary } from '../../support/compiled-library.js';
+import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { Company } from './company.js';
 import type { Invariant, Letter } from './fault-table.js';
 import { nowMs } from './monotonic.js';

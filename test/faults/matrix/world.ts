@@ -1,4 +1,4 @@
-import type { Ensemble } from '../../support/ensemble.js';
+import type { Ensemble } from '../../support/servers/zookeeper-ensemble.js';
 import type { Letter } from './fault-table.js';
 import type { Road } from './road.js';
 

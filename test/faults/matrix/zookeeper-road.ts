@@ -1,6 +1,6 @@
-import { endSession } from '../../support/zookeeper-visitor.js';
-import { nth, Wire, type StoppedReply } from '../../support/wire.js';
-import { isClaim, isRelease, isRenewal, ticketsOn, ZookeeperLine } from '../../support/zookeeper-line.js';
+import { endSession } from '../../support/backends/zookeeper-visitor.js';
+import { nth, Wire, type StoppedReply } from '../../support/network/wire.js';
+import { isClaim, isRelease, isRenewal, ticketsOn, ZookeeperLine } from '../../support/network/zookeeper-line.js';
 import type { Road, Verb } from './road.js';
 
 const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;

@@ -1,9 +1,9 @@
 import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { remove, type Request } from '../../../lib/backends/zookeeper/client/requests.js';
-import { zookeeperLeftovers } from '../../support/zookeeper-leftovers.js';
-import { ZookeeperEnsemble, ZookeeperServer } from '../../support/zookeeper-server.js';
-import { ZookeeperVisitor } from '../../support/zookeeper-visitor.js';
+import { zookeeperLeftovers } from '../../support/backends/zookeeper-leftovers.js';
+import { ZookeeperEnsemble, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
 import { PREFIX } from './company.js';
 import type { Road } from './road.js';
 import type { Denial, Servers, World } from './world.js';

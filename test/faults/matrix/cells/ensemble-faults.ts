@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Peer } from '../../../support/ensemble.js';
+import type { Peer } from '../../../support/servers/zookeeper-ensemble.js';
 import type { Actor } from '../actor.js';
 import { nowMs } from '../monotonic.js';
 import type { Stage } from '../stage.js';

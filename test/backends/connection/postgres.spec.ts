@@ -1,0 +1,205 @@
+import { once } from 'node:events';
+import { chown, readFile, stat, writeFile } from 'node:fs/promises';
+import { createServer, type AddressInfo } from 'node:net';
+import { PassThrough } from 'node:stream';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import { provideTable } from '../../../lib/sql/schema/feature-table.js';
+import { runCommandLine } from '../../../lib/cli/run.js';
+import { JOBS } from '../../../lib/sql/schema/job-table.js';
+import { CELLS } from '../../../lib/sql/schema/cell-table.js';
+import { queueDefinitions } from '../../../lib/sql/schema/queues/definitions.js';
+import type { SqlLink } from '../../../lib/spi/server-link.js';
+import { provideTables } from '../../../lib/sql/schema/signal-tables.js';
+import { Certificate } from '../../support/servers/certificate.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startError, useLock } from './start-backend.js';
+
+let server: PostgresServer;
+let certificate: Certificate;
+beforeAll(async () => {
+  [server, certificate] = await Promise.all([PostgresServer.start(), Certificate.issue()]);
+  const [{ hba_file: rules, key } = {}] = await server.query(
+    `SELECT current_setting('hba_file') AS hba_file, current_setting('data_directory') || '/server.key' AS key`,
+  );
+  await writeFile(
+    String(rules),
+    ['host all ann all scram-sha-256', 'hostnossl all secure all reject', 'host all all all trust', ''].join(
+      '\n',
+    ),
+  );
+  // PostgreSQL requires a key file that only its own user can read.
+  const { uid, gid } = await stat(String(rules));
+  await writeFile(String(key), await readFile(certificate.keyFile), { mode: 0o600 });
+  await chown(String(key), uid, gid);
+  for (const sql of [
+    `CREATE ROLE ann LOGIN SUPERUSER PASSWORD 'right'; CREATE ROLE secure LOGIN SUPERUSER; CREATE ROLE barred;
+     CREATE ROLE app LOGIN; CREATE SCHEMA tenant AUTHORIZATION app; CREATE ROLE anon; CREATE ROLE authenticated`,
+    'CREATE DATABASE other',
+    'ALTER SYSTEM SET ssl = on',
+    `ALTER SYSTEM SET ssl_cert_file = '${certificate.file}'`,
+  ])
+    await server.query(sql);
+  await server.restart();
+}, 120_000);
+afterAll(() => Promise.all([server.stop(), certificate.remove()]));
+
+/** Starts a backend and returns the database and table that hold its lock, and its warnings. */
+async function locate(url: string, options: Record<string, unknown>): Promise<[string, string]> {
+  const backend = postgres(url, options);
+  let location = '';
+  const warnings = await useLock(backend, async () => {
+    const link = backend.link?.() as SqlLink;
+    const [database] = await link.ask({ what: 'read', text: 'SELECT current_database()::text', values: [] });
+    location = `${database} ${link.nameOf('lock')}`;
+  });
+  return [location, warnings];
+}
+
+describe('options beside a PostgreSQL URL', () => {
+  it('supply the password, also to the LISTEN connection', async () => {
+    const url = server.urlOf('ann');
+    const password = (): Promise<string> => Promise.resolve('right');
+    expect(await useLock(postgres(url, { password }))).toBe('');
+    expect(await useLock(postgres(url, { password, listen: url }))).toBe('');
+    expect(await useLock(postgres(server.urlOf('ann:stale'), { password: 'right' }))).toBe('');
+  });
+
+  it('supply the TLS settings, also to the LISTEN connection', async () => {
+    const url = `${server.urlOf('secure')}?sslmode=verify-full`;
+    expect(await useLock(postgres(url, { ssl: { ca: await certificate.read() }, listen: url }))).toBe('');
+  });
+
+  it("keep the URL's CA and the listen URL's own login", async () => {
+    const url = `${server.urlOf('secure')}?sslrootcert=${certificate.file}`;
+    expect(
+      await useLock(postgres(url, { ssl: true, password: 'x', listen: server.urlOf('ann:right') })),
+    ).toBe('');
+  });
+
+  it("fall back to the URL's login, with a warning, if only that works", async () => {
+    expect(await useLock(postgres(server.urlOf('ann:right'), { password: 'stale' }))).toContain(
+      'different logins',
+    );
+  });
+
+  it("select the database, even after the URL's database gets lock tables", async () => {
+    const options = { database: 'other', name: 'fresh' };
+    expect(await locate(server.url, options)).toEqual(['other "public"."fresh_lock"', '']);
+    await useLock(postgres(server.url, { name: 'fresh' }));
+    expect(await locate(server.url, options)).toEqual(['other "public"."fresh_lock"', '']);
+  });
+
+  it('leave existing locks in their database, with a warning', async () => {
+    await useLock(postgres(server.url, { name: 'old' }));
+    await useLock(postgres(server.urlOf('postgres', 'other'), { name: 'old' }));
+    for (const database of ['other', 'absent'])
+      expect(await locate(server.url, { database, name: 'old' })).toEqual([
+        'postgres "public"."old_lock"',
+        expect.stringContaining('so the locks stay there'),
+      ]);
+  });
+
+  it("do not move the locks while the URL's server is down", async () => {
+    await using down = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+    await once(down, 'listening');
+    const url = `postgres://postgres@127.0.0.1:${(down.address() as AddressInfo).port}/postgres`;
+    expect(await startError(postgres(url, { port: server.port }))).toMatch(/^unknown: .*cannot be checked/);
+  });
+
+  it.each([0, '', NaN])('use the default pool size for max: %p', async (max) => {
+    expect(await useLock(postgres(server.url, { max: max as number }))).toContain('default pool size');
+  });
+
+  it('reject a negative pool size', () => {
+    expect(() => postgres(server.url, { max: -1 })).toThrow('max is -1');
+  });
+});
+
+describe('?schema= in a PostgreSQL URL', () => {
+  it('is used if "public" cannot be, and stays in use', async () => {
+    for (const user of ['app', 'postgres'])
+      expect(await locate(`${server.urlOf(user)}?schema=tenant`, { name: 'own' })).toEqual([
+        'postgres "tenant"."own_lock"',
+        '',
+      ]);
+  });
+
+  it('does not move the locks out of "public", and warns until `schema` is set', async () => {
+    const url = `${server.url}?schema=tenant`;
+    const location = 'postgres "public"."interlock_lock"';
+    expect(await locate(url, { schema: 'public' })).toEqual([location, '']);
+    expect(await locate(url, {})).toEqual([location, expect.stringContaining('names the schema "tenant"')]);
+  });
+});
+
+it.each([
+  ['secure', '', /without TLS: add sslmode/],
+  ['secure', '?sslmode=verify-full', /certificate is not trusted/],
+  ['ann', '', /requires a password/],
+  ['barred', '', /may not log in/],
+  ['app', '', /USAGE, CREATE on the schema "public"/],
+])('PostgreSQL startup as %s%s fails at once with the cause', async (user, query, cause) => {
+  const error = await startError(postgres(server.urlOf(user) + query, { name: 'denied' }));
+  expect(error).toMatch(/^denied: /);
+  expect(error).toMatch(cause);
+});
+
+describe('default grants to API roles', () => {
+  const grantedTo = async (role: string): Promise<unknown[]> => {
+    const rows = await server.query(
+      `SELECT relname FROM pg_class WHERE relnamespace = 'api'::regnamespace AND relacl::text ~ $1
+       UNION SELECT proname FROM pg_proc WHERE pronamespace = 'api'::regnamespace AND proacl::text ~ $1`,
+      [`(${role})=`],
+    );
+    return rows.map(({ relname }) => relname);
+  };
+  beforeAll(async () => {
+    await server.query('CREATE SCHEMA api; GRANT USAGE ON SCHEMA api TO anon, authenticated');
+    for (const kind of ['TABLES', 'SEQUENCES', 'FUNCTIONS'])
+      await server.query(
+        `ALTER DEFAULT PRIVILEGES IN SCHEMA api GRANT ALL ON ${kind} TO anon, authenticated, app`,
+      );
+    await server.query('CREATE TABLE api.interlock_orders ()');
+  });
+
+  it('are revoked on the new objects of every feature, and nowhere else', async () => {
+    const backend = postgres(server.url, { schema: 'api' });
+    const warnings = await useLock(backend, async () => {
+      const link = backend.link?.() as SqlLink;
+      await Promise.all([provideTables(link), provideTable(link, JOBS), provideTable(link, CELLS)]);
+      for (const text of queueDefinitions(link)) await link.ask({ what: 'create', text, values: [] });
+    });
+    expect(warnings).toBe('');
+    expect(await grantedTo('anon|authenticated')).toEqual(['interlock_orders']);
+    expect(await grantedTo('app')).toEqual(expect.arrayContaining(['interlock_lock', 'interlock_jobs']));
+  });
+
+  it('stay on existing tables, where startup and doctor print the remedy', async () => {
+    const start = (): Promise<string> => useLock(postgres(server.url, { schema: 'api', name: 'open' }));
+    await start();
+    await server.query('GRANT DELETE ON api.open_lock TO anon; DROP TABLE api.open_line');
+    const remedy = 'REVOKE ALL ON api.open_lock FROM anon;';
+    expect(await start()).toContain(remedy);
+    expect(await doctor('--schema', 'api', '--name', 'open')).toContain(remedy);
+    await server.query(remedy);
+    expect(await start()).toBe('');
+  });
+});
+
+it('doctor warns of lock tables in "public" beside an ORM', async () => {
+  await useLock(postgres(server.url));
+  await server.query('CREATE TABLE _prisma_migrations ()');
+  expect(await doctor()).toContain('use a dedicated schema');
+});
+
+async function doctor(...flags: string[]): Promise<string> {
+  const output = new PassThrough();
+  await runCommandLine(['doctor', '--url', server.url, ...flags], {
+    input: new PassThrough(),
+    output,
+    notes: output,
+    environment: {},
+  });
+  return String(output.read());
+}

@@ -1,0 +1,185 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import fc from 'fast-check';
+import { isGrant, type Claim, type Grant } from '../../../lib/spi/lock-backend.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { busy, failureOf, granted } from '../../support/backends/redis-trial.js';
+import { until } from '../../support/until.js';
+import { variants } from '../../support/variants.js';
+import { failWith, intercept, pauseAfter, stopClock } from './interception.js';
+
+let server: EtcdServer;
+beforeAll(async () => {
+  server = await EtcdServer.start();
+});
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => server.stop());
+
+const HOUR_MS = 3_600_000;
+const TIMED_OUT = 'etcdserver: request timed out';
+
+const withTtl = (grant: Grant, ttlMs: number): Grant => ({ ...grant, claim: { ...grant.claim, ttlMs } });
+const eventually = (reached: () => Promise<boolean>, what: string): Promise<void> =>
+  until(reached, what, 15_000, 100);
+
+async function countObjects(of: EtcdServer): Promise<{ keys: number; leases: number; watches: number }> {
+  const metrics = await (await fetch(`${of.url}/metrics`)).text();
+  return {
+    keys: (await of.keys('interlock/')).length,
+    leases: Number(/found (\d+)/.exec(await of.ctl('lease', 'list'))?.[1]),
+    watches: Number(/^etcd_debugging_mvcc_watcher_total (\d+)/m.exec(metrics)?.[1]),
+  };
+}
+
+it.each(variants([1, 2, 3, 4, 5]))(
+  'keys, leases and watches return to their baseline (seed %i)',
+  async (seed) => {
+    await using own = await EtcdServer.start();
+    await using trial = new EtcdTrial(own);
+    const backends = [(await trial.client()).backend, (await trial.client()).backend];
+    const sharedTtls = [5_000, 30_000, 60_000];
+    for (const backend of backends)
+      for (const ttlMs of sharedTtls) await backend.release(await granted(backend, trial.claim({ ttlMs })));
+    const ttl = fc.constantFrom(...sharedTtls, 60_001, HOUR_MS, 24 * HOUR_MS);
+    const attempt = fc.record({
+      by: fc.nat(1),
+      key: fc.nat(2).map((nth) => `${trial.key}:${nth}`),
+      mode: fc.constantFrom('exclusive', 'shared', 'permits'),
+      ttlMs: ttl,
+      nextTtlMs: ttl,
+      queue: fc.boolean(),
+      end: fc.constantFrom(
+        'release',
+        'minHold',
+        'extend',
+        'adopt',
+        'releaseElsewhere',
+        'evict',
+        'abandon',
+        'abort',
+      ),
+    });
+    const pending: (() => Promise<unknown>)[] = [];
+    for (const { by, end, nextTtlMs, ...given } of fc.sample(attempt, {
+      seed,
+      numRuns: 150,
+      unbiased: true,
+    })) {
+      const [backend, other] = [backends[by]!, backends[1 - by]!];
+      const claim: Claim = trial.claim({ ...given, ...(given.mode === 'permits' && { of: 2 }) });
+      const response = backend.claim(claim);
+      if (end === 'abort') {
+        await Promise.allSettled([response, Promise.resolve().then(() => backend.abandon(claim))]);
+        continue;
+      }
+      const grant = await response;
+      pending.push(async () => {
+        if (!isGrant(grant)) return claim.queue && backend.abandon(claim);
+        if (end === 'abandon') return backend.abandon(claim);
+        // An eviction also removes co-holders. Their process finds out at its next renewal.
+        if ((await backend.renew([grant]))[0] === 'gone') return undefined;
+        const last = end === 'adopt' || end === 'releaseElsewhere' ? other : backend;
+        if (end === 'extend' || end === 'adopt') await last.renew([withTtl(grant, nextTtlMs)]);
+        if (end === 'evict') await other.evict(claim.key).then(() => backend.renew([grant]));
+        return last.release(grant, end === 'minHold' ? 5 : 0);
+      });
+      if (pending.length > 2) await pending.shift()!();
+    }
+    for (const finish of pending) await finish();
+    // Each process keeps its epoch key and, for a minute, one lease per shared TTL.
+    const baseline = { keys: backends.length, leases: backends.length * sharedTtls.length, watches: 0 };
+    const isReached = async (): Promise<boolean> =>
+      JSON.stringify(await countObjects(own)) === JSON.stringify(baseline);
+    // On a timeout, the assertion shows the counts.
+    await eventually(isReached, 'the baseline').catch(() => undefined);
+    expect(await countObjects(own)).toEqual(baseline);
+  },
+);
+
+describe('after an unknown outcome', () => {
+  it('a delayed claim has no effect once its retry found the lock busy', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const grant = await granted(backend, trial.claim());
+    let deliver!: () => Promise<object>;
+    intercept('KV/Txn', (send) => {
+      deliver = send;
+      return failWith(TIMED_OUT);
+    });
+    const claim = trial.claim();
+    await failureOf(backend.claim(claim));
+    await busy(backend, claim);
+    await backend.release(grant);
+    await deliver();
+    expect(await trial.entries()).toEqual([]);
+  });
+
+  it('an adopted lock expires', async () => {
+    await using trial = new EtcdTrial(server);
+    const [one, other] = [await trial.client(), await trial.client()];
+    const grant = await granted(one.backend, trial.claim({ ttlMs: HOUR_MS }));
+    intercept('KV/Txn', (send) => send().then(() => failWith(TIMED_OUT)));
+    await failureOf(other.backend.renew([withTtl(grant, 300)]));
+    await eventually(async () => (await trial.entries()).length === 0, 'the lock expires');
+  });
+
+  it('the revocation of a lease is repeated', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const grant = await granted(backend, trial.claim({ ttlMs: HOUR_MS }));
+    const [lease] = await trial.leases();
+    intercept('Lease/LeaseRevoke', () => failWith(TIMED_OUT));
+    await backend.release(grant);
+    await eventually(
+      async () => !(await server.ctl('lease', 'list')).includes(lease!),
+      'the lease is revoked',
+    );
+  });
+});
+
+describe('a process that pauses before it handles a response', () => {
+  it('does not cut short a minHold that began meanwhile', async () => {
+    await using trial = new EtcdTrial(server);
+    const [holder, paused] = [await trial.client(), await trial.client()];
+    const grant = await granted(holder.backend, trial.claim());
+    pauseAfter('KV/Range', () => holder.backend.release(grant, 50_000));
+    await paused.backend.release(grant);
+    expect((await holder.backend.inspect(trial.key))?.holders[0]?.state).toBe('lingering');
+  });
+
+  it('releases with minHold a lock that was extended meanwhile', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const grant = await granted(backend, trial.claim());
+    pauseAfter('KV/Range', () => backend.renew([withTtl(grant, 40_000)]));
+    expect(await backend.release(grant, 50_000)).toBe('released');
+    expect((await backend.inspect(trial.key))?.holders[0]?.state).toBe('lingering');
+  });
+
+  it('does not force-release the next holder', async () => {
+    await using trial = new EtcdTrial(server);
+    const [{ backend }, paused] = [await trial.client(), await trial.client()];
+    let grant = await granted(backend, trial.claim());
+    pauseAfter('KV/Range', async () => {
+      await backend.release(grant);
+      grant = await granted(backend, trial.claim());
+    });
+    expect(await paused.backend.evict(trial.key)).toBe(false);
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+  });
+
+  it.each([500, 501])(
+    'does not report a lock that expired meanwhile as renewed (new TTL %i)',
+    async (ttlMs) => {
+      await using trial = new EtcdTrial(server);
+      const { backend } = await trial.client();
+      const resume = stopClock(trial.clock);
+      const grant = await granted(backend, trial.claim({ ttlMs: 500 }));
+      pauseAfter('KV/Txn', () => {
+        resume();
+        return eventually(async () => (await trial.entries()).length === 0, 'the lock expires');
+      });
+      expect(await backend.renew([withTtl(grant, ttlMs)])).not.toEqual(['renewed']);
+    },
+  );
+});

@@ -1,0 +1,162 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
+import { EtcdFailure } from '../../../lib/backends/etcd/client/etcd-failure.js';
+import type { Operation } from '../../../lib/backends/etcd/client/messages.js';
+import type { LockBackend } from '../../../lib/spi/lock-backend.js';
+import { isClaim } from '../../support/network/etcd-line.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { busy, failureOf, granted, until } from '../../support/backends/redis-trial.js';
+
+let server: EtcdServer;
+beforeAll(async () => {
+  server = await EtcdServer.start();
+});
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => server.stop());
+
+/** The transactions of all clients from now on. */
+function overhear() {
+  const { mock } = jest.spyOn(EtcdClient.prototype, 'txn');
+  return {
+    names: () => new Set(mock.calls.flatMap(([{ success }]) => success[0]?.requestPut?.key ?? [])),
+    /** What sends those so far that remove something once more, as if they had been long on their way. */
+    removals: () =>
+      mock.calls.flatMap(([request], nth) =>
+        request.success.some(({ requestDeleteRange }) => requestDeleteRange)
+          ? () => (mock.contexts[nth] as EtcdClient).txn(request)
+          : [],
+      ),
+  };
+}
+
+async function lockOften(trial: EtcdTrial, backend: LockBackend): Promise<void> {
+  for (let nth = 0; nth < 10; nth++) await backend.release(await granted(backend, trial.claim()));
+}
+
+describe('the names in a line, all of which etcd goes through until it compacts,', () => {
+  it('are two for a process, however often it locks, hands on, is refused or gives up', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const heard = overhear();
+    await lockOften(trial, backend);
+    let grant = await granted(backend, trial.claim());
+    for (let nth = 0; nth < 5; nth++) {
+      await busy(backend, trial.claim());
+      const impatient = trial.claim({ queue: true });
+      await busy(backend, impatient);
+      await backend.abandon(impatient);
+      [, grant] = await Promise.all([
+        backend.release(grant, 0, true),
+        granted(backend, trial.claim({ queue: true })),
+      ]);
+    }
+    expect(heard.names().size).toBe(2);
+  });
+
+  it('let no release that comes late end the lock of a later owner', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const heard = overhear();
+    const lost = trial.claim();
+    wire.loseReply(isClaim);
+    await failureOf(backend.claim(lost));
+    await backend.abandon(lost);
+    await lockOften(trial, backend);
+    const late = heard.removals();
+    const grant = await granted(backend, trial.claim());
+    for (const arrive of late) await arrive();
+    expect(late).toHaveLength(11);
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+  });
+
+  it('give an owner who comes by another client what it has, and nothing beside', async () => {
+    await using trial = new EtcdTrial(server);
+    const [one, other] = [await trial.client(), await trial.client()];
+    const claim = trial.claim({ queue: true });
+    const { fence } = await granted(one.backend, claim);
+    const again = await granted(other.backend, claim);
+    expect([again.fence, await trial.inLine()]).toEqual([fence, [claim.owner]]);
+    expect(await other.backend.release(again)).toBe('released');
+    expect(await trial.inLine()).toEqual([]);
+  });
+});
+
+describe('a step that was carried out is not said to be denied when the server refuses what follows:', () => {
+  function refuseAfter(operation: keyof Operation): void {
+    const { txn } = EtcdClient.prototype;
+    let isDone = false;
+    jest.spyOn(EtcdClient.prototype, 'txn').mockImplementation(function (this: EtcdClient, request) {
+      if (isDone) return Promise.reject(new EtcdFailure('refused', true, false));
+      isDone = request.success.some((one) => operation in one);
+      return txn.call(this, request);
+    });
+  }
+
+  it('the release of a lock whose first answer was lost', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim();
+    wire.loseReply(isClaim);
+    await failureOf(backend.claim(claim));
+    const grant = await granted(backend, claim);
+    refuseAfter('requestDeleteRange');
+    expect(await backend.release(grant)).toBe('released');
+  });
+
+  it('a claim that has joined a line, and cannot read all of it', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    for (let nth = 0; nth < 9; nth++) await server.put(`interlock/${trial.key}/stray${nth}`, 'x');
+    const claim = trial.claim({ queue: true });
+    refuseAfter('requestPut');
+    expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
+  });
+});
+
+describe('a process that has come to expect free keys', () => {
+  it.each([true, false])(
+    'is refused a busy one, by one call more the first time (waiting: %s)',
+    async (queue) => {
+      await using trial = new EtcdTrial(server);
+      const [{ backend, wire }, other] = [await trial.client(), await trial.client()];
+      await lockOften(trial, backend);
+      await granted(other.backend, trial.claim());
+      const before = wire.commands;
+      await busy(backend, trial.claim({ queue }));
+      expect(wire.commands - before).toBe(2);
+      await busy(backend, trial.claim());
+      expect(wire.commands - before).toBe(3);
+      expect(await trial.inLine()).toHaveLength(queue ? 2 : 1);
+    },
+  );
+
+  it('finds the lock of which the answer was lost', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    await lockOften(trial, backend);
+    const claim = trial.claim();
+    wire.loseReply(isClaim);
+    await failureOf(backend.claim(claim));
+    await granted(backend, claim);
+    expect(await trial.inLine()).toEqual([claim.owner]);
+  });
+});
+
+describe('the entry of a lock whose time is over', () => {
+  it.each([
+    ['in one step when it is as it was', false, 1],
+    ['in two when somebody has written it anew meanwhile', true, 2],
+  ])('is removed %s', async (_how, isTouched, steps) => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const { mock } = jest.spyOn(EtcdClient.prototype, 'txn');
+    const heard = overhear();
+    await granted(backend, trial.claim({ ttlMs: 1_000 }));
+    const key = [...heard.names()].find((name) => name.includes(trial.key)) ?? '';
+    const touch = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
+    if (isTouched) await (mock.contexts[0] as EtcdClient).txn({ success: [touch] });
+    await until(async () => (await trial.entries()).length === 0, 'the end of the lock');
+    expect(heard.removals()).toHaveLength(steps);
+  });
+});

@@ -1,0 +1,184 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { etcd } from 'nestjs-interlock/etcd';
+import { LineWatch } from '../../../lib/backends/etcd/line-watch.js';
+import { Stake } from '../../../lib/backends/etcd/stake.js';
+import { Locks } from '../../../lib/core/locks.js';
+import {
+  isGrant,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type Place,
+} from '../../../lib/spi/lock-backend.js';
+import { isChangeOfGate, isClaim } from '../../support/network/etcd-line.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { until } from '../../support/until.js';
+import { stopClock } from './interception.js';
+
+let server: EtcdServer;
+beforeAll(async () => {
+  server = await EtcdServer.start();
+});
+afterEach(() => void jest.restoreAllMocks());
+afterAll(() => server.stop());
+
+function granted(answer: Grant | Place | undefined): Grant {
+  if (answer && isGrant(answer)) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer?.busy)}`);
+}
+
+/** The place of somebody who waits, and when it is told to ask. */
+async function waiting(backend: LockBackend, claim: Claim): Promise<{ place: Place; hint: Promise<void> }> {
+  const place = await backend.claim(claim);
+  if (isGrant(place)) throw new Error(`it was granted ${place.fence}`);
+  return { place, hint: hintOf(place) };
+}
+
+function hintOf(place: Place): Promise<void> {
+  return new Promise((resolve) => {
+    place.onHint(resolve);
+  });
+}
+
+describe('a lock that the next caller of the process waits for', () => {
+  it('is given back and taken in one step', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    const before = wire.commands;
+    const released = backend.release(first, 0, true);
+    const second = granted(await backend.claim(trial.claim({ queue: true })));
+    expect(await released).toBe('released');
+    expect(wire.commands - before).toBe(1);
+    expect(second.fence).toBeGreaterThan(first.fence);
+    expect(await trial.inLine()).toEqual([second.claim.owner]);
+  });
+
+  it('goes to somebody of another process who came before', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const other = await trial.client();
+    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    const { place, hint } = await waiting(other.backend, trial.claim({ queue: true }));
+    const released = backend.release(first, 0, true);
+    const next = await waiting(backend, trial.claim({ queue: true }));
+    expect(await released).toBe('released');
+    await hint;
+    await other.backend.release(granted(await place.retry()));
+    await next.hint;
+    granted(await next.place.retry());
+  });
+
+  it('is given back all the same when another process has taken it over', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const other = await trial.client();
+    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    expect(await other.backend.renew([first])).toEqual(['renewed']);
+    const released = backend.release(first, 0, true);
+    const claim = trial.claim({ queue: true });
+    const answer = await backend.claim(claim);
+    expect(await released).toBe('released');
+    if (isGrant(answer)) return;
+    await hintOf(answer);
+    granted(await answer.retry());
+  });
+
+  it('is given back by itself when a claim for it may still be carried out, which comes to nothing then', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim({ queue: true });
+    const { arrived } = wire.loseReply(isClaim);
+    const lost = failureOf(backend.claim(claim));
+    await arrived;
+    await lost;
+    const first = granted(await backend.claim(claim));
+    const change = wire.holdReply(isChangeOfGate);
+    const released = backend.release(first, 0, true);
+    const next = backend.claim(trial.claim({ queue: true }));
+    await change.arrived;
+    change.letGo();
+    expect(await released).toBe('released');
+    await next;
+    expect(await trial.entries()).toHaveLength(1);
+  });
+
+  it('has one holder when the answer to that step is lost, and both are repeated', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    const { arrived } = wire.loseReply(isClaim);
+    const released = failureOf(backend.release(first, 0, true));
+    const claim = trial.claim({ queue: true });
+    const claimed = failureOf(backend.claim(claim));
+    await arrived;
+    expect(await released).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    expect(await claimed).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    await backend.release(first);
+    const second = granted(await backend.claim(claim));
+    expect(await backend.renew([second])).toEqual(['renewed']);
+    expect(await trial.inLine()).toEqual([claim.owner]);
+  });
+});
+
+describe('whoever waits behind few others', () => {
+  it('has the lock by the end of the last one before it, without a question', async () => {
+    await using trial = new EtcdTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const first = granted(await holder.backend.claim(trial.claim()));
+    // A stopped clock keeps the waiter queued without heartbeats.
+    stopClock(trial.clock);
+    const begins = jest.spyOn(LineWatch.prototype, 'onBegin').mock.calls;
+    const reads = jest.spyOn(Stake.prototype, 'stir').mock.results;
+    const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
+    // Any write before the watch starts makes the waiter read the queue again.
+    await until(() => begins.length > 0, 'the watch starts');
+    await Promise.all(reads.map(({ value }) => value));
+    const before = waiter.wire.commands;
+    await holder.backend.release(first);
+    await hint;
+    const second = granted(place.takeOver!());
+    expect(waiter.wire.commands).toBe(before);
+    expect(second.fence).toBeGreaterThan(first.fence);
+    expect(await waiter.backend.renew([second])).toEqual(['renewed']);
+  });
+
+  it('has no lock by the end of those before it when its own place ended with them', async () => {
+    await using trial = new EtcdTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    granted(await holder.backend.claim(trial.claim()));
+    const claim = trial.claim({ queue: true });
+    const { place, hint } = await waiting(waiter.backend, claim);
+    await server.ctl('del', '--prefix', `interlock/${trial.key}/`);
+    await hint;
+    expect(place.takeOver!()).toBeUndefined();
+    granted(await place.retry());
+    expect(await trial.inLine()).toEqual([claim.owner]);
+  });
+});
+
+it('callers of several processes have a key one after another, with rising fences', async () => {
+  const settings = { prefix: 'crowd', wait: '30s' } as const;
+  const processes = Array.from({ length: 10 }, () => new Locks(etcd(server.url), settings));
+  const fences: bigint[] = [];
+  let inside = 0;
+  await Promise.all(
+    processes.flatMap((locks) =>
+      Array.from({ length: 10 }, () =>
+        locks.using('k', async ({ fence }) => {
+          expect(++inside).toBe(1);
+          fences.push(fence);
+          await Promise.resolve();
+          inside--;
+        }),
+      ),
+    ),
+  );
+  expect(fences).toEqual([...fences].sort((a, b) => (a < b ? -1 : 1)));
+  expect(new Set(fences).size).toBe(100);
+  await Promise.all(processes.map((locks) => locks.stop()));
+});

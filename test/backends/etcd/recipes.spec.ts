@@ -1,0 +1,251 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { etcd } from 'nestjs-interlock/etcd';
+import { Locks } from '../../../lib/core/locks.js';
+import {
+  isGrant,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type Place,
+  type RenewOutcome,
+} from '../../../lib/spi/lock-backend.js';
+import { isChangeOfGate, isClaim, isRelease } from '../../support/network/etcd-line.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { until } from '../../support/until.js';
+
+let server: EtcdServer;
+beforeAll(async () => {
+  server = await EtcdServer.start();
+});
+afterAll(() => server.stop());
+
+function granted(answer: Grant | Place): Grant {
+  if (isGrant(answer)) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
+}
+
+function waiting(answer: Grant | Place): Place {
+  if (isGrant(answer)) throw new Error(`it was granted ${answer.fence}`);
+  return answer;
+}
+
+/** Shows life until it is told to ask: a place is dropped after a second of silence. */
+async function called(backend: LockBackend, claim: Claim): Promise<void> {
+  await until(
+    async () => (await backend.stay!([claim]).catch(() => []))[0] === true,
+    'a hint',
+    undefined,
+    50,
+  );
+}
+
+async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome | undefined> {
+  const [outcome] = await backend.renew([grant]).catch(() => []);
+  return outcome;
+}
+
+describe('an answer that is lost', () => {
+  it('to a claim leaves one entry, and the next try has the lock by it', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim();
+    const { arrived } = wire.loseReply(isClaim);
+    const lost = failureOf(backend.claim(claim));
+    await arrived;
+    expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    const entries = await trial.entries();
+    expect(entries).toHaveLength(1);
+    granted(await backend.claim(claim));
+    expect(await trial.entries()).toEqual(entries);
+  });
+
+  it('to a claim that is repeated while its old entry is removed gives a lock that stays', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim();
+    const { arrived: made } = wire.loseReply(isClaim);
+    const lost = failureOf(backend.claim(claim));
+    await made;
+    await lost;
+    // after a second of silence, and before anything is removed
+    const removal = wire.holdReply(isChangeOfGate);
+    await removal.arrived;
+    expect(await trial.entries()).toHaveLength(1);
+    const repeated = backend.claim(claim);
+    removal.letGo();
+    expect(await renewed(backend, granted(await repeated))).toBe('renewed');
+    expect(await trial.entries()).toHaveLength(1);
+  });
+
+  it('to a release takes nothing from whoever is next when the release is repeated', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const { arrived } = wire.loseReply(isRelease);
+    const lost = failureOf(backend.release(grant));
+    await arrived;
+    expect(await lost).toMatchObject({ certainty: 'unknown' });
+    const next = granted(await backend.claim(trial.claim()));
+    await backend.release(grant);
+    expect(await renewed(backend, next)).toBe('renewed');
+  });
+
+  it('leaves nothing once the claim is given up, though it is carried out after that', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend, wire } = await trial.client();
+    const other = await trial.client();
+    const claim = trial.claim();
+    // on its way for so long that whoever sent it has given up, by another connection
+    wire.latencyMs = 400;
+    const late = failureOf(backend.claim(claim));
+    await backend.abandon(claim);
+    await late;
+    wire.latencyMs = 0;
+    expect(await trial.entries()).toEqual([]);
+    granted(await other.backend.claim(trial.claim()));
+  });
+});
+
+describe('whoever waits', () => {
+  it('is told when its lease was revoked, and has no lock by it', async () => {
+    await using trial = new EtcdTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const [held] = await trial.leases();
+    const claim = trial.claim({ queue: true });
+    waiting(await waiter.backend.claim(claim));
+    const lease = (await trial.leases()).find((id) => id !== held);
+    await server.ctl('lease', 'revoke', lease!);
+    await called(waiter.backend, claim);
+    waiting(await waiter.backend.claim(claim));
+    expect(await renewed(holder.backend, grant)).toBe('renewed');
+    await holder.backend.release(grant);
+    await until(async () => isGrant(await waiter.backend.claim(claim)), 'its turn');
+  });
+
+  it('has its turn though the server forgot the past while the connection was broken', async () => {
+    await using trial = new EtcdTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const claim = trial.claim({ queue: true });
+    waiting(await waiter.backend.claim(claim));
+    await waiter.wire.refuse();
+    await holder.backend.release(grant);
+    await server.ctl('put', 'something', 'else');
+    await server.compact();
+    await waiter.wire.accept();
+    await called(waiter.backend, claim);
+    await until(async () => await waiter.backend.claim(claim).then(isGrant, () => false), 'its turn');
+  });
+
+  it('has its turn though the event never came', async () => {
+    await using trial = new EtcdTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const claim = trial.claim({ queue: true });
+    const place = waiting(await waiter.backend.claim(claim));
+    waiter.wire.deaf = true;
+    await holder.backend.release(grant);
+    // a waiter shows life three times a second, and the first sign has to find it out
+    expect(await waiter.backend.stay!([claim])).toEqual([true]);
+    granted(await place.retry());
+    await until(() => waiter.wire.unheard > 0, 'the event that does not come');
+  });
+
+  it('is not let in when one ahead leaves, and the holder has not', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const middle = trial.claim({ queue: true });
+    waiting(await backend.claim(middle));
+    const last = waiting(await backend.claim(trial.claim({ queue: true })));
+    await backend.abandon(middle);
+    waiting(await last.retry());
+    await backend.release(grant);
+    granted(await last.retry());
+  });
+
+  it('does not wait for a key that goes on with a slash', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    granted(await backend.claim(trial.claim({ key: `${trial.key}/b` })));
+    granted(await backend.claim(trial.claim()));
+  });
+});
+
+describe('a holder', () => {
+  it('is told before its ttl is over when the server does not answer any more', async () => {
+    await using trial = new EtcdTrial(server);
+    const wire = await trial.wire();
+    const settings = { prefix: 'silent', ttl: '1500ms' } as const;
+    const cutOff = new Locks(etcd(`http://127.0.0.1:${wire.port}`), settings);
+    const other = new Locks(etcd(server.url), settings);
+    const lease = await cutOff.acquire('k');
+    wire.silent();
+    const next = await other.acquire('k', { wait: '20s' });
+    expect(lease.signal.aborted).toBe(true);
+    expect(next.fence).toBeGreaterThan(lease.fence);
+    wire.audible();
+    await next.release();
+    await Promise.all([cutOff.stop(), other.stop()]);
+  });
+
+  it('is told when its entry was deleted by hand, though its lease is renewed', async () => {
+    const locks = new Locks(etcd(server.url), { prefix: 'by-hand', ttl: '1500ms' });
+    const lease = await locks.acquire('k');
+    await server.ctl('del', '--prefix', 'interlock/by-hand:k/');
+    await until(() => lease.signal.aborted, 'the loss', 3_000);
+    expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
+    await locks.stop();
+  });
+
+  it.each([1_000, 2_500, 20_000, 90_000])(
+    'has a lease of its ttl of %i ms and at most 3 s more, also beside a longer lock',
+    async (ttlMs) => {
+      await using trial = new EtcdTrial(server);
+      const { backend } = await trial.client();
+      granted(await backend.claim(trial.claim({ key: `${trial.key}:longer`, ttlMs: 1.4 * ttlMs })));
+      granted(await backend.claim(trial.claim({ ttlMs })));
+      const [lease = ''] = await trial.leases();
+      const text = await server.ctl('lease', 'timetolive', lease);
+      const seconds = Number(/granted with TTL\((\d+)s\)/.exec(text)?.[1]);
+      expect(seconds * 1_000).toBeGreaterThanOrEqual(ttlMs);
+      expect(seconds * 1_000).toBeLessThanOrEqual(ttlMs + 3_000);
+    },
+  );
+});
+
+describe('beside others on one prefix', () => {
+  it('etcdctl lock waits for us, and we wait for it', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const line = `interlock/${trial.key}`;
+    let isOver = false;
+    const theirs = server.ctl('lock', line, 'sleep', '0.5').then(() => (isOver = true));
+    await until(async () => (await trial.entries()).length === 2, 'their place in the line');
+    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    await backend.release(grant);
+    const { busy } = waiting(await place.retry());
+    expect(busy.holder).toMatch(/^[0-9a-f]+$/);
+    expect(isOver).toBe(false);
+    await theirs;
+    await until(async () => isGrant(await place.retry()), 'our turn');
+  });
+
+  it('a key without a lease is no lock, and keeps nobody out', async () => {
+    await using trial = new EtcdTrial(server);
+    const { backend } = await trial.client();
+    await server.ctl('put', `interlock/${trial.key}/stray`, 'x');
+    const grant = granted(await backend.claim(trial.claim({ queue: true })));
+    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    await backend.release(grant);
+    granted(await place.retry());
+    await server.ctl('del', `interlock/${trial.key}/stray`);
+  });
+});

@@ -1,0 +1,226 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { readFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LockConfigurationError } from 'nestjs-interlock';
+import { etcd, type EtcdOptions } from 'nestjs-interlock/etcd';
+import { Locks } from '../../../lib/core/locks.js';
+import type { Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
+import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { Certificate } from '../../support/servers/certificate.js';
+import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { freePort } from '../../support/network/ports.js';
+import { until } from '../../support/until.js';
+
+async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
+  const trial = new BackendTrial();
+  const failure = await failureOf(trial.start(backend));
+  await trial.stopAll();
+  return failure as { message: string; certainty: string };
+}
+
+function granted(answer: Grant | Place): Grant {
+  if ('fence' in answer) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
+}
+
+describe('what is given to etcd()', () => {
+  it.each([
+    ['', /received ""/],
+    ['http://etcd1:2379,,etcd2', /cannot parse the address ""/],
+    ['etcd1:99999', /cannot parse the address "etcd1:99999"/],
+    ['redis://localhost:6379', /cannot parse the address/],
+    ['http://etcd1:2379/a//b', /received the invalid folder "\/a\/\/b"/],
+  ])('%j is refused in a sentence', (address, message) => {
+    expect(() => etcd(address)).toThrow(message);
+    expect(() => etcd(address)).toThrow(LockConfigurationError);
+  });
+
+  it.each([
+    [{ username: 'locks' }, /username and password together/],
+    [{ timeout: 5 }, /no option "timeout"; valid options: username, password, tls, folder/],
+    [{ tls: { cert: 'x' } }, /tls\.cert and tls\.key together/],
+    [{ tls: { pfx: 'x' } }, /has no tls option "pfx"; valid options: ca, cert, key/],
+    [{ folder: 'a/' }, /without a trailing slash/],
+  ])('the options %j are refused in a sentence', (options, message) => {
+    expect(() => etcd('localhost', options as EtcdOptions)).toThrow(message);
+  });
+
+  it('an address that is undefined is not taken for the usual one', () => {
+    expect(() => etcd(undefined as unknown as string)).toThrow(/received undefined as its address/);
+  });
+});
+
+describe('one member', () => {
+  it('that is not there is named, and may be there in a moment', async () => {
+    const port = await freePort();
+    const { message, certainty } = await startFailure(etcd(`http://127.0.0.1:${port}`));
+    expect(message).toMatch(
+      `etcd at 127.0.0.1:${port} did not accept the connection: no connection: connect ECONNREFUSED`,
+    );
+    expect(certainty).toBe('unknown');
+  });
+
+  it('that is full lets holders renew and release, tells others why they get nothing, and says so of itself', async () => {
+    await using server = await EtcdServer.start('--quota-backend-bytes=200000');
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(etcd(server.url));
+    const grant = granted(await backend.claim(trial.claim()));
+    const text = 'x'.repeat(50_000);
+    for (let nth = 0; nth < 20; nth++) await server.ctl('put', `filler/${nth}`, text).catch(() => undefined);
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+    const failure = await failureOf(backend.claim(trial.claim({ key: 'trial:other' })));
+    expect(failure).toMatchObject({
+      certainty: 'denied',
+      message: expect.stringMatching(/database space exceeded, so no new locks are granted: .*alarm disarm/),
+    });
+    expect(await backend.nodes()).toMatchObject([{ state: 'down', error: expect.stringMatching(/NOSPACE/) }]);
+    expect(await backend.release(grant)).toBe('released');
+    await trial.stopAll();
+  });
+
+  it('that asks for a user has the locks of one who may, for longer than a login lasts', async () => {
+    await using server = await EtcdServer.start('--auth-token-ttl=2');
+    const as = ['--user', 'root:secret'];
+    await server.ctl('user', 'add', 'root:secret');
+    await server.ctl('user', 'grant-role', 'root', 'root');
+    await server.ctl('user', 'add', 'locks:pass word');
+    await server.ctl('role', 'add', 'locks');
+    await server.ctl('role', 'grant-permission', 'locks', 'readwrite', '--prefix=true', 'interlock/');
+    await server.ctl('user', 'grant-role', 'locks', 'locks');
+    await server.ctl('user', 'add', 'other:other');
+    await server.ctl('auth', 'enable');
+    const nobody = await startFailure(etcd(server.url));
+    expect(nobody).toMatchObject({
+      certainty: 'denied',
+      message: expect.stringMatching(/pass a username and password to etcd\(\)/),
+    });
+    const wrong = await startFailure(etcd(server.url, { username: 'locks', password: 'wrong' }));
+    expect(wrong.message).toMatch(/check the username and password passed to etcd\(\)/);
+    expect(wrong.message).not.toContain('wrong');
+    const other = await startFailure(etcd(server.url, { username: 'other', password: 'other' }));
+    expect(other.message).toMatch(/grant the user read and write access to the key prefix interlock\//);
+    const url = `etcd://locks:pass%20word@127.0.0.1:${server.port}`;
+    const settings = { prefix: 'login', ttl: '2s' } as const;
+    const [holder, waiter] = [new Locks(etcd(url), settings), new Locks(etcd(url), settings)];
+    const lease = await holder.acquire('k');
+    const next = waiter.acquire('k', { wait: '60s' });
+    await sleep(6_000);
+    expect(lease.signal.aborted).toBe(false);
+    await lease.release();
+    await (await next).release();
+    await Promise.all([holder.stop(), waiter.stop()]);
+    expect(await server.ctl(...as, 'get', '--prefix', 'interlock/login')).toBe('');
+  });
+
+  it('that speaks TLS is asked by a certificate that both sides trust', async () => {
+    const certificate = await Certificate.issue();
+    const { file, keyFile } = certificate;
+    const [cert, key] = [await certificate.read(), await readFile(keyFile)];
+    await using server = await EtcdServer.startSecure(file, keyFile);
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(etcd(server.url, { tls: { ca: cert, cert, key } }));
+    const grant = granted(await backend.claim(trial.claim()));
+    expect(await backend.release(grant)).toBe('released');
+    expect(await backend.nodes()).toMatchObject([
+      { state: 'up', role: 'leader', version: expect.any(String) },
+    ]);
+    await trial.stopAll();
+    expect((await startFailure(etcd(server.url))).message).toMatch(/self-signed certificate/);
+    await certificate.remove();
+  });
+});
+
+describe('three members', () => {
+  let cluster: EtcdCluster;
+  beforeAll(async () => {
+    cluster = await EtcdCluster.start();
+  });
+  afterAll(() => cluster.stop());
+
+  it('keep a lock when another one leads, and when the one that is asked is frozen', async () => {
+    const locks = new Locks(etcd(cluster.url), { prefix: 'moved', ttl: '3s' });
+    const other = new Locks(etcd(cluster.url), { prefix: 'moved', ttl: '3s' });
+    // both ask the first one
+    const random = jest.spyOn(Math, 'random').mockReturnValue(0);
+    await Promise.all([locks.start(), other.start()]);
+    random.mockRestore();
+    const lease = await locks.acquire('k');
+    const next = other.acquire('k', { wait: '60s' });
+    const [follower] = await cluster.followers();
+    await (await cluster.leader()).ctl('move-leader', await follower!.id());
+    await until(async () => (await follower!.isLeader()) === true, 'another leader');
+    const [asked] = cluster.servers;
+    await asked!.freeze();
+    await sleep(6_000);
+    expect(lease.signal.aborted).toBe(false);
+    await lease.release();
+    const late = await next;
+    expect(late.fence).toBeGreaterThan(lease.fence);
+    await late.release();
+    await asked!.thaw();
+    await cluster.untilUp();
+    await Promise.all([locks.stop(), other.stop()]);
+  });
+
+  it('do not leave a claim waiting that was passed on to a frozen leader, once another one leads', async () => {
+    const trial = new BackendTrial();
+    const leader = await cluster.leader();
+    const [follower] = await cluster.followers();
+    const { backend } = await trial.start(etcd(follower!.url));
+    await backend.release(granted(await backend.claim(trial.claim({ key: 'passed-on' }))));
+    await leader.freeze();
+    const claim = trial.claim({ key: 'passed-on' });
+    expect(await failureOf(backend.claim(claim))).toMatchObject({
+      certainty: 'unknown',
+      message: expect.stringContaining('the leader changed during the request'),
+    });
+    await backend.release(granted(await backend.claim(claim)));
+    await leader.thaw();
+    await cluster.untilUp();
+    await trial.stopAll();
+  });
+
+  it('give no lock when only one is left, which says why, and nobody is said to have lost one', async () => {
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(etcd(cluster.url));
+    const grant = granted(await backend.claim(trial.claim()));
+    const [, ...others] = cluster.servers;
+    for (const server of others) await server.kill();
+    await until(async () => {
+      const nodes = await backend.nodes();
+      return nodes.some(({ error = '' }) => error.includes('it has no leader'));
+    }, 'the one that is left says so');
+    expect(await backend.renew([grant]).catch(() => ['unknown'])).toEqual(['unknown']);
+    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
+    await Promise.all(others.map((server) => server.restart()));
+    await cluster.untilUp();
+    await until(async () => (await backend.renew([grant]).catch(() => []))[0] === 'renewed', 'the renewal');
+    await trial.stopAll();
+  });
+});
+
+it('a holder and a waiter leave a member that answers them, but has lost the others', async () => {
+  await using cluster = await EtcdCluster.startDivisible();
+  const leader = await cluster.leader();
+  const [asked, other] = await cluster.followers();
+  const url = [asked, other, leader].map((server) => server!.url).join(',');
+  const [holder, waiter] = [0, 1].map(() => new Locks(etcd(url), { prefix: 'apart', ttl: '6s' }));
+  // both ask the first one
+  const random = jest.spyOn(Math, 'random').mockReturnValue(0);
+  await Promise.all([holder!.start(), waiter!.start()]);
+  random.mockRestore();
+  try {
+    const lease = await holder!.acquire('k');
+    const next = waiter!.acquire('k', { wait: '60s' });
+    await until(async () => (await holder!.inspect('k'))?.waiting === 1, 'the waiter');
+    await cluster.cutOff(asked!);
+    await until(async () => JSON.stringify(await holder!.health()).includes('it has no leader'), 'its word');
+    await sleep(6_000);
+    expect(lease.signal.aborted).toBe(false);
+    expect(await lease.release()).toBe(true);
+    expect((await next).fence).toBeGreaterThan(lease.fence);
+  } finally {
+    await Promise.all([holder!.stop(), waiter!.stop()]);
+  }
+});

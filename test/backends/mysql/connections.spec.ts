@@ -1,0 +1,43 @@
+import { afterAll, afterEach, beforeAll, describe, it } from '@jest/globals';
+import { mysql } from '../../../lib/backends/mysql/index.js';
+import { Certificate } from '../../support/servers/certificate.js';
+import { MariadbServer } from '../../support/servers/mariadb-server.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { granted } from '../../support/backends/redis-trial.js';
+
+describe('the connections of mysql()', () => {
+  let certificate: Certificate;
+  let trial: MysqlTrial;
+  let server: MariadbServer;
+  beforeAll(async () => {
+    certificate = await Certificate.issue();
+    const files = [`--ssl-cert=${certificate.file}`, `--ssl-key=${certificate.keyFile}`];
+    server = await MariadbServer.start(...files);
+    trial = new MysqlTrial(server);
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await server.wipe();
+  });
+  afterAll(async () => {
+    await trial.close();
+    await certificate.remove();
+  });
+
+  it('are encrypted where that is asked for', async () => {
+    await server.query("CREATE USER ann IDENTIFIED BY 'right' REQUIRE SSL");
+    await server.query('GRANT ALL ON locks.* TO ann');
+    const where = { host: 'localhost', port: server.port, database: 'locks', user: 'ann', password: 'right' };
+    const { backend } = await trial.connect(mysql({ ...where, ssl: { ca: await certificate.read() } }));
+    await granted(backend, trial.claim());
+  });
+
+  it('go over a socket file where one is named', async () => {
+    const [row] = await server.query('SELECT @@socket AS file');
+    const { backend } = await trial.connect(
+      // by the port nobody would be found
+      mysql({ socketPath: String(row?.['file']), port: 1, user: 'root', database: 'locks' }),
+    );
+    await granted(backend, trial.claim());
+  });
+});

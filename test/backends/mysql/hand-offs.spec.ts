@@ -1,0 +1,108 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { createConnection, type Connection, type RowDataPacket } from 'mysql2/promise';
+import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+
+const NOW_S = 1_900_000_000;
+const NOW = NOW_S * 1_000_000;
+const [PAST, SOON] = [NOW - 5_000_000, NOW + 5_000_000];
+
+/** Owner, end of the lease, until when it is closed, whether it lingers, fence. */
+const LOCKS = {
+  open: [null, 0, 0, 0, 1],
+  'given back': ['holder', 0, 0, 0, 1],
+  'given back, with a fence ahead of the clock': ['holder', 0, 0, 0, SOON],
+  held: ['holder', SOON, SOON, 0, 1],
+  'held by somebody else': ['other', SOON, SOON, 0, 1],
+  'handed to him': ['me', SOON, SOON, 0, 1],
+  'lingering for him': ['me', SOON, SOON, 1, 1],
+  'handed to him, and run out': ['me', PAST, PAST, 0, 1],
+  lingering: ['holder', SOON, SOON, 1, 1],
+  'in its delay': ['holder', PAST, SOON, 0, 1],
+  'run out': ['holder', PAST, PAST, 0, 1],
+  shared: [null, 0, 0, 0, 1],
+};
+/** First come, first; who has fallen silent is in capitals. */
+const LINES = [[], ['me'], ['me', 'a'], ['a', 'me'], ['z', 'a'], ['A', 'me'], ['ME', 'a'], ['A']];
+
+describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start }) => {
+  let trial: MysqlTrial;
+  let session: Connection;
+  let keys = 0;
+  beforeAll(async () => {
+    trial = new MysqlTrial(await start());
+    await trial.connect();
+    session = await createConnection({ uri: trial.server.url, multipleStatements: true });
+    await session.query(`SET timestamp = ${NOW_S}`);
+  });
+  afterAll(async () => {
+    await session.end();
+    await trial.close();
+  });
+
+  /** What a procedure answers in that state, and what it leaves. */
+  async function outcomeOf(call: string, lock: keyof typeof LOCKS, line: string[], gone: string) {
+    const key = `trial:${++keys}`;
+    const insert = (into: string, ...row: unknown[]) =>
+      session.format(`INSERT INTO interlock_${into} VALUES (?)`, [[key, ...row]]);
+    const statements = [
+      insert(
+        'lock (`key`, owner, lease_until, closed_until, lingers, fence, crowded, released)',
+        ...LOCKS[lock],
+        1,
+        lock === 'held' ? null : 'holder',
+      ),
+      ...line.map((one) =>
+        insert('waiter', one.toLowerCase(), null, 'e', 1, 1, /[A-Z]/.test(one) ? PAST : NOW),
+      ),
+      ...(lock === 'shared' ? [insert('holder', 'reader', 's', 1, 0, 1, SOON, SOON, 0)] : []),
+      ...(gone ? [insert('gone', gone, SOON)] : []),
+      `SET @key = '${key}'`,
+      `CALL interlock_${call}`,
+      'SELECT IF(closed_until, owner, NULL) AS owner, fence, lease_until, closed_until, lingers, released, crowded FROM interlock_lock WHERE `key` = @key',
+      'SELECT owner, mode, seen_at FROM interlock_waiter WHERE `key` = @key ORDER BY ticket',
+    ];
+    const [sets] = await session.query<RowDataPacket[][]>(statements.join(';'));
+    return { line, gone, call: call.split('(')[1], sets: sets.filter((set) => Array.isArray(set)) };
+  }
+
+  it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
+    'leave_v7 opens a key that is %s only for its holder, and leaves the line as it is',
+    async (lock) => {
+      const line = ['A', 'z'];
+      const [, [row] = [], places] = (await outcomeOf(`leave_v7(@key, 'nobody')`, lock, line, '')).sets;
+      const [, lease_until, closed_until] = LOCKS[lock];
+      expect(row).toMatchObject({ lease_until, closed_until });
+      const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
+      expect((await outcomeOf(`leave_v7(@key, 'holder')`, lock, line, '')).sets).toEqual(
+        lock === 'held' ? [[{ reply: '1' }], [opened], places] : [[{ reply: '' }], [row], places],
+      );
+    },
+  );
+
+  describe.each([
+    ['enter_v7(', 'claim_v7('],
+    ["rejoin_v7('holder', ", "pass_v7('holder', "],
+  ])('%s…) does what %s…) does', (short, long) => {
+    it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
+      'to a key that is %s, whoever waits or gave up',
+      async (lock) => {
+        for (const line of LINES) {
+          // who gives up loses his place, and what he was handed
+          const marks = /me/i.test(line.join()) || lock === 'handed to him' ? ['', 'late'] : ['', 'me'];
+          const cases = [
+            ...marks.map((gone) => [gone, 'e', 1] as const),
+            ['', 's', 1] as const,
+            ['', 'e', 0] as const,
+          ];
+          for (const [gone, mode, queue] of cases) {
+            const terms = `@key, 'me', '${mode}', 1, 1, 2000, 300, ${queue}, '')`;
+            expect(await outcomeOf(short + terms, lock, line, gone)).toEqual(
+              await outcomeOf(long + terms, lock, line, gone),
+            );
+          }
+        }
+      },
+    );
+  });
+});

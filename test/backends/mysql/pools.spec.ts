@@ -1,0 +1,370 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createPool as createCallbackPool, createPoolCluster } from 'mysql2';
+import { createConnection, createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
+import { mysql } from '../../../lib/backends/mysql/index.js';
+import { coreOf, type CoreConnection, type MysqlQuery } from '../../../lib/backends/mysql/mysql-client.js';
+import { MysqlRequest } from '../../../lib/backends/mysql/mysql-request.js';
+import { systemClock } from '../../../lib/common/clock.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+
+/** A server that says another thing, as far as this pool hears. */
+function reworded(pool: Pool, said: string, instead: string): Pool {
+  const core = coreOf(pool);
+  const getConnection = core.getConnection.bind(core);
+  const changed = new WeakSet<CoreConnection>();
+  core.getConnection = (callback) =>
+    getConnection((error, connection) => {
+      if (connection && !changed.has(connection)) {
+        changed.add(connection);
+        const query = connection.query.bind(connection);
+        const reword = (asked: string | MysqlQuery): unknown =>
+          typeof asked === 'string' ? asked.replace(said, instead) : { ...asked, sql: reword(asked.sql) };
+        connection.query = (asked: string | MysqlQuery, ...rest: unknown[]) =>
+          Reflect.apply(query, undefined, [reword(asked), ...rest]);
+      }
+      callback(error, connection);
+    });
+  return pool;
+}
+
+describe('the pools that locks in MariaDB work with', () => {
+  let trial: MysqlTrial;
+  const pools: Pick<Pool, 'end'>[] = [];
+  beforeAll(async () => {
+    trial = await MysqlTrial.open();
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await Promise.all(pools.splice(0).map((pool) => pool.end()));
+    await trial.server.wipe();
+  });
+  afterAll(() => trial.close());
+
+  const pool = (connectionLimit = 10, options: object = {}): Pool => {
+    const made = createPool({ uri: trial.server.url, connectionLimit, ...options });
+    pools.push(made);
+    return made;
+  };
+  const callbackPool = (): ReturnType<typeof createCallbackPool> => {
+    const made = createCallbackPool({ uri: trial.server.url });
+    pools.push(made.promise());
+    return made;
+  };
+
+  it.each([
+    { what: 'a URL', target: () => mysql(trial.server.url) },
+    {
+      what: 'options',
+      target: () => mysql({ host: '127.0.0.1', port: trial.server.port, user: 'root', database: 'locks' }),
+    },
+    { what: 'a pool of promises', target: () => mysql(pool()) },
+    { what: 'a pool of callbacks', target: () => mysql(callbackPool()) },
+    { what: 'a pool of one connection', target: () => mysql(pool(1)) },
+    {
+      what: 'a pool in another time zone, with other types',
+      target: () =>
+        mysql(
+          // as some would have texts that are long, and numbers that say yes or no
+          pool(2, {
+            typeCast: (field: { readonly type: string; buffer(): unknown }, next: () => unknown) =>
+              field.type === 'BLOB' || field.type === 'TINY' ? field.buffer() : next(),
+            timezone: '+09:00',
+            supportBigNumbers: true,
+            bigNumberStrings: true,
+            rowsAsArray: true,
+          }),
+        ),
+    },
+    { what: 'a URL, with values as they came', target: () => mysql(trial.server.url, { typeCast: false }) },
+    { what: 'a pool with values as they came', target: () => mysql(pool(2, { typeCast: false })) },
+    { what: 'a pool whose rows come apart by tables', target: () => mysql(pool(2, { nestTables: true })) },
+  ])('include $what', async ({ target }) => {
+    const { backend, reports } = await trial.connect(target());
+    for (const mode of ['exclusive', 'shared', 'permits'] as const) {
+      const grant = await granted(backend, trial.claim({ mode }));
+      const place = await busy(backend, trial.claim({ queue: true }));
+      expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
+      const ear = listenTo(place);
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+      expect(await backend.inspect('trial:key')).toMatchObject({
+        mode,
+        holders: [{ fence: grant.fence }],
+        waiting: 1,
+      });
+      expect(await backend.release(grant)).toBe('released');
+      await until(() => ear.hints === 1, 'the hint');
+      expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
+      expect(await backend.evict('trial:key')).toBe(true);
+    }
+    expect(await backend.nodes()).toEqual([
+      {
+        node: `127.0.0.1:${trial.server.port}`,
+        role: 'primary',
+        state: 'up',
+        latencyMs: expect.any(Number),
+        version: expect.stringMatching(/^\d+\.\d+\.\d+/),
+      },
+    ]);
+    expect(reports).toEqual([]);
+  });
+
+  it('lead to servers that say with a word whether they take writes, as MariaDB 12 does', async () => {
+    const mine = reworded(pool(2), '@@read_only', "IF(@@read_only, 'ON', 'OFF')");
+    const { backend } = await trial.connect(mysql(mine));
+    expect(await backend.nodes()).toMatchObject([{ role: 'primary', state: 'up' }]);
+    await trial.server.query('SET GLOBAL read_only = 1');
+    try {
+      expect(await backend.nodes()).toMatchObject([{ role: 'replica', state: 'down' }]);
+    } finally {
+      await trial.server.query('SET GLOBAL read_only = 0');
+    }
+  });
+
+  it('lead to servers that refuse locks by name, as a strict Galera cluster does', async () => {
+    const strict = reworded(pool(2), 'SELECT GET_LOCK(', 'SELECT prohibited(');
+    const { backend } = await trial.connect(mysql(strict, { name: 'strict' }));
+    expect(await backend.release(await granted(backend, trial.claim()))).toBe('released');
+  });
+
+  it('are what locks need, and nothing else that mysql2 makes', async () => {
+    const one = await createConnection({ uri: trial.server.url });
+    expect(() => mysql(one as never)).toThrow('mysql() received a single connection, but locks need a pool');
+    await one.end();
+    expect(() => mysql(createPoolCluster() as never)).toThrow('mysql() received a PoolCluster');
+  });
+
+  it('[49] of size one do not deadlock: nobody keeps a connection while waiting or holding', async () => {
+    const mine = pool(1);
+    const locks = new Locks(mysql(mine), { prefix: 'p' });
+    await locks.start();
+    const lease = await locks.acquire('k');
+    const waiter = locks.acquire('k', { wait: '5s' });
+    await until(async () => (await locks.inspect('k')) !== null, 'the state');
+    await mine.query('SELECT 1');
+    await lease.release();
+    await (await waiter).release();
+    await locks.stop();
+  });
+
+  it('[49] stay open, with the same session settings, when they were handed in', async () => {
+    const mine = pool(1);
+    await mine.query(`SET SESSION innodb_lock_wait_timeout = 7, SESSION group_concat_max_len = 999`);
+    const { backend } = await trial.connect(mysql(mine));
+    const grant = await granted(backend, trial.claim());
+    const waiting = trial.claim({ queue: true });
+    await busy(backend, waiting);
+    await backend.stay?.([waiting]);
+    await backend.renew([grant]);
+    await backend.release(grant);
+    await backend.stop();
+    const [rows] = await mine.query<RowDataPacket[]>(
+      'SELECT @@innodb_lock_wait_timeout AS wait, @@group_concat_max_len AS longest, @@tx_isolation AS isolation',
+    );
+    expect(rows).toEqual([{ wait: 7, longest: 999, isolation: 'REPEATABLE-READ' }]);
+  });
+
+  it.each([
+    {
+      what: 'that takes no prepared statements',
+      harm: 'SET GLOBAL max_prepared_stmt_count = 0',
+      repair: 'SET GLOBAL max_prepared_stmt_count = DEFAULT',
+    },
+    {
+      what: 'whose sessions begin without autocommit',
+      harm: 'SET GLOBAL autocommit = 0',
+      repair: 'SET GLOBAL autocommit = 1',
+    },
+    {
+      what: 'that lets statements wait for a row for ever',
+      harm: 'SET GLOBAL innodb_lock_wait_timeout = 100000000',
+      repair: 'SET GLOBAL innodb_lock_wait_timeout = DEFAULT',
+    },
+    {
+      what: 'that takes a backslash as it is, and double quotes for those of names',
+      harm: `SET GLOBAL sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES,PIPES_AS_CONCAT'`,
+      repair: 'SET GLOBAL sql_mode = DEFAULT',
+    },
+    {
+      what: 'that speaks like Oracle',
+      harm: `SET GLOBAL sql_mode = 'ORACLE'`,
+      repair: 'SET GLOBAL sql_mode = DEFAULT',
+    },
+    {
+      what: 'that begins a transaction where one ends',
+      harm: 'SET GLOBAL completion_type = 1',
+      repair: 'SET GLOBAL completion_type = DEFAULT',
+    },
+    {
+      what: 'that hangs up where a transaction ends',
+      harm: 'SET GLOBAL completion_type = 2',
+      repair: 'SET GLOBAL completion_type = DEFAULT',
+    },
+  ])('work on a server $what', async ({ harm, repair }) => {
+    await trial.server.query(harm);
+    // so that it makes the tables too
+    const name = `made_${randomBytes(4).toString('hex')}`;
+    try {
+      const { backend } = await trial.connect(mysql(trial.server.url, { name }));
+      const { backend: another } = await trial.connect(mysql(trial.server.url, { name }));
+      for (let n = 0; n < 3; n++) {
+        const grant = await granted(backend, trial.claim());
+        const next = trial.claim({ queue: true });
+        const ear = listenTo(await busy(another, next));
+        expect(await backend.renew([grant])).toEqual(['renewed']);
+        expect(await another.stay?.([next])).toEqual([false]);
+        expect(await backend.release(grant)).toBe('released');
+        await until(() => ear.hints === 1, 'the hint');
+        await another.abandon(next);
+        await another.release(await granted(another, trial.claim()));
+      }
+      const row = await pool().getConnection();
+      await row.query('START TRANSACTION');
+      await row.query(`SELECT 1 FROM ${name}_lock FOR UPDATE`);
+      expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
+      await row.query('ROLLBACK');
+      row.release();
+    } finally {
+      await trial.server.query(repair);
+    }
+  });
+
+  it('have no deadlocks among those who wait for many locks and show life', async () => {
+    const services = Array.from({ length: 6 }, () => new Locks(mysql(trial.server.url)));
+    for (const locks of services) await locks.start();
+    const deadlocks = async (): Promise<number> => {
+      const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE 'Innodb_deadlocks'`);
+      return Number(row?.['Value']);
+    };
+    const before = await deadlocks();
+    const endMs = performance.now() + 3_000;
+    const takeTurns = async (locks: Locks, key: string): Promise<void> => {
+      while (performance.now() < endMs)
+        await locks.using(key, { wait: '4m' }, () => sleep(50 + Math.random() * 100));
+    };
+    const keys = Array.from({ length: 20 }, (_, nth) => `k${nth}`);
+    await Promise.all(services.flatMap((locks) => keys.map((key) => takeTurns(locks, key))));
+    expect((await deadlocks()) - before).toBeLessThan(5);
+    await Promise.all(services.map((locks) => locks.stop()));
+  });
+
+  it('[49] work with sessions without autocommit that were handed in', async () => {
+    const mine = pool(1);
+    await mine.query('SET SESSION autocommit = 0');
+    const { backend } = await trial.connect(mysql(mine));
+    for (let n = 0; n < 3; n++) {
+      const grant = await granted(backend, trial.claim());
+      expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
+      expect(await backend.release(grant)).toBe('released');
+    }
+  });
+
+  it('[49] see what others did since, and keep no transaction open, in sessions without autocommit', async () => {
+    const mine = pool(1);
+    await mine.query('SET SESSION autocommit = 0');
+    const { backend } = await trial.connect(mysql(mine));
+    const { backend: another } = await trial.connect();
+    const isOpen = async (): Promise<unknown> => {
+      const [[row]] = await mine.query<RowDataPacket[]>('SELECT @@in_transaction AS isOpen');
+      return row?.['isOpen'];
+    };
+    expect(await backend.inspect('trial:key')).toBeNull();
+    const grant = await granted(another, trial.claim());
+    expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
+    expect(await isOpen()).toBe(0);
+    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    await another.release(grant);
+    await until(() => ear.hints === 1, 'the hint');
+    expect(await isOpen()).toBe(0);
+  });
+
+  it('[49] keep the locks where they were at the start, whatever database a session of theirs is in', async () => {
+    const mine = pool(1);
+    const { backend } = await trial.connect(mysql(mine));
+    await trial.server.query('CREATE DATABASE elsewhere');
+    await trial.connect(mysql(trial.server.urlOf('root', 'elsewhere')));
+    await mine.query('USE elsewhere');
+    await granted(backend, trial.claim());
+    expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
+    await busy((await trial.connect()).backend, trial.claim());
+    await trial.server.query('DROP DATABASE elsewhere');
+  });
+
+  it('[49] do not get a connection back whose server takes no writes any more', async () => {
+    await trial.connect();
+    await trial.server.query(`CREATE USER rita IDENTIFIED BY 'right'`);
+    await trial.server.query('GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON locks.* TO rita');
+    const { backend } = await trial.connect(mysql(trial.server.urlOf('rita:right')));
+    const connection = async (): Promise<unknown> => {
+      const rows = await trial.server.query(
+        `SELECT id FROM information_schema.processlist WHERE user = 'rita'`,
+      );
+      expect(rows.length).toBeLessThan(2);
+      return rows[0]?.['id'];
+    };
+    const before = await connection();
+    await trial.server.query('SET GLOBAL read_only = 1');
+    try {
+      expect((await failureOf(backend.claim(trial.claim()))).message).toContain(
+        'it is read-only, possibly a replica',
+      );
+    } finally {
+      await trial.server.query('SET GLOBAL read_only = 0');
+    }
+    await granted(backend, trial.claim());
+    expect(await connection()).not.toBe(before);
+  });
+
+  it('[49] get their connection back, and the caller an answer, when mysql2 refuses to send a statement', async () => {
+    const mine = pool(1);
+    const desk = { pool: coreOf(mine), clock: systemClock, reading: undefined, setUp: undefined };
+    const { answer } = new MysqlRequest(desk, { sql: 'SELECT ?', values: [undefined], prepared: true });
+    await expect(answer).rejects.toThrow('Bind parameters must not contain undefined');
+    await mine.query('SELECT 1');
+  });
+
+  it('are closed when they were made here, and leave no connection behind', async () => {
+    await until(async () => (await trial.connections()) === 0, 'the end of all connections');
+    const { backend } = await trial.connect();
+    await granted(backend, trial.claim());
+    expect(await trial.connections()).toBeGreaterThan(0);
+    await backend.stop();
+    await until(async () => (await trial.connections()) === 0, 'the end of our connections');
+  });
+
+  it('[49] do not get a broken connection back', async () => {
+    const { backend } = await trial.connect(mysql(pool()));
+    const grant = await granted(backend, trial.claim());
+    expect(await trial.server.terminate()).toBeGreaterThan(0);
+    const settled = await Promise.allSettled(Array.from({ length: 5 }, () => backend.renew([grant])));
+    for (const one of settled)
+      if (one.status === 'rejected') expect(one.reason).toMatchObject({ certainty: 'unknown' });
+    await until(
+      () =>
+        backend.renew([grant]).then(
+          ([outcome]) => outcome === 'renewed',
+          () => false,
+        ),
+      'a connection that works',
+    );
+  });
+
+  it('[49] a lock whose row is locked by somebody is neither lost, nor does it hold up the renewal of others', async () => {
+    const { backend } = await trial.connect();
+    const grant = await granted(backend, trial.claim());
+    const other = await granted(backend, trial.claim({ key: 'trial:other' }));
+    const connection = await pool().getConnection();
+    await connection.query('BEGIN');
+    await connection.query(`SELECT 1 FROM interlock_lock WHERE \`key\` = 'trial:key' FOR UPDATE`);
+    expect(await backend.renew([grant, other])).toEqual(['unknown', 'renewed']);
+    const { message, certainty } = await failureOf(backend.claim(trial.claim({ queue: true })));
+    expect(certainty).toBe('denied');
+    expect(message).toContain('another transaction has locked the row of the lock: end that transaction (');
+    await connection.query('ROLLBACK');
+    connection.release();
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+  });
+});

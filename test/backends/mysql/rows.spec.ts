@@ -1,0 +1,285 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import knex from 'knex';
+import { createConnection, createPool, type ResultSetHeader } from 'mysql2/promise';
+import { fenceGuard, mysql } from '../../../lib/backends/mysql/index.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+
+const HOUR_US = 3_600_000_000n;
+
+describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({ start }) => {
+  let trial: MysqlTrial;
+  beforeAll(async () => {
+    trial = new MysqlTrial(await start());
+    await trial.connect();
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await trial.server.wipe();
+  });
+  afterAll(() => trial.close());
+
+  const count = async (table: string): Promise<number> => {
+    const [row] = await trial.server.query(`SELECT COUNT(*) AS n FROM interlock_${table}`);
+    return Number(row?.['n']);
+  };
+
+  it('[48] may be deleted by hand: the holder is told, the next has a higher fence, and no orphans stay', async () => {
+    const { backend } = await trial.connect();
+    const grant = await granted(backend, trial.claim());
+    const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
+    await busy(backend, trial.claim({ queue: true }));
+    await trial.server.query('DELETE FROM interlock_lock');
+    expect(await backend.renew([grant, reader])).toEqual(['gone', 'gone']);
+    expect([await count('holder'), await count('waiter')]).toEqual([0, 0]);
+    expect((await granted(backend, trial.claim())).fence).toBeGreaterThan(grant.fence);
+  });
+
+  it.each([
+    { what: 'were looked at by the sweep', harm: "CALL interlock_sweep_v7('', 100)" },
+    { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
+  ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
+    const { backend } = await trial.connect();
+    const { backend: another } = await trial.connect();
+    await another.release(await granted(another, trial.claim()));
+    const late = trial.claim();
+    await backend.abandon(late);
+    await trial.server.query(harm);
+    for (let n = 0; n < 2; n++) await backend.release(await granted(backend, trial.claim()));
+    // that client had the key, and has heard nothing of it since
+    expect(await failureOf(another.claim(late))).toMatchObject({ certainty: 'denied' });
+    expect(await backend.inspect('trial:key')).toBeNull();
+  });
+
+  it.each(['exclusive', 'shared'] as const)(
+    'are left alone by the renewal of another %s lock, however few they are',
+    async (mode) => {
+      const { backend } = await trial.connect();
+      const { claim } = await granted(backend, trial.claim({ key: 'trial:renewed', mode }));
+      const living = await granted(backend, trial.claim({ key: 'trial:living', mode }));
+      await granted(backend, trial.claim({ key: 'trial:dead', mode, ttlMs: 1 }));
+      const renewing = await createConnection(trial.server.url);
+      try {
+        await renewing.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+        await renewing.beginTransaction();
+        const asked = JSON.stringify(Array.from({ length: 3 }, () => [claim.key, claim.owner, 20_000]));
+        await renewing.query('CALL interlock_renew_step_v7(?, @reply)', [asked]);
+        expect(await backend.renew([living])).toEqual(['renewed']);
+        await granted(backend, trial.claim({ key: 'trial:dead' }));
+      } finally {
+        await renewing.end();
+      }
+    },
+  );
+
+  it('[11] are simple again when the marks of those who gave up are over', async () => {
+    const { backend } = await trial.connect();
+    const crowded = async (): Promise<unknown> =>
+      (await trial.server.query('SELECT crowded FROM interlock_lock'))[0]?.['crowded'];
+    await backend.abandon(trial.claim());
+    await backend.release(await granted(backend, trial.claim()));
+    expect(await crowded()).toBe(1);
+    await trial.server.query('UPDATE interlock_gone SET until = 1');
+    await backend.release(await granted(backend, trial.claim()));
+    expect(await crowded()).toBe(0);
+  });
+
+  it('[49] are changed in sessions whose lists may be as long as can be, and these stay so', async () => {
+    const pool = createPool({ uri: trial.server.url, connectionLimit: 1 });
+    const longest = async (): Promise<unknown> =>
+      (await pool.query('SELECT CAST(@@SESSION.group_concat_max_len AS CHAR) AS longest'))[0];
+    await pool.query('SET SESSION group_concat_max_len = 18446744073709551615');
+    const before = await longest();
+    const { backend } = await trial.connect(mysql(pool));
+    const grant = await granted(backend, trial.claim());
+    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+    await backend.release(grant);
+    await until(() => ear.hints === 1, 'the hint');
+    expect(await longest()).toEqual(before);
+    await pool.end();
+  });
+
+  it('[37] do not keep a dead head of the line alive when the clock of the server is set back', async () => {
+    const { backend } = await trial.connect();
+    const holder = await granted(backend, trial.claim());
+    await busy(backend, trial.claim({ queue: true }));
+    await trial.server.query(`UPDATE interlock_waiter SET seen_at = seen_at + ${HOUR_US}`);
+    await backend.release(holder);
+    const startMs = performance.now();
+    await waitFor(backend, trial.claim({ queue: true }));
+    // a slow machine may take its time, and by the clock it would be an hour
+    expect(performance.now() - startMs).toBeLessThan(15_000);
+  });
+
+  it('[48] are swept when they were idle for an hour, never while somebody holds or waits, and leave their fence', async () => {
+    const { backend } = await trial.connect();
+    let newest = 0n;
+    for (let n = 0; n < 50; n++) {
+      const grant = await granted(backend, trial.claim({ key: `trial:${n}` }));
+      newest = grant.fence;
+      await backend.release(grant);
+    }
+    await granted(backend, trial.claim({ key: 'trial:held', ttlMs: 600_000 }));
+    await granted(backend, trial.claim({ key: 'trial:read', mode: 'shared', ttlMs: 600_000 }));
+    await granted(backend, trial.claim({ key: 'trial:waited', ttlMs: 600_000 }));
+    await busy(backend, trial.claim({ key: 'trial:waited', queue: true }));
+    await trial.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
+    // one that begins in the middle is followed by one that begins at the first
+    await until(async () => {
+      for (let n = 0; n < 50; n++)
+        await backend.release(await granted(backend, trial.claim({ key: 'trial:busy' })));
+      return (await count('lock')) === 4;
+    }, 'the sweep');
+    const left = await trial.server.query('SELECT `key` FROM interlock_lock ORDER BY `key`');
+    expect(left.map(({ key }) => key)).toEqual(['trial:busy', 'trial:held', 'trial:read', 'trial:waited']);
+    const [floor] = await trial.server.query('SELECT CAST(fence AS CHAR) AS fence FROM interlock_floor');
+    // rows of earlier tests may have been swept as well
+    expect(BigInt(String(floor?.['fence']))).toBeGreaterThanOrEqual(newest - 2n * HOUR_US);
+  });
+
+  it('[48] may be emptied to the last one: then locks go on, and what is swept leaves its fence again', async () => {
+    const { backend } = await trial.connect();
+    const first = await granted(backend, trial.claim());
+    for (const table of ['lock', 'floor']) await trial.server.query(`DELETE FROM interlock_${table}`);
+    await backend.abandon(trial.claim({ key: 'trial:other' }));
+    const next = await granted(backend, trial.claim());
+    expect(next.fence).toBeGreaterThan(first.fence);
+    await backend.release(next);
+    await trial.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
+    await trial.server.query(`CALL interlock_sweep_v7('', 100)`);
+    expect(await trial.server.query('SELECT CAST(fence AS CHAR) AS fence FROM interlock_floor')).toEqual([
+      { fence: String(next.fence - 2n * HOUR_US) },
+    ]);
+  });
+
+  it('[2] guard a reader in a READ COMMITTED transaction, and keep nobody out of the keys beside it', async () => {
+    const pool = createPool({ uri: trial.server.url });
+    const locks = new Locks(mysql(trial.server.url));
+    await locks.start();
+    const lease = await locks.acquire('m', { mode: 'shared' });
+    const connection = await pool.getConnection();
+    await connection.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+    await connection.query('BEGIN');
+    const [rows] = await connection.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+    expect(rows).toHaveLength(1);
+    for (const key of ['l', 'n']) expect(await locks.tryAcquire(key, { mode: 'shared' })).not.toBeNull();
+    await connection.query('COMMIT');
+    connection.release();
+    await locks.stop();
+    await pool.end();
+  });
+
+  it.each([{ mode: 'shared' }, { permits: 3 }] as const)(
+    '[41] let those who share a key come and go while one of them is in a guarded transaction, and one is dead: %j',
+    async (options) => {
+      const pool = createPool({ uri: trial.server.url });
+      const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
+      for (const service of [locks, others]) await service.start();
+      const lease = await locks.acquire('k', options);
+      let other = await others.acquire('k', options);
+      const connection = await pool.getConnection();
+      await connection.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+      await connection.query('BEGIN');
+      await connection.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+      const comesAndGoes = async (): Promise<boolean> => {
+        const startMs = performance.now();
+        expect(await other.release()).toBe(true);
+        other = await others.acquire('k', { ...options, wait: 0 });
+        return performance.now() - startMs < 300;
+      };
+      // a slow machine may need some tries; a turn that waits for the transaction takes longer on any
+      await until(async () => {
+        await others.acquire('k', { ...options, ttl: 500, renew: false });
+        await sleep(510);
+        return comesAndGoes();
+      }, 'a turn that waits for nobody');
+      expect(await others.tryAcquire('k')).toBeNull();
+      await connection.query('COMMIT');
+      connection.release();
+      for (const service of [locks, others]) await service.stop();
+      await pool.end();
+    },
+  );
+
+  it.each(['shared', 'permits'] as const)(
+    '[47] keep a key from the next one until a guarded transaction ends, though the lease is over: %s',
+    async (mode) => {
+      const { backend } = await trial.connect();
+      const { fence } = await granted(backend, trial.claim({ mode, ttlMs: 2_000 }));
+      const connection = await createConnection({ uri: trial.server.url });
+      await connection.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+      await connection.query('BEGIN');
+      await connection.query(`SELECT 1 WHERE ${fenceGuard({ key: 'key', fence }, { prefix: 'trial' })}`);
+      await sleep(2_050);
+      await busy(backend, trial.claim());
+      await connection.query('COMMIT');
+      await connection.end();
+      await granted(backend, trial.claim());
+    },
+  );
+
+  it('[47] guard a write of the same database, by mysql2 and by Knex, and keep the lock until its transaction ends', async () => {
+    const pool = createPool({ uri: trial.server.url });
+    const builder = knex({ client: 'mysql2', connection: trial.server.url });
+    const locks = new Locks(mysql(trial.server.url), { prefix: 'shop' });
+    await locks.start();
+    await pool.query('CREATE TABLE orders (id INT PRIMARY KEY, state VARCHAR(20))');
+    await pool.query(`INSERT INTO orders VALUES (1, 'new')`);
+    for (const options of [{}, { mode: 'shared' }, { permits: 3 }] as const) {
+      const lease = await locks.acquire("it's:id?", options);
+      const update = (state: string): Promise<[ResultSetHeader, unknown]> =>
+        pool.query<ResultSetHeader>(`UPDATE orders SET state = ? WHERE id = ? AND ${fenceGuard(lease)}`, [
+          state,
+          1,
+        ]);
+      expect((await update('paid'))[0].affectedRows).toBe(1);
+      const changed = await builder.transaction((trx) =>
+        trx('orders').where({ id: 1 }).whereRaw(fenceGuard(lease)).update({ state: 'sent' }),
+      );
+      expect(changed).toBe(1);
+      await lease.release();
+      expect((await update('late'))[0].affectedRows).toBe(0);
+    }
+    const lease = await locks.acquire('k', { ttl: 2_000, renew: false });
+    const connection = await pool.getConnection();
+    await connection.query('BEGIN');
+    await connection.query(`UPDATE orders SET state = 'held' WHERE id = 1 AND ${fenceGuard(lease)}`);
+    let taken = false;
+    const next = locks.acquire('k', { wait: '1m' }).then((other) => {
+      taken = true;
+      return other;
+    });
+    await sleep(2_300);
+    expect(taken).toBe(false);
+    await connection.query('COMMIT');
+    connection.release();
+    await (await next).release();
+    await locks.stop();
+    await builder.destroy();
+    await pool.end();
+  });
+
+  it.each([{}, { mode: 'shared' }, { permits: 3 }] as const)(
+    '[1] let others be told at once that the lock is held, while a guarded transaction goes on: %j',
+    async (options) => {
+      const pool = createPool({ uri: trial.server.url });
+      const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
+      for (const service of [locks, others]) await service.start();
+      await (await others.acquire('k')).release();
+      const lease = await locks.acquire('k');
+      const connection = await pool.getConnection();
+      await connection.query('BEGIN');
+      await connection.query(`SELECT 1 WHERE ${fenceGuard(lease)}`);
+      expect(await others.tryAcquire('k', options)).toBeNull();
+      await connection.query('COMMIT');
+      connection.release();
+      expect(await lease.release()).toBe(true);
+      for (const service of [locks, others]) await service.stop();
+      await pool.end();
+    },
+  );
+});

@@ -1,0 +1,60 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
+import { fenceGuard, mysql } from '../../../lib/backends/mysql/index.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { granted } from '../../support/backends/redis-trial.js';
+
+/** As MariaDB does from 11.6 on. The procedures are called by hand, because a backend would try again. */
+describe('a MariaDB that refuses rows which were changed after a statement had begun to read', () => {
+  let trial: MysqlTrial;
+  let pool: Pool;
+  beforeAll(async () => {
+    trial = await MysqlTrial.open('--innodb-snapshot-isolation=ON');
+    pool = createPool({ uri: trial.server.url, connectionLimit: 20 });
+    const { backend } = await trial.connect();
+    await backend.release(await granted(backend, trial.claim()));
+  });
+  afterAll(async () => {
+    await pool.end();
+    await trial.close();
+  });
+
+  it('[11] lets an abandonment wait for a row that somebody is changing', async () => {
+    const connection = await pool.getConnection();
+    await connection.query('BEGIN');
+    await connection.query('UPDATE interlock_lock SET fence = fence + 1');
+    const abandoning = pool.query(`CALL interlock_abandon_v7('trial:key', 'late', 60000)`);
+    await Promise.all([abandoning, sleep(100).then(() => connection.query('COMMIT'))]);
+    connection.release();
+  });
+
+  it('[1] answers all who try a new key at once, and grants it to one of them', async () => {
+    const attempt = async (key: string, owner: string): Promise<string> => {
+      const call = `CALL interlock_claim_v7(?, ?, 'e', 1, 1, 20000, 0, 0, '')`;
+      const [sets] = await pool.query<RowDataPacket[][]>(call, [key, owner]);
+      return String(sets[0]?.[0]?.['reply']);
+    };
+    for (let round = 0; round < 100; round++) {
+      const tries = Array.from({ length: 20 }, (_, nth) => attempt(`new:${round}`, `owner-${nth}`));
+      const replies = await Promise.all(tries);
+      expect(replies.filter((reply) => reply.startsWith('g'))).toHaveLength(1);
+    }
+  });
+
+  it('[47] refuses the guard of a lease that was renewed after a REPEATABLE READ transaction had begun to read', async () => {
+    const locks = new Locks(mysql(trial.server.url));
+    await locks.start();
+    const lease = await locks.acquire('k');
+    const connection = await pool.getConnection();
+    await connection.query('START TRANSACTION WITH CONSISTENT SNAPSHOT');
+    await lease.extend('20s');
+    await expect(connection.query(`SELECT 1 WHERE ${fenceGuard(lease)}`)).rejects.toMatchObject({
+      errno: 1020,
+    });
+    await connection.query('ROLLBACK');
+    connection.release();
+    await locks.stop();
+  });
+});

@@ -1,0 +1,310 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createConnection, type Connection } from 'mysql2/promise';
+import { mysql } from '../../../lib/backends/mysql/index.js';
+import { isGrant, type Claim, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import { MARIADB, MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
+import { SleepersTrial, WithoutQuestions } from '../../support/backends/mysql-sleepers.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+
+describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) => {
+  let trial: SleepersTrial;
+  const others: Connection[] = [];
+  beforeAll(async () => {
+    trial = new SleepersTrial(await start());
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    for (const one of others.splice(0)) one.destroy();
+    await trial.server.wipe();
+  });
+  afterAll(() => trial.close());
+
+  it('are woken when it is given back, and need not ask before', async () => {
+    const { backend: holder } = await trial.connect();
+    const waiter = await trial.quiet();
+    for (let time = 0; time < 3; time++) {
+      const held = await granted(holder, trial.claimOf('holder'));
+      const waiting = trial.claimOf('waiter');
+      const place = await busy(waiter, waiting);
+      const ear = listenTo(place);
+      await trial.asleep(1, [waiter, waiting]);
+      expect(await holder.release(held)).toBe('released');
+      await until(() => ear.hints === 1, 'the hint');
+      const next = await place.retry();
+      if (!isGrant(next)) throw new Error('it is not free');
+      await waiter.release(next);
+    }
+  });
+
+  it('are woken by the call that gives it back, for as long as each release finds somebody waiting', async () => {
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const count = async (name: string): Promise<number> => {
+      const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE '${name}'`);
+      return Number(row?.['Value']);
+    };
+    const plainUpdates: number[] = [];
+    for (const [nth, isWaitedFor] of [true, true, true, false, false, true, true].entries()) {
+      const key = `trial:${nth}`;
+      const held = await granted(holder, trial.claimOf('holder', { key }));
+      const waiting = trial.claimOf('waiter', { key });
+      const place = isWaitedFor ? await busy(waiter, waiting) : undefined;
+      const ear = place && listenTo(place);
+      if (place) await trial.asleep(1, [waiter, waiting]);
+      const before = await count('Com_stmt_execute');
+      expect(await holder.release(held)).toBe('released');
+      plainUpdates.push((await count('Com_stmt_execute')) - before);
+      if (ear) await until(() => ear.hints === 1, 'the hint');
+      if (place) expect(isGrant(await place.retry())).toBe(true);
+    }
+    expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
+  });
+
+  it('sleep again when the one who was woken has to wait on', async () => {
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
+    const place = await busy(waiter, waiting);
+    const ear = listenTo(place);
+    await trial.asleep(1, [waiter, waiting]);
+    for (const id of await trial.sleepers()) await trial.server.query(`KILL QUERY ${id}`);
+    await until(() => ear.hints === 1, 'the hint');
+    expect(await trial.sleepers()).toEqual([]);
+    expect(await place.retry()).toBe(place);
+    await trial.asleep(1, [waiter, waiting]);
+  });
+
+  it('are woken when it is given back in one step with the next claim of its holder', async () => {
+    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const held = await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
+    const place = await busy(waiter, waiting);
+    const ear = listenTo(place);
+    await trial.asleep(1, [waiter, waiting]);
+    await Promise.all([holder.release(held, 0, true), busy(holder, trial.claimOf('holder'))]);
+    await until(() => ear.hints > 0, 'the hint');
+    expect(isGrant(await place.retry())).toBe(true);
+  });
+
+  it('are woken one at a time, in their order', async () => {
+    const { backend: holder } = await trial.connect();
+    const waiters = await Promise.all([trial.quiet(), trial.quiet()]);
+    const held = await granted(holder, trial.claimOf('holder'));
+    const ears: { readonly hints: number }[] = [];
+    const waiting: [LockBackend, Claim][] = [];
+    for (const [nth, waiter] of waiters.entries()) {
+      const one = trial.claimOf(`waiter${nth}`);
+      ears.push(listenTo(await busy(waiter, one)));
+      waiting.push([waiter, one]);
+    }
+    await trial.asleep(2, ...waiting);
+    await holder.release(held);
+    await until(() => ears[0]?.hints === 1, 'the first');
+    expect(ears[1]?.hints).toBe(0);
+  });
+
+  it('never have a query of somebody else ended', async () => {
+    const { backend: holder } = await trial.connect();
+    const { backend: waiter } = await trial.connect();
+    const theirs = Array.from({ length: 12 }, async (_, nth) => {
+      const connection = await createConnection(trial.server.url);
+      others.push(connection);
+      // some look like ours
+      const [rows] = await connection.query(
+        `SELECT SLEEP(1.5) AS ended /* ${nth % 2 ? 'interlock' : 'report'} */`,
+      );
+      return rows;
+    });
+    let handOffs = 0;
+    const endMs = performance.now() + 1_000;
+    while (performance.now() < endMs) {
+      const held = await granted(holder, trial.claimOf('holder'));
+      const next = waitFor(waiter, trial.claimOf('waiter'));
+      await sleep(5);
+      await holder.release(held);
+      await waiter.release(await next);
+      handOffs++;
+    }
+    expect(handOffs).toBeGreaterThan(5);
+    for (const rows of await Promise.all(theirs)) expect(rows).toEqual([{ ended: 0 }]);
+  });
+
+  describe('when nobody waits any more,', () => {
+    let clock: WithoutQuestions;
+    let waiter: LockBackend;
+    let session: number | undefined;
+    const isThere = async (): Promise<boolean> =>
+      (await trial.server.query(`SELECT 1 FROM information_schema.processlist WHERE id = ${session}`))
+        .length > 0;
+    /** For a moment; in which session it slept. */
+    const wait = async (): Promise<number | undefined> => {
+      const waiting = trial.claimOf('waiter');
+      const place = await busy(waiter, waiting);
+      listenTo(place);
+      await trial.asleep(1, [waiter, waiting]);
+      place.leave?.();
+      return (await trial.sleepers())[0];
+    };
+    beforeEach(async () => {
+      clock = new WithoutQuestions();
+      waiter = await trial.quiet(clock);
+      await granted((await trial.connect()).backend, trial.claimOf('holder'));
+      expect(await trial.sleepers()).toEqual([]);
+      session = await wait();
+      // not only until the wait is over: time that is skipped before its answer would count as silence
+      const idle = `SELECT 1 FROM information_schema.processlist WHERE id = ${session} AND command = 'Sleep'`;
+      await until(async () => (await trial.server.query(idle)).length > 0, 'its answer');
+    });
+
+    it('keep their session for the next one who does', async () => {
+      clock.skip(50_000);
+      expect(await wait()).toBe(session);
+    });
+
+    it('close their session after a minute', async () => {
+      expect(await isThere()).toBe(true);
+      await until(async () => {
+        clock.skip(60_000);
+        return !(await isThere());
+      }, 'its end');
+    });
+
+    it('give their session up when the next sleep in it is not answered in time', async () => {
+      clock.skip(10_000);
+      listenTo(await busy(waiter, trial.claimOf('waiter')));
+      clock.skip(6_000);
+      await until(async () => !(await isThere()), 'its end', 5_000);
+    });
+
+    it('make another session without a rest, when the server has closed the idle one', async () => {
+      // so that a rest would never be over
+      jest.spyOn(clock, 'now').mockReturnValue(clock.now());
+      await trial.server.query(`KILL ${session}`);
+      await until(async () => {
+        listenTo(await busy(waiter, trial.claimOf('waiter')));
+        return (await trial.sleepers()).length === 1;
+      }, 'the next sleep');
+    });
+  });
+
+  it('leave no session behind when they stop', async () => {
+    const { backend: holder } = await trial.connect();
+    const waiter = await trial.quiet();
+    await granted(holder, trial.claimOf('holder'));
+    listenTo(await busy(waiter, trial.claimOf('waiter')));
+    await trial.asleep(1);
+    const [session] = await trial.sleepers();
+    await waiter.stop();
+    expect(
+      await trial.server.query(
+        `SELECT info FROM information_schema.processlist WHERE id = ${session} AND info IS NOT NULL`,
+      ),
+    ).toEqual([]);
+  });
+
+  it('have their turn all the same when the session is cut in which they sleep', async () => {
+    const { backend: holder } = await trial.connect();
+    const { backend: waiter, reports } = await trial.connect();
+    const held = await granted(holder, trial.claimOf('holder'));
+    const waiting = trial.claimOf('waiter');
+    const place = await busy(waiter, waiting);
+    const ear = listenTo(place);
+    await trial.asleep(1, [waiter, waiting]);
+    for (const id of await trial.sleepers()) await trial.server.query(`KILL ${id}`);
+    await trial.asleep(0, [waiter, waiting]);
+    await holder.release(held);
+    await until(() => ear.hints > 0, 'the hint');
+    expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
+    expect(reports).toEqual([]);
+  });
+
+  it('ask when the server lets one user not wake another, and are not woken in vain again', async () => {
+    const [{ name } = {}] = await trial.server.query('SELECT DATABASE() AS name');
+    for (const user of ['ann', 'bob']) {
+      await trial.server.query(`CREATE USER ${user}`);
+      await trial.server.query(`GRANT ALL ON ${String(name)}.* TO ${user}`);
+    }
+    const { backend: holder, reports } = await trial.connect(mysql(trial.server.urlOf('ann')));
+    const { backend: waiter } = await trial.connect(mysql(trial.server.urlOf('bob')));
+    const kills = async (): Promise<number> => {
+      const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE 'Com_kill'`);
+      return Number(row?.['Value']);
+    };
+    const before = await kills();
+    for (let time = 0; time < 3; time++) {
+      const held = await granted(holder, trial.claimOf('holder'));
+      const waiting = trial.claimOf('waiter');
+      const place = await busy(waiter, waiting);
+      const ear = listenTo(place);
+      await trial.asleep(1, [waiter, waiting]);
+      await holder.release(held);
+      await until(() => ear.hints > 0, 'the hint');
+      const next = await place.retry();
+      if (!isGrant(next)) throw new Error('it is not free');
+      await waiter.release(next);
+    }
+    expect((await kills()) - before).toBe(1);
+    expect(reports).toEqual([]);
+  });
+
+  it('ask when there is no connection for the sleep', async () => {
+    const [{ name } = {}] = await trial.server.query('SELECT DATABASE() AS name');
+    await trial.server.query('CREATE USER eve WITH MAX_USER_CONNECTIONS 2');
+    await trial.server.query(`GRANT ALL ON ${String(name)}.* TO eve`);
+    const one = (): LockBackend => mysql(trial.server.urlOf('eve'), { connectionLimit: 1 });
+    const { backend: holder } = await trial.connect(one());
+    const { backend: waiter, reports } = await trial.connect(one());
+    const held = await granted(holder, trial.claimOf('holder'));
+    const place = await busy(waiter, trial.claimOf('waiter'));
+    const ear = listenTo(place);
+    await holder.release(held);
+    await until(() => ear.hints > 0, 'the hint');
+    expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
+    expect(reports).toEqual([]);
+  });
+});
+
+describe('after a restart of the server, which gives its numbers out anew', () => {
+  let trial: MysqlTrial;
+  const others: Connection[] = [];
+  beforeEach(async () => {
+    trial = new MysqlTrial(await MARIADB.start());
+  });
+  afterEach(async () => {
+    for (const one of others.splice(0)) one.destroy();
+    await trial.close();
+  });
+
+  it('nobody has a query ended who has the number of one that slept before', async () => {
+    const { server } = trial;
+    if (!('restart' in server)) throw new Error('it cannot be restarted');
+    const { backend: holder } = await trial.connect();
+    const { backend: waiter } = await trial.connect();
+    const owner = (name: string): string => `trial~${name}-1`;
+    const held = await granted(holder, trial.claim({ owner: owner('holder') }));
+    const place = await busy(waiter, trial.claim({ owner: owner('waiter'), queue: true }));
+    const ear = listenTo(place);
+    const find = `SELECT id AS id FROM information_schema.processlist WHERE info LIKE '%until a lock comes free%' AND id <> CONNECTION_ID()`;
+    await until(async () => (await server.query(find)).length === 1, 'the sleep');
+    const [{ id: slept } = {}] = await server.query(find);
+    await server.restart();
+    const theirs: Promise<unknown>[] = [];
+    for (let id = 0; id < Number(slept); id = others.at(-1)?.threadId ?? 0) {
+      const connection = await createConnection(server.url);
+      others.push(connection);
+      theirs.push(connection.query('SELECT SLEEP(1) AS ended').then(([rows]) => rows));
+    }
+    expect(others.map(({ threadId }) => threadId)).toContain(slept);
+    await until(
+      () =>
+        holder.release(held).then(
+          () => true,
+          () => false,
+        ),
+      'the release',
+    );
+    await until(() => ear.hints > 0, 'the hint');
+    for (const rows of await Promise.all(theirs)) expect(rows).toEqual([{ ended: 0 }]);
+  });
+});

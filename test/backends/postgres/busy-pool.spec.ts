@@ -1,0 +1,182 @@
+import { Socket } from 'node:net';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import type { LockEvent } from '../../../lib/core/events.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, granted, until } from '../../support/backends/redis-trial.js';
+
+/** The connection on which a backend hears messages is none of the pool. */
+const LISTENING = 1;
+
+describe('locks in a PostgreSQL pool that the application keeps busy', () => {
+  let trial: PostgresTrial;
+  const pools: pg.Pool[] = [];
+  const loans: pg.PoolClient[] = [];
+  beforeAll(async () => {
+    trial = await PostgresTrial.open();
+    await trial.server.query(`CREATE ROLE few LOGIN CONNECTION LIMIT 2 IN ROLE postgres`);
+  });
+  afterEach(async () => {
+    for (const client of loans.splice(0)) client.release();
+    await trial.stopAll();
+    await Promise.all(pools.splice(0).map((pool) => pool.end()));
+    await trial.server.wipe();
+  });
+  afterAll(() => trial.close());
+
+  const pool = (options: pg.PoolConfig = {}): pg.Pool => {
+    const made = new pg.Pool({ connectionString: trial.server.url, max: 2, ...options });
+    pools.push(made);
+    return made;
+  };
+  /** Takes all connections that it may have. */
+  const exhaust = async (mine: pg.Pool): Promise<void> => {
+    while (mine.idleCount > 0 || mine.totalCount < mine.options.max) loans.push(await mine.connect());
+  };
+  /** A server notices some time later that others have ended. */
+  const thereAre = (count: number): Promise<void> =>
+    until(async () => (await trial.connections()) === count, `${count} connections`);
+
+  it('[49] are neither lost nor given back late', async () => {
+    const mine = pool({ max: 5 });
+    const locks = new Locks(postgres(mine), { prefix: 'busy', ttl: '6s', callTimeout: '3s' });
+    const troubles: LockEvent[] = [];
+    locks.events$.subscribe((event) => {
+      if (['lost', 'unavailable', 'release-failed'].includes(event.type)) troubles.push(event);
+    });
+    await locks.start();
+    const work = async (): Promise<boolean> => {
+      const client = await mine.connect();
+      await client.query('BEGIN; SELECT pg_sleep(1.2); COMMIT');
+      client.release();
+      return true;
+    };
+    const calls = Array.from({ length: 40 }, (_, nth) => locks.using(`k${nth}`, { onLost: 'throw' }, work));
+    const settled = await Promise.allSettled(calls);
+    expect(settled.filter(({ status }) => status === 'rejected')).toEqual([]);
+    expect(troubles).toEqual([]);
+    await locks.stop();
+  });
+
+  it('[49] take two connections more at most, and leave none behind', async () => {
+    const mine = pool();
+    const { backend, reports } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    await thereAre(mine.totalCount + LISTENING);
+    const grants = await Promise.all(
+      Array.from({ length: 20 }, (_, nth) => granted(backend, trial.claim({ key: `trial:${nth}` }))),
+    );
+    expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
+    // those that were not used for some seconds may have ended again
+    expect(await trial.connections()).toBeLessThanOrEqual(mine.totalCount + LISTENING + 2);
+    expect(mine.waitingCount).toBe(0);
+    await backend.stop();
+    await thereAre(mine.totalCount);
+    expect(reports).toEqual([]);
+  });
+
+  it('[49] leave no socket behind when they end while the server stands still', async () => {
+    // the process has others too, of the files that it played before
+    const sockets: Socket[] = [];
+    const stream = (): Socket => {
+      const socket = new Socket();
+      sockets.push(socket);
+      return socket;
+    };
+    const open = (): number => sockets.filter(({ connecting, pending }) => connecting || !pending).length;
+    const mine = pool({ stream });
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    await granted(backend, trial.claim());
+    expect(open()).toBe(mine.totalCount + LISTENING + 1);
+    await trial.server.freeze();
+    const claim = backend.claim(trial.claim({ key: 'late' })).catch(() => undefined);
+    await backend.stop();
+    await until(() => open() === mine.totalCount, 'the end of our sockets');
+    await trial.server.thaw();
+    await claim;
+  });
+
+  it('[49] give the further connections back when they were idle for some seconds', async () => {
+    const mine = pool();
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    await granted(backend, trial.claim());
+    await thereAre(mine.totalCount + LISTENING);
+  });
+
+  it('take none more for a burst that the pool has enough for', async () => {
+    const mine = pool({ max: 5 });
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    for (const client of loans.splice(0)) client.release();
+    const keys = Array.from({ length: 5 }, (_, nth) => `trial:${nth}`);
+    await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))));
+    await thereAre(mine.totalCount + LISTENING);
+  });
+
+  it('[49] have the application set their further connections up like those of its pool', async () => {
+    const mine = pool();
+    mine.on('connect', (client) => void client.query(`SET application_name = 'shop'`));
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    await granted(backend, trial.claim());
+    const [row] = await trial.server.query(
+      `SELECT count(*)::integer AS n FROM pg_stat_activity WHERE application_name = 'shop'`,
+    );
+    expect(row?.['n']).toBe(3);
+  });
+
+  it('[49] connect as the pool does: by its client, and with the password that pg hides in its options', async () => {
+    const passwords: unknown[] = [];
+    class Client extends pg.Client {
+      constructor(options?: pg.ClientConfig) {
+        super(options);
+        passwords.push(options?.password);
+      }
+    }
+    const mine = pool({ password: 'secret', Client });
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    passwords.length = 0;
+    await granted(backend, trial.claim());
+    expect(passwords).toEqual(['secret']);
+  });
+
+  it('[49] wait for the pool when the server allows no connection more', async () => {
+    const mine = pool({ connectionString: trial.server.urlOf('few'), max: 1 });
+    const { backend } = await trial.connect(postgres(mine));
+    await exhaust(mine);
+    const claim = granted(backend, trial.claim());
+    await until(() => mine.waitingCount === 1, 'the wait for the pool');
+    for (const client of loans.splice(0)) client.release();
+    await claim;
+    await busy(backend, trial.claim());
+  });
+
+  it('[49] say that no connection of the pool was free when they can make none like it', async () => {
+    const mine = pool();
+    const silent = new Proxy(mine, {
+      get: (target, name) => (name === 'Client' ? undefined : valueOf(target, name)),
+    });
+    const locks = new Locks(postgres(silent), { prefix: 'busy' });
+    const failures: string[] = [];
+    locks.events$.subscribe((event) => {
+      if (event.type === 'release-failed') failures.push(event.error.message);
+    });
+    await locks.start();
+    await locks.using('held', () => exhaust(mine));
+    await expect(locks.acquire('free')).rejects.toThrow('the pool had no free connection');
+    expect(failures).toEqual([expect.stringContaining('the pool had no free connection')]);
+    for (const client of loans.splice(0)) client.release();
+    await locks.stop();
+  });
+});
+
+/** Of the pool itself, whose methods do not know of a proxy. */
+function valueOf(target: pg.Pool, name: string | symbol): unknown {
+  const value: unknown = Reflect.get(target, name);
+  return typeof value === 'function' ? value.bind(target) : value;
+}

@@ -1,0 +1,44 @@
+import { describe, expect, it } from '@jest/globals';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import type { Grant } from '../../../lib/spi/lock-backend.js';
+import { handOverSuite } from '../../conformance/hand-over-suite.js';
+import { patiently } from '../../../lib/testing/contract/strain.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+
+describe('on PostgreSQL', () => {
+  handOverSuite(async () => {
+    const trial = await PostgresTrial.open();
+    return { trial, make: (options = {}) => postgres(trial.server.url, options), close: () => trial.close() };
+  });
+
+  it('leaves the next place in the line where it is, and hands the lock on to it in turn', async () => {
+    const trial = await PostgresTrial.open();
+    const handOn = async (): Promise<void> => {
+      await trial.stopAll();
+      await trial.server.wipe();
+      const { backend: here } = await trial.connect();
+      const { backend: there } = await trial.connect();
+      let holder = await granted(here, trial.claim());
+      const places = [];
+      for (let nth = 0; nth < 3; nth++) places.push(await busy(there, trial.claim({ queue: true })));
+      for (const [nth, place] of places.entries()) {
+        const ear = listenTo(place);
+        await (nth === 0 ? here : there).release(holder);
+        await until(() => ear.hints > 0, 'the hint');
+        const next = place.takeOver?.() as Grant;
+        expect(next.fence).toBeGreaterThan(holder.fence);
+        holder = next;
+        expect((await here.inspect('trial:key'))?.waiting).toBe(2 - nth);
+      }
+      await there.release(holder);
+      expect(await here.inspect('trial:key')).toBeNull();
+    };
+    try {
+      await trial.connect();
+      await patiently(handOn);
+    } finally {
+      await trial.close();
+    }
+  });
+});

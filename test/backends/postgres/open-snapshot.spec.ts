@@ -1,0 +1,161 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { isGrant } from 'nestjs-interlock';
+import pg from 'pg';
+import { STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
+import { latest } from '../../../lib/sql/postgres/latest.js';
+import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
+import { quickTexts } from '../../../lib/backends/postgres/quick-texts.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, granted, until } from '../../support/backends/redis-trial.js';
+
+/** So many versions of a row are on about a hundred pages. */
+const HAND_OFFS = 3_000;
+/** A step reads a few pages of each table that it needs, and of their indexes. */
+const FEW_PAGES = 60;
+
+const { claim, pass, release } = quickTexts(postgresNames(), true);
+const wish = (owner: string, mode = 'e'): string =>
+  `'trial:key', '${owner}', '${mode}', 1, 1, 60000, 0, true, 'x'`;
+
+describe.each([
+  { when: 'before the server has looked at the tables', look: '' },
+  { when: 'when the server has found them nearly empty', look: 'ANALYZE' },
+])('while somebody keeps a snapshot of a PostgreSQL database open, $when,', ({ look }) => {
+  let trial: PostgresTrial;
+  let reader: pg.Client;
+  let client: pg.Client;
+
+  beforeAll(async () => {
+    trial = await PostgresTrial.open('autovacuum=off');
+    await trial.connect();
+    const { url: connectionString } = trial.server;
+    [reader, client] = [new pg.Client({ connectionString }), new pg.Client({ connectionString })];
+    await reader.connect();
+    await client.connect();
+    await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+    await client.query(STEADY_PLANS);
+    // each of them stands in the line, and is granted the lock behind the one before
+    await client.query(`DO $$ BEGIN
+      PERFORM interlock_claim_v5(${wish('owner0')});
+      FOR n IN 1..${HAND_OFFS} LOOP
+        PERFORM interlock_claim_v5('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
+        PERFORM interlock_release_v5('trial:key', 'owner' || n - 1, 0);
+        PERFORM interlock_claim_v5('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
+      END LOOP;
+      PERFORM interlock_release_v5('trial:key', 'owner${HAND_OFFS}', 0);
+    END $$`);
+    // the plans are made anew
+    await client.query(`${look}; DISCARD PLANS`);
+  });
+  afterAll(async () => {
+    await reader.end();
+    await client.end();
+    await trial.close();
+  });
+
+  /** What the server reads for a step, behind others that it does not count. Seldom one begins a new page, which costs more. */
+  const pagesOf = async (step: string, ...before: string[]): Promise<number> => {
+    const counts: number[] = [];
+    for (let n = 0; n < 4; n++) {
+      await client.query(['BEGIN', ...before].join('; '));
+      const { rows } = await client.query<{ 'QUERY PLAN': [{ Plan: Record<string, number> }] }>(
+        `EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) ${step}`,
+      );
+      await client.query('ROLLBACK');
+      counts.push(rows[0]?.['QUERY PLAN'][0].Plan['Shared Hit Blocks'] ?? NaN);
+    }
+    return Math.min(...counts);
+  };
+  const given = (text: string, ...values: readonly string[]): string =>
+    text.replaceAll(/\$(\d)/g, (_, nth: string) => `'${values[Number(nth) - 1]}'`);
+  const take = given(claim, 'a', '60000000', '60000000', 'trial:key', 'x');
+  const held = `SELECT interlock_claim_v5(${wish('a')})`;
+  const waitedFor = `${held}; SELECT interlock_claim_v5(${wish('b')})`;
+
+  it.each([
+    ['a claim', take],
+    ['a release', given(release, 'trial:key', 'a'), take],
+    ['a lock that is passed on', given(pass, 'b', '60000000', '60000000', 'trial:key', 'a', 'x'), take],
+    ['a claim by the function', held],
+    ['a release by the function', `SELECT interlock_release_v5('trial:key', 'a', 0)`, held],
+    ['a renewal', `SELECT interlock_renew_v5(ARRAY['trial:key'], ARRAY['a'], ARRAY[60000])`, held],
+    ['joining the line', `SELECT interlock_claim_v5(${wish('b')})`, held],
+    ['asking again', `SELECT interlock_claim_v5(${wish('b')})`, waitedFor],
+    ['a sign of life', `SELECT interlock_stay_v5(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
+    ['asking whose turn it is', `SELECT interlock_turn_v5(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
+    ['a release to somebody who waits', `SELECT interlock_release_v5('trial:key', 'a', 0)`, waitedFor],
+    [
+      'the claim of who is next',
+      `SELECT interlock_claim_v5(${wish('b')})`,
+      `${waitedFor}; SELECT interlock_release_v5('trial:key', 'a', 0)`,
+    ],
+    [
+      'giving up, as others did',
+      `SELECT interlock_abandon_v5('trial:key', 'b', 60000)`,
+      `${waitedFor}; SELECT interlock_abandon_v5('trial:key', 'c', 60000)`,
+    ],
+  ])('%s reads no more of a key that changed hands thousands of times', async (_, step, ...before) => {
+    expect(await pagesOf(step, ...before)).toBeLessThan(FEW_PAGES);
+  });
+});
+
+it('a plan that is made for an empty table finds the latest version of a row in the order of an index', async () => {
+  const trial = await PostgresTrial.open();
+  const { backend } = await trial.connect();
+  await backend.release(await granted(backend, trial.claim()));
+  const client = new pg.Client({ connectionString: trial.server.url });
+  await client.connect();
+  for (const text of ['VACUUM ANALYZE interlock_lock', STEADY_PLANS]) await client.query(text);
+  const { rows } = await client.query(
+    `EXPLAIN SELECT * FROM interlock_lock AS l ${latest('l', "'trial:key'")}`,
+  );
+  await client.end();
+  await trial.close();
+  expect(JSON.stringify(rows)).toContain('Index Scan Backward using interlock_lock_latest');
+});
+
+describe('a process that locks one key again and again', () => {
+  const CYCLES = 3_000;
+  const FORGOTTEN = `INSERT INTO interlock_lock (key, fence) SELECT 'other' || n, n FROM generate_series(1, 10000) AS n;
+    DELETE FROM interlock_lock WHERE key LIKE 'other%'`;
+
+  it.each([
+    { when: 'which it notices by itself', give: undefined },
+    { when: 'also when the server uses places anew that lie before the old versions', give: CYCLES / 4 },
+    { when: 'also then when there is always somebody who waits', give: CYCLES / 4, isWanted: true },
+  ])(
+    'reads as little under an open snapshot of the PostgreSQL database, $when',
+    async ({ give, isWanted }) => {
+      const trial = await PostgresTrial.open('autovacuum=off');
+      const { backend } = await trial.connect();
+      const reader = new pg.Client({ connectionString: trial.server.url });
+      await reader.connect();
+      // others, whose versions are forgotten later on
+      if (give !== undefined) await trial.server.query(FORGOTTEN);
+      await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+      let holder = await granted(backend, trial.claim());
+      for (let n = 0; n < CYCLES; n++) {
+        // the plans of a connection are from when there was next to nothing
+        if (n === give) await trial.server.query('VACUUM ANALYZE');
+        const next = isWanted && (await busy(backend, trial.claim({ queue: true })));
+        await backend.release(holder);
+        const answer = next ? await next.retry() : await backend.claim(trial.claim());
+        if (!isGrant(answer)) throw new Error('It is not granted to who is next.');
+        holder = answer;
+      }
+      // a connection tells what it has read when it ends
+      await trial.stopAll();
+      await until(
+        async () => (await trial.connections()) === 1,
+        'the end of all connections but that of the reader',
+      );
+      const [row] = await trial.server.query(
+        `SELECT heap_blks_hit + heap_blks_read AS pages FROM pg_statio_user_tables WHERE relname = 'interlock_lock'`,
+      );
+      await reader.end();
+      await trial.close();
+      // all versions are on more than a hundred in the end, and a hand-off looks for the latest a dozen times
+      expect(Number(row?.['pages']) / CYCLES).toBeLessThan(isWanted ? 75 : 30);
+    },
+  );
+});

@@ -1,0 +1,46 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { BY_INDEX, STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+
+/** It has to sort, which is switched off, and so looks very expensive. */
+const SORTED = 'SELECT g FROM generate_series(1, 10) AS g ORDER BY g DESC';
+
+let server: PostgresServer;
+let client: pg.Client;
+beforeAll(async () => {
+  server = await PostgresServer.start();
+  client = new pg.Client({ connectionString: server.url });
+  await client.connect();
+});
+afterAll(async () => {
+  await client.end();
+  await server.stop();
+});
+
+const planOf = async (sql: string): Promise<string> => {
+  const { rows } = await client.query<Record<string, string>>(`EXPLAIN ${sql}`);
+  return rows.map((row) => row['QUERY PLAN']).join('\n');
+};
+
+it('a plan of the locks is never compiled, which would take a hundred times longer than to run it', async () => {
+  await client.query('SET enable_sort = off');
+  const { rows } = await client.query<{ able: boolean }>('SELECT pg_jit_available() AS able');
+  // a server that cannot compile proves nothing
+  if (rows[0]?.able) expect(await planOf(SORTED)).toContain('JIT:');
+  await client.query(STEADY_PLANS);
+  expect(await planOf(SORTED)).not.toContain('JIT:');
+});
+
+it('a connection of the locks sorts nothing, because an index has it in order', async () => {
+  await client.query('RESET ALL');
+  await client.query(STEADY_PLANS);
+  expect((await client.query('SHOW enable_sort')).rows).toEqual([{ enable_sort: 'off' }]);
+});
+
+it('the functions of the locks neither sort nor compile, whatever the connection says', async () => {
+  await client.query('RESET ALL');
+  await client.query(`CREATE FUNCTION says() RETURNS text LANGUAGE plpgsql ${BY_INDEX} AS $$
+    BEGIN RETURN current_setting('enable_sort') || ' ' || current_setting('jit'); END $$`);
+  expect((await client.query<{ says: string }>('SELECT says()')).rows).toEqual([{ says: 'off off' }]);
+});

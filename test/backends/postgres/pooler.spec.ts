@@ -1,0 +1,108 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import { keepsSession } from '../../../lib/backends/postgres/pooler.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { systemClock } from '../../../lib/common/clock.js';
+import { Pgbouncer } from '../../support/servers/pgbouncer.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+
+/** Long before it would ask by itself. */
+async function wakesAtOnce(trial: PostgresTrial, url: string, settings = {}): Promise<void> {
+  const { backend, reports } = await trial.connect(postgres(url, settings));
+  const grant = await granted(backend, trial.claim());
+  const place = await busy(backend, trial.claim({ queue: true }));
+  const ear = listenTo(place);
+  await backend.release(grant);
+  await until(() => ear.hints === 1, 'the hint');
+  expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
+  expect(reports).toEqual([]);
+}
+
+describe('[49] behind a pooler that leaves each client its connection', () => {
+  it('waiters are woken, as without it', async () => {
+    const trial = await PostgresTrial.open();
+    const bouncer = await Pgbouncer.start(trial.server, 20, 'session');
+    try {
+      await wakesAtOnce(trial, bouncer.url);
+    } finally {
+      await trial.stopAll();
+      await bouncer.stop();
+      await trial.close();
+    }
+  });
+});
+
+describe('[49] behind a pooler that hands each transaction to another connection', () => {
+  let trial: PostgresTrial;
+  let bouncer: Pgbouncer;
+  beforeAll(async () => {
+    trial = await PostgresTrial.open();
+    bouncer = await Pgbouncer.start(trial.server);
+  });
+  afterAll(async () => {
+    await trial.stopAll();
+    await bouncer.stop();
+    await trial.close();
+  });
+
+  it('locks work, and it is told once that waiting falls back to polling', async () => {
+    const { backend, reports } = await trial.connect(postgres(bouncer.url));
+    expect(reports.map(String)).toEqual([
+      `BackendError: Cannot LISTEN on PostgreSQL at 127.0.0.1:${bouncer.port}, so waiting falls back to polling: the connection goes through a transaction pooler (set \`listen\` to a direct URL).`,
+    ]);
+    const grants = await Promise.all(
+      Array.from({ length: 30 }, (_, n) => granted(backend, trial.claim({ key: `trial:${n}` }))),
+    );
+    expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
+    for (const grant of grants) expect(await backend.release(grant)).toBe('released');
+    expect(reports).toHaveLength(1);
+  });
+
+  it('replicas that all start at once notice it, each of them', async () => {
+    const small = await Pgbouncer.start(trial.server, 2);
+    const start = async (): Promise<boolean> => {
+      const one = new pg.Client(small.url);
+      await one.connect();
+      try {
+        return await keepsSession(systemClock, one, new pg.Client(small.url));
+      } finally {
+        await one.end();
+      }
+    };
+    try {
+      for (let round = 0; round < 5; round++)
+        expect(await Promise.all(Array.from({ length: 8 }, start))).toEqual(Array(8).fill(false));
+    } finally {
+      await small.stop();
+    }
+  });
+
+  it('waiters are woken when the one connection that listens leads past it', async () => {
+    await wakesAtOnce(trial, bouncer.url, { listen: trial.server.url });
+  });
+
+  it('callers take turns, never two at a time, and a waiter has the key soon after', async () => {
+    const services = [new Locks(postgres(bouncer.url)), new Locks(postgres(trial.server.url))];
+    for (const locks of services) await locks.start();
+    let inside = 0;
+    const turn = async (n: number): Promise<void> => {
+      await services[n % 2]!.using('k', { wait: '20s' }, async () => {
+        expect(++inside).toBe(1);
+        await Promise.resolve();
+        inside--;
+      });
+    };
+    await Promise.all(Array.from({ length: 20 }, (_, n) => turn(n)));
+    const [behind, direct] = services as [Locks, Locks];
+    const lease = await direct.acquire('k');
+    const waiter = behind.acquire('k', { wait: '30s' });
+    await until(async () => (await direct.inspect('k'))?.waiting === 1, 'the waiter');
+    const startMs = performance.now();
+    await lease.release();
+    await (await waiter).release();
+    expect(performance.now() - startMs).toBeLessThan(10_000);
+    for (const locks of services) await locks.stop();
+  });
+});

@@ -1,0 +1,248 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import type { Grant } from '../../../lib/spi/lock-backend.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+
+const HOUR_US = 3_600_000_000n;
+
+describe('the rows that locks in PostgreSQL are', () => {
+  let trial: PostgresTrial;
+  beforeAll(async () => {
+    trial = await PostgresTrial.open();
+    await trial.connect();
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await trial.server.wipe();
+  });
+  afterAll(() => trial.close());
+
+  const count = async (table: string): Promise<number> => {
+    const [row] = await trial.server.query(`SELECT count(*)::integer AS n FROM interlock_${table}`);
+    return Number(row?.['n']);
+  };
+  /** Makes the keys look as if their last grant had been two hours ago, or, by a clock set back, in two hours. */
+  const shift = (byUs: bigint): Promise<unknown> =>
+    trial.server.query(`UPDATE interlock_lock SET fence = fence + $1`, [String(byUs)]);
+
+  it('[48] may be deleted by hand: the holder is told, the next has a higher fence, and no orphans stay', async () => {
+    const { backend } = await trial.connect();
+    const grant = await granted(backend, trial.claim());
+    const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
+    await busy(backend, trial.claim({ queue: true }));
+    await trial.server.query('DELETE FROM interlock_lock');
+    expect(await backend.renew([grant, reader])).toEqual(['gone', 'gone']);
+    expect(await backend.release(grant)).toBe('gone');
+    expect([await count('holder'), await count('waiter')]).toEqual([0, 0]);
+    const next = await granted(backend, trial.claim());
+    expect(next.fence).toBeGreaterThan(grant.fence);
+  });
+
+  it.each([
+    { what: 'were looked at by the sweep', harm: "SELECT interlock_sweep_v5('', 100)" },
+    { what: 'were deleted by hand', harm: 'DELETE FROM interlock_lock' },
+  ])('[11] refuse a claim that arrives after it was abandoned, though they $what', async ({ harm }) => {
+    const { backend } = await trial.connect();
+    const { backend: another } = await trial.connect();
+    await another.release(await granted(another, trial.claim()));
+    const late = trial.claim();
+    await backend.abandon(late);
+    await trial.server.query(harm);
+    for (let n = 0; n < 2; n++) await backend.release(await granted(backend, trial.claim()));
+    // that client had the key, and has heard nothing of it since
+    expect(await failureOf(another.claim(late))).toMatchObject({ certainty: 'denied' });
+    expect(await backend.inspect('trial:key')).toBeNull();
+  });
+
+  it('[11] refuse a claim that has to wait for its own abandonment', async () => {
+    const { backend } = await trial.connect();
+    await backend.release(await granted(backend, trial.claim()));
+    const late = trial.claim();
+    const client = new pg.Client({ connectionString: trial.server.url });
+    await client.connect();
+    await client.query('BEGIN');
+    await client.query(`SELECT interlock_abandon_v5('trial:key', $1, 60000)`, [late.owner]);
+    const claiming = failureOf(backend.claim(late));
+    const waiting = `SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'UPDATE%'`;
+    await until(
+      async () => (await trial.server.query(waiting)).length === 1,
+      'the claim to wait for the row',
+    );
+    await client.query('COMMIT');
+    await client.end();
+    expect(await claiming).toMatchObject({ certainty: 'denied' });
+    expect(await backend.inspect('trial:key')).toBeNull();
+  });
+
+  it('wait for the disk where a lock changed hands, and not where somebody only joined the line', async () => {
+    const { backend } = await trial.connect();
+    const { claim } = await granted(backend, trial.claim());
+    await busy(backend, trial.claim({ queue: true }));
+    const client = new pg.Client({ connectionString: trial.server.url });
+    await client.connect();
+    const commitOf = async (call: string): Promise<unknown> => {
+      await client.query('BEGIN');
+      await client.query(`SELECT ${call}`);
+      const { rows } = await client.query('SHOW synchronous_commit');
+      await client.query('ROLLBACK');
+      return rows[0];
+    };
+    const wish = `'trial:key', 'next', 'e', 1, 1, 1000, 0, true, ''`;
+    expect(await commitOf(`interlock_pass_v5('${claim.owner}', ${wish})`)).toEqual({
+      synchronous_commit: 'on',
+    });
+    expect(await commitOf(`interlock_pass_v5('nobody', ${wish})`)).toEqual({ synchronous_commit: 'off' });
+    await client.end();
+  });
+
+  it('[37] do not keep a dead head of the line alive when the clock of the server is set back', async () => {
+    const { backend } = await trial.connect();
+    const holder = await granted(backend, trial.claim());
+    await busy(backend, trial.claim({ queue: true }));
+    await trial.server.query("UPDATE interlock_waiter SET seen_at = seen_at + interval '1 hour'");
+    await backend.release(holder);
+    const startMs = performance.now();
+    await waitFor(backend, trial.claim({ queue: true }));
+    // a slow machine may take its time, and by the clock it would be an hour
+    expect(performance.now() - startMs).toBeLessThan(15_000);
+  });
+
+  it('[37] do not have a release tell a dead head of the line: the one behind it hears at once', async () => {
+    const { backend } = await trial.connect();
+    const holder = await granted(backend, trial.claim());
+    const dead = trial.claim({ queue: true });
+    await busy(backend, dead);
+    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const silence = `UPDATE interlock_waiter SET seen_at = seen_at - interval '2 seconds' WHERE owner = $1`;
+    await trial.server.query(silence, [dead.owner]);
+    await backend.release(holder);
+    await until(() => ear.hints === 1, 'the hint');
+  });
+
+  it('[48] are swept when they were idle for an hour, and never while somebody holds or waits', async () => {
+    const { backend } = await trial.connect();
+    for (let n = 0; n < 50; n++)
+      await backend.release(await granted(backend, trial.claim({ key: `trial:${n}` })));
+    await granted(backend, trial.claim({ key: 'trial:held', ttlMs: 600_000 }));
+    await granted(backend, trial.claim({ key: 'trial:read', mode: 'shared', ttlMs: 600_000 }));
+    await granted(backend, trial.claim({ key: 'trial:waited', ttlMs: 600_000 }));
+    await busy(backend, trial.claim({ key: 'trial:waited', queue: true }));
+    await shift(-2n * HOUR_US);
+    // one that begins in the middle is followed by one that begins at the first
+    await until(async () => {
+      for (let n = 0; n < 50; n++)
+        await backend.release(await granted(backend, trial.claim({ key: 'trial:busy' })));
+      return (await count('lock')) === 4;
+    }, 'the sweep');
+    const left = await trial.server.query('SELECT key FROM interlock_lock ORDER BY key');
+    expect(left.map(({ key }) => key)).toEqual(['trial:busy', 'trial:held', 'trial:read', 'trial:waited']);
+  });
+
+  it('[47, 48] leave their fence behind when they are swept, also by a clock that is set back afterwards', async () => {
+    const { backend } = await trial.connect();
+    const first = await granted(backend, trial.claim());
+    await backend.release(first);
+    // swept while the clock was ten hours ahead
+    await shift(10n * HOUR_US);
+    await trial.server.query(`UPDATE interlock_floor SET fence = (SELECT max(fence) FROM interlock_lock)`);
+    await trial.server.query('DELETE FROM interlock_lock');
+    const next = await granted(backend, trial.claim());
+    expect(next.fence).toBeGreaterThan(first.fence + 10n * HOUR_US);
+    await trial.server.query('UPDATE interlock_floor SET fence = 0');
+  });
+
+  it('[48] may be emptied to the last one: then locks go on, and what is swept leaves its fence again', async () => {
+    const { backend } = await trial.connect();
+    const first = await granted(backend, trial.claim());
+    await trial.server.query('TRUNCATE interlock_lock, interlock_holder, interlock_waiter, interlock_floor');
+    await backend.abandon(trial.claim({ key: 'trial:other' }));
+    const next = await granted(backend, trial.claim());
+    expect(next.fence).toBeGreaterThan(first.fence);
+    await backend.release(next);
+    await shift(-2n * HOUR_US);
+    await trial.server.query(`SELECT interlock_sweep_v5('', 100)`);
+    expect(await trial.server.query('SELECT fence FROM interlock_floor')).toEqual([
+      { fence: String(next.fence - 2n * HOUR_US) },
+    ]);
+  });
+
+  it('[48] a sweep raises the floor to the highest fence that it forgets', async () => {
+    const { backend } = await trial.connect();
+    const grant = await granted(backend, trial.claim());
+    await backend.release(grant);
+    await shift(-2n * HOUR_US);
+    await trial.server.query(`SELECT interlock_sweep_v5('', 100)`);
+    const [floor] = await trial.server.query('SELECT fence FROM interlock_floor');
+    expect(floor).toEqual({ fence: String(grant.fence - 2n * HOUR_US) });
+    expect(await count('lock')).toBe(0);
+  });
+
+  it('[15] are few for those who wait on, each for a key of its own', async () => {
+    const count = 1_000;
+    await trial.server.query(
+      `INSERT INTO interlock_lock (key, fence, owner, lease_until, closed_until, crowded)
+       SELECT 'trial:' || n, n, 'x', now() + interval '1 hour', now() + interval '1 hour', true FROM generate_series(1, ${count}) AS n`,
+    );
+    await trial.server.query(
+      `INSERT INTO interlock_waiter (key, owner, mode, take, permits, seen_at, channel, ttl)
+       SELECT 'trial:' || n, 'w' || n, 'e', 1, 1, now(), '', 1000 FROM generate_series(1, ${count}) AS n`,
+    );
+    const client = new pg.Client({ connectionString: trial.server.url });
+    await client.connect();
+    /** Pages that the server looks at. */
+    const pagesOf = async (call: string): Promise<number> => {
+      // a place is alive for a second, and the machine may be slow
+      await client.query(
+        `UPDATE interlock_waiter SET seen_at = clock_timestamp() + interval '900 milliseconds'`,
+      );
+      const { rows } = await client.query<{ 'QUERY PLAN': [{ Plan: Record<string, number> }] }>(
+        `EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT ${call}`,
+      );
+      return rows[0]?.['QUERY PLAN'][0].Plan['Shared Hit Blocks'] ?? NaN;
+    };
+    const claim = `interlock_claim_v5('trial:7', 'w7', 'e', 1, 1, 1000, 0, true, '')`;
+    const stay = `interlock_stay_v5(array_agg('trial:' || n), array_agg('w' || n), 0) FROM generate_series(1, ${count}) AS n`;
+    // what is read of the catalogue for the first time is not meant
+    for (const call of [claim, stay]) await pagesOf(call);
+    expect(await pagesOf(claim)).toBeLessThan(25);
+    expect((await pagesOf(stay)) / count).toBeLessThan(12.5);
+    await client.end();
+  });
+
+  it('[15, 28] cost few statements: one for a thousand renewals, three an acquisition among a hundred waiters', async () => {
+    let statements = 0;
+    const pools = [0, 1, 2, 3].map(() => new pg.Pool({ connectionString: trial.server.url }));
+    for (const pool of pools) pool.on('acquire', () => statements++);
+    const { backend } = await trial.connect(postgres(pools[0]!));
+    const grants: Grant[] = [];
+    // by and by, so that nobody waits for a connection for long
+    while (grants.length < 1_000) {
+      const keys = Array.from({ length: 50 }, (_, n) => `trial:${grants.length + n}`);
+      grants.push(...(await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))))));
+    }
+    statements = 0;
+    expect(new Set(await backend.renew(grants))).toEqual(new Set(['renewed']));
+    // a sweep may go on beside it
+    expect(statements).toBeLessThanOrEqual(2);
+
+    const services = pools.map((pool) => new Locks(postgres(pool)));
+    for (const locks of services) await locks.start();
+    statements = 0;
+    const startMs = performance.now();
+    const turns = Array.from({ length: 100 }, (_, n) =>
+      services[n % 4]!.using('k', { wait: '4m' }, () => sleep(2)),
+    );
+    await Promise.all(turns);
+    const all = statements;
+    const signsOfLife = (services.length * (performance.now() - startMs)) / 300;
+    for (const locks of services) await locks.stop();
+    expect(all).toBeGreaterThan(100);
+    expect(all).toBeLessThanOrEqual(300 + signsOfLife);
+    await trial.stopAll();
+    await Promise.all(pools.map((pool) => pool.end()));
+  });
+});

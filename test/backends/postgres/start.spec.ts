@@ -1,0 +1,320 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
+import pg from 'pg';
+import type { LockBackend } from '../../../lib/spi/lock-backend.js';
+import { migration, postgres } from '../../../lib/backends/postgres/index.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { LockConfigurationError } from '../../../lib/common/errors.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, failureOf, granted, until } from '../../support/backends/redis-trial.js';
+import { freePort } from '../../support/network/ports.js';
+
+describe('starting on a PostgreSQL database', () => {
+  let trial: PostgresTrial;
+  const pools: pg.Pool[] = [];
+  beforeAll(async () => {
+    trial = await PostgresTrial.open('max_connections=40');
+    await trial.server.query(`CREATE ROLE ann LOGIN PASSWORD 'right'`);
+    await trial.server.query('CREATE SCHEMA closed');
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await Promise.all(pools.splice(0).map((pool) => pool.end()));
+  });
+  afterAll(() => trial.close());
+
+  const refusal = async (backend: LockBackend): Promise<string> => {
+    const { message, certainty } = await failureOf(trial.connect(backend));
+    // who cannot be reached may be there in a moment
+    expect(certainty).toBe(message.includes('cannot be reached') ? 'unknown' : 'denied');
+    return message;
+  };
+  const pool = (options: pg.PoolConfig = {}): pg.Pool => {
+    const made = new pg.Pool({ connectionString: trial.server.url, ...options });
+    pools.push(made);
+    return made;
+  };
+
+  it('fails in a sentence when nobody listens there', async () => {
+    const address = `127.0.0.1:${await freePort()}`;
+    expect(await refusal(postgres(`postgres://${address}/none`))).toBe(
+      `PostgreSQL at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to postgres().`,
+    );
+  });
+
+  it('fails in a sentence, without the password, when the user or the password is wrong', async () => {
+    const backend = postgres(trial.server.urlOf('nobody:wr0ng'));
+    const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
+    expect(String(failure)).toContain('cannot be used: the user name or the password is wrong (');
+    expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
+  });
+
+  it('fails in a sentence when there is no such database', async () => {
+    const backend = postgres(trial.server.urlOf('postgres', 'none'));
+    expect(await refusal(backend)).toContain('cannot be used: there is no such database (');
+  });
+
+  it('fails in a sentence when there is no such schema', async () => {
+    expect(await refusal(postgres(trial.server.url, { schema: 'none' }))).toContain(
+      'cannot be used: there is no such schema: create it, or select another with `schema` (',
+    );
+  });
+
+  it('fails in a sentence when the user may not make the tables, or not use them', async () => {
+    const ann = trial.server.urlOf('ann');
+    expect(await refusal(postgres(ann, { schema: 'closed' }))).toContain(
+      'the user lacks a required privilege (',
+    );
+    await trial.connect(postgres(trial.server.url, { name: 'others' }));
+    expect(await refusal(postgres(ann, { name: 'others' }))).toContain(
+      'the user is not allowed to read and write "public"."others_floor", "public"."others_gone", "public"."others_holder", "public"."others_line", "public"."others_lock", "public"."others_waiter": GRANT',
+    );
+  });
+
+  it('fails in a sentence when the user may not execute the functions', async () => {
+    await trial.connect(postgres(trial.server.url, { name: 'barred' }));
+    await trial.server.query(`
+      GRANT SELECT, INSERT, UPDATE, DELETE ON barred_floor, barred_gone, barred_holder, barred_line, barred_lock, barred_waiter TO ann;
+      REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM public`);
+    expect(await refusal(postgres(trial.server.urlOf('ann'), { name: 'barred' }))).toContain(
+      'the user is not allowed to execute the functions "public"."barred_*": GRANT EXECUTE',
+    );
+  });
+
+  it('fails in a sentence when the tables are missing and are not to be made; the migration makes them', async () => {
+    const backend = (): LockBackend => postgres(trial.server.url, { name: 'migrated', create: false });
+    expect(await refusal(backend())).toContain('run the migration');
+    await trial.server.query(migration({ name: 'migrated' }));
+    await granted((await trial.connect(backend())).backend, trial.claim());
+    // once more, where they are already and in use
+    await trial.server.query(migration({ name: 'migrated' }));
+    await busy((await trial.connect(backend())).backend, trial.claim());
+  });
+
+  it('fails in a sentence when the server takes no writes', async () => {
+    await trial.connect();
+    const readOnly = { options: '-c default_transaction_read_only=on' };
+    const start = await failureOf(trial.connect(postgres(pool(readOnly))));
+    // it may be over in a moment, as in a fail-over, so the start is tried again
+    expect(start).toMatchObject({
+      certainty: 'unknown',
+      message: expect.stringContaining(
+        'its transactions are read-only: set default_transaction_read_only to off',
+      ),
+    });
+
+    const turning = pool({ idleTimeoutMillis: 1 });
+    const { backend } = await trial.connect(postgres(turning));
+    Object.assign(turning.options, readOnly);
+    await until(() => turning.totalCount === 0, 'new connections');
+    const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+    expect(certainty).toBe('denied');
+    expect(message).toContain('it is read-only, possibly a replica: connect to the primary (');
+  });
+
+  it('is tried again when the server takes no writes yet, as a standby that becomes the primary', async () => {
+    const takesWrites = async (does: boolean): Promise<void> => {
+      await trial.server.query(`ALTER SYSTEM SET default_transaction_read_only = ${does ? 'off' : 'on'}`);
+      await trial.server.query('SELECT pg_reload_conf()');
+    };
+    const locks = new Locks(postgres(trial.server.url), { startTimeout: '2m' });
+    const seen: string[] = [];
+    locks.events$.subscribe(({ type }) => seen.push(type));
+    await takesWrites(false);
+    const starting = locks.start();
+    await until(() => seen.includes('backend-error'), 'the first try');
+    await takesWrites(true);
+    await starting;
+    await locks.stop();
+  });
+
+  it('listens on, though the server hangs up on those who are silent', async () => {
+    await trial.server.query(`ALTER SYSTEM SET idle_session_timeout = '1s'`);
+    await trial.server.query('SELECT pg_reload_conf()');
+    try {
+      const { reports } = await trial.connect();
+      await sleep(2_500);
+      expect(reports).toEqual([]);
+    } finally {
+      await trial.server.query('ALTER SYSTEM RESET idle_session_timeout');
+      await trial.server.query('SELECT pg_reload_conf()');
+    }
+  });
+
+  it('fails in a sentence when another isolation level is the default', async () => {
+    const strict = pool({ options: '-c default_transaction_isolation=serializable' });
+    expect(await refusal(postgres(strict))).toContain('its default_transaction_isolation is serializable');
+  });
+
+  it('fails in a sentence when there are too many connections', async () => {
+    const many = pool({ max: 45 });
+    const taken = await Promise.allSettled(Array.from({ length: 45 }, () => many.connect()));
+    try {
+      expect(await refusal(postgres(trial.server.url))).toContain(
+        'it has reached its connection limit: raise the limit, or reduce the pool sizes (',
+      );
+    } finally {
+      for (const one of taken) if (one.status === 'fulfilled') one.value.release();
+    }
+  });
+
+  it('does with fewer connections when the server has no more', async () => {
+    await until(async () => (await trial.connections()) === 0, 'the end of all connections');
+    const others = pool({ max: 37 });
+    const taken = await Promise.all(Array.from({ length: 37 }, () => others.connect()));
+    try {
+      const { backend, reports } = await trial.connect();
+      await backend.release(await granted(backend, trial.claim()));
+      expect(reports).toEqual([]);
+    } finally {
+      for (const one of taken) one.release();
+    }
+  });
+
+  it('needs three connections, and two when the locks were idle for ten seconds', async () => {
+    await until(async () => (await trial.connections()) === 0, 'the end of all connections');
+    const { backend } = await trial.connect();
+    expect(await trial.connections()).toBeLessThanOrEqual(3);
+    const keys = Array.from({ length: 8 }, (_, n) => `trial:${n}`);
+    await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))));
+    expect(await trial.connections()).toBeGreaterThan(3);
+    await until(async () => (await trial.connections()) === 2, 'the end of idle connections', 40_000, 100);
+  }, 60_000);
+
+  it('leaves no connection open when it fails', async () => {
+    await Promise.all(pools.splice(0).map((one) => one.end()));
+    await refusal(postgres(trial.server.url, { schema: 'none' }));
+    await until(async () => (await trial.connections()) === 0, 'the end of all connections');
+  });
+
+  it('[48] makes the tables once, though twelve processes begin at the same time', async () => {
+    const backends = Array.from({ length: 12 }, () => postgres(trial.server.url, { name: 'herd', max: 2 }));
+    const clients = await Promise.all(backends.map((backend) => trial.connect(backend)));
+    const [first, ...others] = clients;
+    await granted(first!.backend, trial.claim());
+    for (const { backend } of others) await busy(backend, trial.claim());
+    const transactions = await trial.server.query(
+      `SELECT xmin::text FROM pg_class WHERE relname = 'herd_gone'
+        UNION SELECT xmin::text FROM pg_proc WHERE proname LIKE 'herd%'`,
+    );
+    expect(transactions).toHaveLength(1);
+  });
+
+  it('makes the tables once, though some processes run the migration while others begin', async () => {
+    const replicas = pool({ max: 8 });
+    await Promise.all([
+      ...Array.from({ length: 8 }, () => replicas.query(migration({ name: 'boot' }))),
+      ...Array.from({ length: 4 }, () => trial.connect(postgres(trial.server.url, { name: 'boot', max: 2 }))),
+    ]);
+  });
+
+  it.each([
+    {
+      what: 'than the limits of the user allow',
+      takesMs: 1_500,
+      options: { name: 'slow', lock_timeout: 200, statement_timeout: 1_000 },
+    },
+    { what: 'than a server may take to answer', takesMs: 5_500, options: { name: 'slower' } },
+  ])(
+    'waits for another process that makes the tables, though it takes longer $what',
+    async ({ takesMs, options }) => {
+      const other = await pool().connect();
+      await other.query(`BEGIN; ${migration({ name: options.name })}`);
+      const made = sleep(takesMs).then(() => other.query('COMMIT'));
+      try {
+        await granted((await trial.connect(postgres(trial.server.url, options))).backend, trial.claim());
+      } finally {
+        await made;
+        other.release();
+      }
+    },
+  );
+
+  it.each([
+    { what: 'a URL', key: 'trial:cold', options: {} },
+    { what: 'options without a limit', key: 'trial:colder', options: { lock_timeout: 0 } },
+  ])(
+    'does without warm connections over $what when somebody keeps the tables locked for a while',
+    async ({ key, options }) => {
+      await trial.connect();
+      const other = await pool().connect();
+      await other.query('BEGIN; LOCK TABLE interlock_waiter IN EXCLUSIVE MODE');
+      try {
+        const { backend } = await trial.connect(postgres(trial.server.url, options));
+        await granted(backend, trial.claim({ key }));
+      } finally {
+        await other.query('ROLLBACK');
+        other.release();
+      }
+    },
+  );
+
+  it.each([
+    { what: 'fails', name: 'sick', body: "RAISE 'no'" },
+    { what: 'takes for ever', name: 'lame', body: 'PERFORM pg_sleep(60)' },
+  ])('does without warm connections when one of the steps $what', async ({ name, body }) => {
+    const backend = (): LockBackend => postgres(trial.server.url, { name });
+    await trial.connect(backend());
+    await trial.server.query(
+      `CREATE OR REPLACE FUNCTION ${name}_stay_v5(p_keys text[], p_owners text[], p_longer_ms integer) RETURNS text LANGUAGE plpgsql
+         AS $$ BEGIN ${body}; END $$`,
+    );
+    await granted((await trial.connect(backend())).backend, trial.claim());
+    await trial.server.terminate('BEGIN; %');
+  });
+
+  it('makes tables anew that somebody has dropped, though the functions are there still', async () => {
+    const backend = (create = true): LockBackend => postgres(trial.server.url, { name: 'dropped', create });
+    await trial.connect(backend());
+    await trial.stopAll();
+    await trial.server.query(
+      'DROP TABLE dropped_lock, dropped_holder, dropped_waiter, dropped_gone, dropped_floor',
+    );
+    expect(await refusal(backend(false))).toContain('run the migration');
+    await granted((await trial.connect(backend())).backend, trial.claim());
+  });
+
+  it('warms a connection up though somebody keeps a table locked for a moment', async () => {
+    await trial.connect();
+    await trial.stopAll();
+    const other = await pool().connect();
+    await other.query('BEGIN; LOCK TABLE interlock_gone IN SHARE MODE');
+    const moment = sleep(400).then(() => other.query('ROLLBACK'));
+    try {
+      await trial.connect(postgres(trial.server.url, { max: 1 }));
+      const rows = await trial.server.query(
+        `SELECT query FROM pg_stat_activity WHERE application_name = 'nestjs-interlock' AND query LIKE 'BEGIN; %'`,
+      );
+      expect(rows).toHaveLength(1);
+    } finally {
+      await moment;
+      other.release();
+    }
+  });
+
+  it('waits for no other process that is about to start, however slow that one is', async () => {
+    await trial.connect();
+    const other = await pool().connect();
+    // what each start went through before it had a key of its own
+    const keys = Array.from({ length: 8 }, (_, nth) => `('~${nth}', 1)`);
+    await other.query(`BEGIN; INSERT INTO interlock_lock (key, fence) VALUES ${keys.join()}`);
+    try {
+      await granted((await trial.connect()).backend, trial.claim());
+    } finally {
+      await other.query('ROLLBACK');
+      other.release();
+    }
+  });
+
+  it('[3] refuses settings that are wrong, before anything is sent', () => {
+    expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
+    expect(() => postgres(new pg.Client() as never)).toThrow(
+      'postgres() received a single Client, but locks need a pool',
+    );
+    expect(() => postgres({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
+    expect(() => postgres({ create: 'yes' as never })).toThrow('create is "yes"');
+    expect(() => postgres({ lockDelay: -1 })).toThrow('lockDelay is -1');
+    expect(() => migration({ schema: '' })).toThrow('schema is ""');
+  });
+});

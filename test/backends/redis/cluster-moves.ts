@@ -1,0 +1,157 @@
+import { expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
+import type { BackendTrial, Client } from '../../support/backends/backend-trial.js';
+import type { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
+import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+
+export const modes = [
+  { mode: 'exclusive' },
+  { mode: 'shared' },
+  { mode: 'permits', take: 2, of: 3 },
+] as const satisfies readonly Partial<Claim>[];
+
+/** What has to hold while slots and offices change hands, whatever client the locks are on. */
+export function testMoves(
+  trial: BackendTrial,
+  world: () => RedisClusterWorld,
+  connect: () => Promise<Client>,
+): void {
+  it('[45] follows a slot to another primary with every verb', async () => {
+    const { backend } = await connect();
+    for (const wish of modes) {
+      const slot = await world().slotOf('{trial:key}');
+      const move = async (): Promise<void> => {
+        const from = await world().primaryOf(slot);
+        const [to] = (await world().primaries()).filter((server) => server !== from);
+        await world().moveSlot(slot, to!);
+      };
+      const grant = await granted(backend, trial.claim(wish));
+      await move();
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+      await move();
+      expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
+      await move();
+      const waiter = trial.claim({ queue: true });
+      const place = await busy(backend, waiter);
+      const ear = listenTo(place);
+      await move();
+      expect(await backend.release(grant)).toBe('released');
+      await until(() => ear.hints > 0, 'the hint');
+      const next = (await place.retry()) as Grant;
+      expect(next.fence).toBeGreaterThan(grant.fence);
+      await move();
+      await backend.abandon(waiter);
+      expect(await backend.inspect('trial:key')).toBeNull();
+    }
+  });
+
+  it.each(modes)(
+    '[45] never takes a $mode lock that is on its way to another primary for lost or free',
+    async (wish) => {
+      const { backend } = await connect();
+      const grant = await granted(backend, trial.claim({ ...wish, key: 'trial:moving' }));
+      const slot = await world().slotOf('{trial:moving}');
+      const from = await world().primaryOf(slot);
+      const [to] = (await world().primaries()).filter((server) => server !== from);
+      const move = await world().beginMove(slot, to!);
+      const names = (await from.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)) as string[];
+      for (const name of [undefined, ...names]) {
+        if (name) await move.moveKeys([name]);
+        const outcome = await backend.renew([grant]).catch(() => ['unknown']);
+        expect(outcome).not.toEqual(['gone']);
+        const rival = trial.claim({ key: 'trial:moving' });
+        const answer = await backend.claim(rival).catch((error: unknown) => error);
+        expect(answer).not.toHaveProperty('fence');
+        if (answer instanceof Error) expect(answer.name).toBe('BackendError');
+        const seen = await backend.inspect('trial:moving').catch((error: unknown) => error);
+        expect(seen).not.toBeNull();
+      }
+      await move.finish();
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+      expect(await backend.release(grant)).toBe('released');
+      await granted(backend, trial.claim({ key: 'trial:moving' }));
+    },
+  );
+
+  it('[45] works with a primary that took over, and teaches it the scripts', async () => {
+    const { backend, doubts } = await connect();
+    const grant = await granted(backend, trial.claim());
+    const place = await busy(backend, trial.claim({ queue: true }));
+    const ear = listenTo(place);
+    const before = await world().primaryOf('{trial:key}');
+    await before.call('WAIT', 1, 1000);
+    await world().failOver(before);
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+    await until(() => doubts.includes(undefined), 'the doubt');
+    await until(() => ear.hints > 0, 'a hint for who waits');
+    expect(await backend.release(grant)).toBe('released');
+    const next = (await place.retry()) as Grant;
+    expect(next.fence).toBeGreaterThan(grant.fence);
+  });
+
+  it('[45] goes on with the replica of a primary that died', async () => {
+    const { backend, doubts } = await connect();
+    const victim = await world().primaryOf('{trial:key}');
+    const replica = await world().replicaOf(victim);
+    const grant = await granted(backend, trial.claim());
+    const next = waitForThroughErrors(backend, trial.claim({ queue: true }));
+    await victim.call('WAIT', 1, 1000);
+    await victim.kill();
+    await world().inOffice(replica);
+    await until(() => doubts.includes(undefined), 'the doubt');
+    await until(
+      async () => (await backend.release(grant).catch(() => 'failed')) === 'released',
+      'the release',
+    );
+    expect((await next).fence).toBeGreaterThan(grant.fence);
+  });
+
+  it('[45] leaves a primary that is frozen when its replica has taken over', async () => {
+    const { backend } = await connect();
+    const victim = await world().primaryOf('{trial:key}');
+    const replica = await world().replicaOf(victim);
+    const grant = await granted(backend, trial.claim());
+    await victim.call('WAIT', 1, 1000);
+    victim.freeze();
+    await world().inOffice(replica);
+    const renewed = async (): Promise<boolean> => {
+      const silence = sleep(200, ['unknown']);
+      return (await Promise.race([backend.renew([grant]).catch(() => ['failed']), silence]))[0] === 'renewed';
+    };
+    await until(renewed, 'a renewal by the new primary');
+  });
+
+  it('[14] goes on listening with the other nodes when one does not tell any more', async () => {
+    const { backend } = await connect();
+    const holder = await granted(backend, trial.claim());
+    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const listening = async (): Promise<RedisServer[]> => {
+      const found: RedisServer[] = [];
+      for (const server of world().servers) {
+        if (!server.alive) continue;
+        const channels = (await server.call('PUBSUB', 'CHANNELS', '*')) as string[];
+        if (channels.length > 0) found.push(server);
+      }
+      return found;
+    };
+    const [first] = await listening();
+    await first!.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
+    await until(async () => (await listening()).length < 3, 'the end of a subscription');
+    const { hints } = ear;
+    await backend.release(holder);
+    await until(() => ear.hints > hints, 'a hint over the others');
+  });
+}
+
+/** Waits as the core does, which asks again whatever a retry fails with. */
+async function waitForThroughErrors(backend: LockBackend, claim: Claim): Promise<Grant> {
+  for (;;) {
+    try {
+      return await waitFor(backend, claim);
+    } catch {
+      await sleep(50);
+    }
+  }
+}

@@ -1,0 +1,49 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { redis } from '../../../lib/backends/redis/index.js';
+import type { NodeHealth } from '../../../lib/spi/lock-backend.js';
+import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { Certificate } from '../../support/servers/certificate.js';
+import { clusterWithNames, TLS_PORTS_ABOVE as TLS } from '../../support/servers/cluster-with-names.js';
+import type { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { granted, until } from '../../support/backends/redis-trial.js';
+
+describe('a cluster whose nodes announce their names', () => {
+  const trial = new BackendTrial();
+  let certificate: Certificate;
+  let world: RedisClusterWorld;
+  beforeAll(async () => {
+    certificate = await Certificate.issue('DNS:localhost');
+    world = await clusterWithNames(certificate);
+  });
+  afterEach(() => trial.stopAll());
+  afterAll(async () => {
+    await world.stop();
+    await certificate.remove();
+  });
+
+  it.each(['redis', 'rediss'])('knows each of them once, and by its name, over %s://', async (scheme) => {
+    const add = scheme === 'rediss' ? TLS : 0;
+    const [first] = world.servers;
+    const { backend } = await trial.start(
+      redis({
+        cluster: [`${scheme}://localhost:${first!.port + add}`],
+        ...(add && { redisOptions: { tls: { ca: await certificate.read() } } }),
+      }),
+    );
+    for (let n = 0; n < 9; n++) await granted(backend, trial.claim({ key: `${scheme}:${n}` }));
+    const told = (nodes: readonly NodeHealth[]): string[] =>
+      nodes.map(({ node, state, error }) => `${node} ${error ?? state}`).sort();
+    const all = world.servers.map(({ port }) => port + add);
+    expect(told(await backend.nodes())).toEqual(all.map((port) => `localhost:${port} up`).sort());
+
+    const primaries = await world.primaries();
+    const replica = world.servers.find((server) => !primaries.includes(server));
+    await replica!.kill();
+    const name = `localhost:${replica!.port + add}`;
+    const isTold = async (): Promise<boolean> =>
+      (await backend.nodes()).some(({ node, state }) => node === name && state === 'down');
+    await until(isTold, 'the dead one is told by its name');
+    expect(await backend.nodes()).toHaveLength(all.length);
+    await world.heal();
+  });
+});

@@ -1,0 +1,344 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Cluster } from 'ioredis';
+import type { Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
+import { resendsOf } from '../../../lib/backends/redis/client/resends.js';
+import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
+import { messagesShareAConnection } from '../../support/backends/ioredis-line.js';
+import { listed } from '../../support/backends/listed.js';
+import { loopMsOf } from '../../support/loop-watch.js';
+import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
+import { modes, testMoves } from './cluster-moves.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+
+describe('locks on a Redis cluster', () => {
+  const trial = new BackendTrial();
+  let world: RedisClusterWorld;
+  beforeAll(async () => {
+    world = await RedisClusterWorld.start();
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await world.heal();
+    for (const primary of await world.primaries()) await primary.call('FLUSHALL');
+  });
+  afterAll(() => world.stop());
+
+  const connect = (): Promise<Client> => trial.start(redis({ cluster: world.nodes }));
+
+  it('keeps the last fence in the slot of each lock, once a slot, and goes on above it', async () => {
+    const { backend } = await connect();
+    const ahead = BigInt(Date.now() + 3_600_000) * 1_000n;
+    for (let i = 0; i < 300; i++) {
+      const grant = await granted(backend, trial.claim({ key: `trial:${i}` }));
+      await backend.release(grant);
+    }
+    const names = await namesOn(await world.primaries());
+    const slots = new Set(await Promise.all(names.map((name) => world.slotOf(name))));
+    expect(names.every((name) => /^\{trial#\d+\}:fence$/.test(name))).toBe(true);
+    expect(names).toHaveLength(slots.size);
+
+    const slot = await world.slotOf('{trial:7}');
+    const [floor] = (await slotsOf(names)).filter((one) => one.slot === slot);
+    const primary = await world.primaryOf(slot);
+    await primary.call('SET', floor?.name ?? '', String(ahead), 'PX', 60_000);
+    const grant = await granted(backend, trial.claim({ key: 'trial:7' }));
+    expect(grant.fence).toBe(ahead + 1n);
+  });
+
+  it('[22] holds up nothing on a primary while another one is silent', async () => {
+    const [frozen, other] = (await world.primaries()) as [RedisServer, RedisServer];
+    const on = async (server: RedisServer): Promise<string> => {
+      for (let n = 0; ; n++) {
+        const key = `trial:${n}`;
+        if ((await world.primaryOf(lockName(`x:${key}`))).port === server.port) return key;
+      }
+    };
+    const [there, here] = [await on(frozen), await on(other)];
+    const locks = new Locks(redis({ cluster: world.nodes }), { prefix: 'x', callTimeout: '5s' });
+    try {
+      const lease = await locks.acquire(here, { ttl: '6s' });
+      await locks.acquire(there, { ttl: '6s' });
+      await sleep(1_900);
+      frozen.freeze();
+      // both are being renewed, for as long as a call may take; and the cluster has not noticed yet
+      await sleep(200);
+      const released = lease.release();
+      expect(await loopMsOf(released)).toBeLessThan(1_000);
+      expect(await released).toBe(true);
+    } finally {
+      frozen.thaw();
+      await locks.stop();
+    }
+  });
+
+  it('[28] renews slot by slot, and one that fails leaves the others renewed', async () => {
+    const { backend } = await connect();
+    const grants: Grant[] = [];
+    for (let i = 0; i < 60; i++)
+      grants.push(await granted(backend, trial.claim({ ...modes[i % 3], key: `trial:${i % 30}:${i}` })));
+    expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
+
+    const victim = await world.primaryOf('{trial:0:0}');
+    const owners = await Promise.all(grants.map(({ claim }) => world.primaryOf(`{${claim.key}}`)));
+    await victim.kill();
+    const outcomes = await backend.renew(grants);
+    expect(outcomes).toEqual(owners.map((owner) => (owner === victim ? 'unknown' : 'renewed')));
+  });
+
+  it('lists the locks of all primaries, each one once, and inspects and evicts wherever they are', async () => {
+    const { backend } = await connect();
+    const keys = Array.from({ length: 90 }, (_, i) => `trial:list:${i}`);
+    for (const [i, key] of keys.entries()) await granted(backend, trial.claim({ ...modes[i % 3], key }));
+    await granted(backend, trial.claim({ key: 'other:1' }));
+    const found = await listed(backend, 'trial:list:');
+    expect(found.map(({ key }) => key).sort()).toEqual([...keys].sort());
+    for (const key of keys.slice(0, 9)) expect(await backend.evict(key)).toBe(true);
+    expect(await listed(backend, 'trial:list:')).toHaveLength(81);
+  });
+
+  it('knows all its nodes with their roles, also those that are dead', async () => {
+    const { backend } = await connect();
+    const [victim] = await world.primaries();
+    const before = await backend.nodes();
+    expect(before.map(({ role, state }) => `${role} ${state}`).sort()).toEqual([
+      ...Array.from({ length: 3 }, () => 'primary up'),
+      ...Array.from({ length: 3 }, () => 'replica up'),
+    ]);
+    expect(before.every(({ latencyMs, version }) => latencyMs! >= 0 && version)).toBe(true);
+    await victim!.kill();
+    const dead = { node: victim!.address, state: 'down', error: expect.any(String) };
+    expect(await backend.nodes()).toContainEqual(expect.objectContaining(dead));
+    expect(await backend.nodes()).toHaveLength(6);
+  });
+
+  it('tells of the nodes that it knew last while all of them are dead, however often it is asked', async () => {
+    const { backend } = await connect();
+    await backend.nodes();
+    await Promise.all(world.servers.map((server) => server.kill()));
+    const answers: (readonly NodeHealth[])[] = [];
+    for (let time = 0; time < 50; time++) {
+      answers.push(await backend.nodes());
+      // the client loses them one after another
+      if (time > 25) await sleep(20);
+    }
+    const sizes = new Set(answers.map(({ length }) => length));
+    expect([...sizes]).toEqual([6]);
+    expect(answers.flat().every(({ state }) => state === 'down')).toBe(true);
+    expect(answers.at(-1)?.map(({ error }) => error)).toEqual(
+      world.servers.map(() => expect.stringContaining('ECONNREFUSED')),
+    );
+  });
+
+  it('[15] needs a connection and a subscription for each primary, and one more connection with RESP2, however many keys are waited for', async () => {
+    const { backend } = await connect();
+    const before = await connections();
+    for (let i = 0; i < 50; i++) {
+      await granted(backend, trial.claim({ key: `trial:${i}` }));
+      listenTo(await busy(backend, trial.claim({ key: `trial:${i}`, queue: true })));
+    }
+    const channels = await Promise.all(world.servers.map((server) => server.call('PUBSUB', 'CHANNELS', '*')));
+    expect((channels as string[][]).flat()).toHaveLength(3);
+    expect(await connections()).toEqual(before);
+    expect(before).toHaveLength(messagesShareAConnection() ? 3 : 6);
+  });
+
+  it('makes no new connections while nothing changes', async () => {
+    const { backend } = await connect();
+    const made = async (): Promise<number> => {
+      const stats = await Promise.all(world.servers.map((server) => server.info('stats')));
+      return stats.reduce((sum, facts) => sum + Number(facts.get('total_connections_received')), 0);
+    };
+    await backend.nodes();
+    const before = await made();
+    await sleep(5_000);
+    // one for each question of ours
+    expect(await made()).toBe(before + world.servers.length);
+  });
+
+  it('[15] needs no more of them after the client has lost its connections and made others', async () => {
+    const { backend } = await trial.start(redis({ cluster: world.nodes, redisOptions: { protocol: 2 } }));
+    const keys = await keysOfAll();
+    const listening = async (): Promise<string[]> => {
+      const lists = await Promise.all(
+        world.servers.map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
+      );
+      return lists.flatMap((list) => [...String(list).matchAll(/^id=\d+ addr=(\S+)/gm)].map(([, at]) => at!));
+    };
+    const before = await listening();
+    expect(before).toHaveLength(3);
+    for (const primary of await world.primaries())
+      await primary.call('CLIENT', 'KILL', 'TYPE', 'normal', 'SKIPME', 'yes');
+    const works = (key: string): Promise<boolean> =>
+      backend.claim(trial.claim({ key, ttlMs: 50 })).then(
+        () => true,
+        () => false,
+      );
+    for (const key of keys) await until(() => works(key), 'a new connection');
+    const renewed = async (): Promise<boolean> => {
+      const now = await listening();
+      return now.length === 3 && now.every((at) => !before.includes(at));
+    };
+    await until(renewed, 'a subscription with each primary, and no other');
+  });
+
+  it('[46] has grants acknowledged also where the client puts a prefix before its keys', async () => {
+    for (const options of [{ keyPrefix: 'app:' }, { redisOptions: { keyPrefix: 'app:' } }]) {
+      const { backend } = await trial.start(redis({ cluster: world.nodes, replicas: 1, ...options }));
+      for (const wish of modes) {
+        const grant = await granted(backend, trial.claim(wish));
+        expect(await backend.renew([grant])).toEqual(['renewed']);
+        await backend.release(grant);
+      }
+    }
+  });
+
+  testMoves(trial, () => world, connect);
+
+  it('still releases, renews and evicts when it is out of memory', async () => {
+    const { backend } = await connect();
+    const starve = async (maxmemory: string): Promise<void> => {
+      for (const primary of await world.primaries())
+        await primary.call('CONFIG', 'SET', 'maxmemory', maxmemory);
+    };
+    for (const wish of modes) {
+      const grant = await granted(backend, trial.claim(wish));
+      const other = await granted(backend, trial.claim({ ...wish, key: 'trial:other' }));
+      await starve('1');
+      try {
+        expect(await backend.renew([grant, other])).toEqual(['renewed', 'renewed']);
+        expect(await failureOf(backend.claim(trial.claim({ key: 'trial:free' })))).toMatchObject({
+          certainty: 'denied',
+          message: expect.stringContaining('it is out of memory'),
+        });
+        expect(await backend.release(grant)).toBe('released');
+        expect(await backend.evict('trial:other')).toBe(true);
+      } finally {
+        await starve('0');
+      }
+    }
+  });
+
+  it('says in a sentence that a slot is not served, at the start and later', async () => {
+    const { backend } = await connect();
+    const slot = await world.slotOf('{trial:key}');
+    const owner = await world.primaryOf(slot);
+    for (const server of await world.primaries()) await server.call('CLUSTER', 'DELSLOTS', slot);
+    try {
+      const { certainty, message } = await failureOf(backend.claim(trial.claim()));
+      expect(certainty).toBe('denied');
+      expect(message).toContain('the cluster is down, or no node serves the slot of the key (');
+      const refusal = await failureOf(connect());
+      expect(refusal.message).toMatch(
+        /^The Redis cluster at 127\.0\.0\.1:\d+, .* cannot be used: only 16383 of its 16384 slots are served/,
+      );
+    } finally {
+      await owner.call('CLUSTER', 'ADDSLOTS', slot);
+      await owner.call('CLUSTER', 'BUMPEPOCH');
+    }
+  });
+
+  describe('with a Cluster client of the application', () => {
+    const clients: Cluster[] = [];
+    const client = (options: object = {}): Cluster => {
+      const made = new Cluster(world.nodes, options);
+      made.on('error', () => undefined);
+      clients.push(made);
+      return made;
+    };
+    afterEach(() => clients.splice(0).forEach((made) => made.disconnect()));
+
+    it.each([
+      { what: 'as it comes', options: {} },
+      { what: 'with a key prefix', options: { keyPrefix: 'app:' } },
+      { what: 'with a key prefix that is a hash tag', options: { keyPrefix: '{app}:' } },
+      { what: 'with a key prefix for its nodes', options: { redisOptions: { keyPrefix: 'app:' } } },
+      { what: 'that reads from replicas', options: { scaleReads: 'slave' } },
+      { what: 'that pipelines by itself', options: { enableAutoPipelining: true } },
+      { what: 'that connects lazily', options: { lazyConnect: true } },
+    ])('works $what', async ({ options }) => {
+      const { backend, reports } = await trial.start(redis(client(options)));
+      for (const wish of modes) {
+        const keys = Array.from({ length: 20 }, (_, i) => `trial:${wish.mode}:${i}`);
+        const grants = await Promise.all(keys.map((key) => granted(backend, trial.claim({ ...wish, key }))));
+        expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
+        expect(await listed(backend, `trial:${wish.mode}:`)).toHaveLength(20);
+        const ears: { hints: number }[] = [];
+        for (const key of keys) ears.push(listenTo(await busy(backend, trial.claim({ key, queue: true }))));
+        await Promise.all(grants.map((grant) => backend.release(grant)));
+        await until(() => ears.every(({ hints }) => hints > 0), 'all hints');
+      }
+      expect(reports).toEqual([]);
+    });
+
+    it('[30] takes an answer for the second one when a node was connected anew, and for the first else', async () => {
+      const mine = client({ clusterNodeRetryStrategy: () => 50, retryDelayOnFailover: 0 });
+      const { backend } = await trial.start(redis(mine));
+      const grant = await granted(backend, trial.claim());
+      await backend.release(grant);
+      expect(await backend.release(grant)).toBe('gone');
+
+      const repeated = resendsOf(mine, trial.clock)();
+      expect(repeated()).toBe(false);
+      const [primary] = await world.primaries();
+      for (const type of ['normal', 'pubsub']) await primary?.call('CLIENT', 'KILL', 'TYPE', type);
+      await until(() => repeated(), 'another connection');
+    });
+
+    it('refuses a key prefix that tears the keys of a lock apart', async () => {
+      const { message } = await failureOf(trial.start(redis(client({ keyPrefix: 'a{}' }))));
+      expect(message).toContain('spreads the keys of one lock over several slots');
+    });
+
+    it('leaves it open, and without a listener of ours', async () => {
+      const mine = client();
+      await until(() => mine.status === 'ready', 'the connection');
+      const events = ['refresh', '+node', 'error', 'end', 'close', 'ready'] as const;
+      const count = (): number[] => events.map((event) => mine.listenerCount(event));
+      const before = count();
+      const { backend } = await trial.start(redis(mine));
+      await backend.stop();
+      expect(count()).toEqual(before);
+      expect(mine.nodes().map((node) => node.listenerCount('message'))).toEqual(mine.nodes().map(() => 0));
+      expect(await mine.set('still', 'there')).toBe('OK');
+    });
+  });
+
+  /** Clients of the three primaries, as far as they are ours. */
+  async function connections(): Promise<string[]> {
+    const lists = await Promise.all(
+      (await world.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'normal')),
+    );
+    const listening = await Promise.all(
+      (await world.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
+    );
+    return [...lists, ...listening]
+      .flatMap((list) => String(list).split('\n'))
+      .filter((line) => /cmd=(evalsha|subscribe|eval|script|time|info)/.test(line))
+      .map((line) => /laddr=(\S+)/.exec(line)?.[1] ?? '')
+      .sort();
+  }
+
+  /** One for each primary. */
+  async function keysOfAll(): Promise<string[]> {
+    const found = new Map<RedisServer, string>();
+    for (let i = 0; found.size < 3; i++) {
+      const key = `trial:all:${i}`;
+      found.set(await world.primaryOf(`{${key}}`), key);
+    }
+    return [...found.values()];
+  }
+
+  async function namesOn(servers: readonly RedisServer[]): Promise<string[]> {
+    const names = await Promise.all(servers.map((server) => server.call('KEYS', '*')));
+    return (names as string[][]).flat();
+  }
+
+  async function slotsOf(names: readonly string[]): Promise<{ name: string; slot: number }[]> {
+    return Promise.all(names.map(async (name) => ({ name, slot: await world.slotOf(name) })));
+  }
+});

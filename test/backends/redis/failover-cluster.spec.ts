@@ -1,0 +1,39 @@
+import { afterAll, beforeAll, describe, expect } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { clusterField } from '../../support/backends/battlefields.js';
+import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+
+describe('a fail-over in a cluster', () => {
+  let world: RedisClusterWorld;
+  beforeAll(async () => {
+    Logger.overrideLogger(false);
+    world = await RedisClusterWorld.start();
+  });
+  afterAll(() => world.stop());
+
+  testFailOvers(
+    'Cluster',
+    '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
+    () => clusterField(world),
+    strikes(['losing', 'frozen', 'clean']),
+    (report, strike) => {
+      expectQuickRecovery(report);
+      const { lost, late, lateKept, doubles } = report;
+      // the control: what only the primary knew is really lost with it
+      if (strike === 'losing')
+        expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
+      if (strike === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+    },
+  );
+
+  testFailOvers(
+    'Cluster with replicas: 1',
+    '[46] loses no acknowledged lock with replicas: 1',
+    () => clusterField(world, { replicas: 1 }),
+    strikes(['losing', 'frozen'], ['losing']),
+    ({ lost, doubles }) => {
+      expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+    },
+  );
+});

@@ -1,0 +1,66 @@
+import { afterAll, afterEach, beforeAll, describe, expect } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { createCluster, createSentinel } from 'redis';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { clusterField, sentinelField } from '../../support/backends/battlefields.js';
+import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+
+describe('a fail-over under clients of node-redis', () => {
+  let sentinels: RedisSentinelWorld;
+  let cluster: RedisClusterWorld;
+  const clients: { destroy(): unknown }[] = [];
+  beforeAll(async () => {
+    Logger.overrideLogger(false);
+    sentinels = await RedisSentinelWorld.start();
+    cluster = await RedisClusterWorld.start();
+  });
+  afterEach(async () => {
+    await Promise.all(clients.splice(0).map(async (client) => client.destroy()));
+  });
+  afterAll(async () => {
+    await sentinels.stop();
+    await cluster.stop();
+  });
+
+  const bySentinels = () => {
+    const client = createSentinel({ name: sentinels.name, sentinelRootNodes: [...sentinels.sentinels] });
+    client.on('error', () => undefined);
+    clients.push(client);
+    return redis(client);
+  };
+  const inCluster = () => {
+    const client = createCluster({ rootNodes: cluster.nodes.map((socket) => ({ socket })) });
+    client.on('error', () => undefined);
+    clients.push(client);
+    return redis(client);
+  };
+
+  testFailOvers(
+    'Sentinel, node-redis',
+    '[45] tells every loss in time, settles every waiter, and leaves nothing behind, by Sentinels',
+    () => ({ ...sentinelField(sentinels), backend: bySentinels }),
+    strikes(['losing', 'frozen', 'clean']),
+    (report, strike) => {
+      expectQuickRecovery(report);
+      // the control: what only the primary knew is really lost with it
+      const { late, lateKept } = report;
+      if (strike === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
+    },
+  );
+
+  testFailOvers(
+    'Cluster, node-redis',
+    '[45] tells every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
+    () => ({ ...clusterField(cluster), backend: inCluster }),
+    strikes(['losing', 'frozen', 'clean']),
+    (report, strike) => {
+      expectQuickRecovery(report);
+      const { lost, late, lateKept, doubles } = report;
+      if (strike === 'losing')
+        expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
+      if (strike === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+    },
+  );
+});

@@ -1,0 +1,39 @@
+import { afterAll, beforeAll, describe, expect } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { sentinelField } from '../../support/backends/battlefields.js';
+import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+
+describe('a fail-over by Sentinels', () => {
+  let world: RedisSentinelWorld;
+  beforeAll(async () => {
+    Logger.overrideLogger(false);
+    world = await RedisSentinelWorld.start();
+  });
+  afterAll(() => world.stop());
+
+  testFailOvers(
+    'Sentinel',
+    '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
+    () => sentinelField(world),
+    strikes(['losing', 'frozen', 'clean']),
+    (report, strike) => {
+      expectQuickRecovery(report);
+      // the control: what only the primary knew is really lost with it
+      const { late, lateKept } = report;
+      if (strike === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
+    },
+  );
+
+  testFailOvers(
+    'Sentinel with replicas: 1',
+    '[46] loses no acknowledged lock with replicas: 1',
+    () => sentinelField(world, { replicas: 1 }),
+    strikes(['losing', 'frozen'], ['losing']),
+    (report) => {
+      expectQuickRecovery(report);
+      const { lost, late, doubles } = report;
+      expect({ gone: lost['gone'], late, doubles }).toEqual({ gone: 0, late: 0, doubles: 0 });
+    },
+  );
+});

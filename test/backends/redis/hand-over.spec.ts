@@ -1,0 +1,197 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis } from 'ioredis';
+import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
+import { WaitingPlace } from '../../../lib/backends/shared/waiting-place.js';
+import { handOverSuite } from '../../conformance/hand-over-suite.js';
+import { busy, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
+
+/** So long after its last sign of life a place is kept. */
+const SILENCE_MS = 1_000;
+
+describe('on Redis', () => {
+  handOverSuite(async () => {
+    const trial = await RedisTrial.open();
+    return { trial, make: (options = {}) => redis(trial.server.url, options), close: () => trial.close() };
+  });
+});
+
+describe('a release on Redis with somebody of another process at the head of the line', () => {
+  let trial: RedisTrial;
+  beforeAll(async () => {
+    trial = await RedisTrial.open();
+  });
+  afterEach(() => trial.clear());
+  afterAll(() => trial.close());
+
+  it('does not hand the lock to one who has been abandoned, though a place of its is still there', async () => {
+    const { backend: here } = await trial.connect();
+    const holder = await granted(here, trial.claim());
+    const { key, owner } = trial.claim();
+    await busy(here, trial.claim({ owner, queue: true }));
+    await trial.admin.set(`${lockName(key)}:gone:${owner}`, '', 'PX', 60_000);
+    await here.release(holder);
+    expect((await here.inspect(key))?.holders).toEqual([]);
+  });
+});
+
+describe('a message that was under way for longer than the lease that it brings', () => {
+  it('is not believed, though the one who waits has taken a place anew', async () => {
+    const trial = await RedisTrial.open();
+    const client = new Redis({ port: trial.server.port, protocol: 2 });
+    const messages = secondLineOf(client);
+    try {
+      const { backend: here } = await trial.connect();
+      const { backend: there } = await trial.connect(redis(client));
+      const holder = await granted(here, trial.claim());
+      const place = await busy(there, trial.claim({ queue: true, ttlMs: SILENCE_MS }));
+      const ear = listenTo(place);
+      await sleep(SILENCE_MS - 100);
+      messages().pause();
+      await here.release(holder);
+      expect((await here.inspect('trial:key'))?.holders).toHaveLength(1);
+      await until(async () => (await here.inspect('trial:key')) === null, 'the end of the lease');
+      const next = await granted(here, trial.claim());
+      expect(await place.retry()).toBe(place);
+      messages().resume();
+      await until(() => ear.hints > 0, 'the late message');
+      expect(await place.retry()).toBe(place);
+      expect(await here.inspect('trial:key')).toMatchObject({ holders: [{ fence: next.fence }] });
+    } finally {
+      await trial.stopAll();
+      client.disconnect();
+      await trial.close();
+    }
+  });
+});
+
+describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol) => {
+  let trial: RedisTrial;
+  let client: Redis;
+  let here: LockBackend;
+  beforeAll(async () => {
+    trial = await RedisTrial.open();
+  });
+  beforeEach(async () => {
+    client = new Redis({ port: trial.server.port, protocol, ...onceAgain() });
+    here = (await trial.connect(redis(client))).backend;
+  });
+  afterEach(async () => {
+    await trial.clear();
+    client.disconnect();
+  });
+  afterAll(() => trial.close());
+
+  /** Sends a command anew, by itself, for the first time that a script is not known. */
+  function onceAgain(): { reconnectOnError: (error: Error) => false | 2 } {
+    let again: false | 2 = 2;
+    return {
+      reconnectOnError: (error) => {
+        if (!error.message.startsWith('NOSCRIPT')) return false;
+        const now = again;
+        again = false;
+        return now;
+      },
+    };
+  }
+
+  function namesSent(): string[] {
+    const names: string[] = [];
+    const send = client.sendCommand.bind(client);
+    client.sendCommand = (command, ...rest) => {
+      names.push(command.name);
+      return send(command, ...rest);
+    };
+    return names;
+  }
+
+  it('comes behind the message to whom the lock was handed', async () => {
+    const other = new Redis({ port: trial.server.port, protocol });
+    try {
+      const messages = secondLineOf(other);
+      const { backend: there } = await trial.connect(redis(other));
+      for (let nth = 0; nth < 5; nth++) {
+        const holder = await granted(here, trial.claim());
+        const place = await busy(there, trial.claim({ queue: true }));
+        const ear = listenTo(place);
+        await sleep(20);
+        const order: string[] = [];
+        client.stream.once('data', () => order.push('answer'));
+        messages().once('data', () => order.push('message'));
+        expect(await here.release(holder)).toBe('released');
+        await until(() => ear.hints > 0, 'the hint');
+        expect(order).toEqual(['message', 'answer']);
+        await there.release((await place.retry()) as Grant);
+      }
+    } finally {
+      await trial.stopAll();
+      other.disconnect();
+    }
+  });
+
+  it('is asked for by the script alone when the lock was held for a moment only', async () => {
+    const grant = await granted(here, trial.claim());
+    const names = namesSent();
+    expect(await here.release({ ...grant, sentAtMs: Infinity })).toBe('released');
+    expect(names).toEqual(['evalsha']);
+  });
+
+  it('comes as well when the client sends the script again, which it does by itself', async () => {
+    const grant = await granted(here, trial.claim());
+    await sleep(5);
+    await trial.admin.script('FLUSH');
+    const names = namesSent();
+    expect(await here.release(grant)).toBe('released');
+    expect(names.filter((name) => name === 'time')).toHaveLength(1);
+    expect(names.at(-1)).toBe('eval');
+    expect(await client.echo('in step')).toBe('in step');
+  });
+});
+
+/** The socket of the connection that the backend opens for messages. */
+function secondLineOf(client: Redis): () => Redis['stream'] {
+  const duplicate = client.duplicate.bind(client);
+  let line: Redis | undefined;
+  client.duplicate = (options) => (line = duplicate(options));
+  return () => {
+    if (!line) throw new Error('the backend opened no second connection');
+    return line.stream;
+  };
+}
+
+describe('a place that hears that the lock is its own', () => {
+  const claim: Claim = { key: 'k', owner: 'o', mode: 'exclusive', take: 1, of: 1, ttlMs: 1, queue: true };
+  const grant: Grant = { claim, fence: 1n, sentAtMs: 0 };
+  let place: WaitingPlace;
+  let stoodAtMs: number | undefined;
+  beforeEach(() => {
+    stoodAtMs = undefined;
+    const backend = {
+      ask: () => Promise.resolve(place),
+      listen: () => undefined,
+      takeOver: (_claim: Claim, _fence: bigint, sentAtMs: number) => {
+        stoodAtMs = sentAtMs;
+        return grant;
+      },
+    };
+    place = new WaitingPlace(backend, claim, {}, { sentAtMs: 3, aliveUntil: 1_000 });
+  });
+
+  it('counts from the sign of life that the message names', async () => {
+    place.stoodAt({ sentAtMs: 5, aliveUntil: 1_002 });
+    place.hint({ fence: 1n, aliveUntil: 1_002 });
+    expect(await place.retry()).toBe(grant);
+    expect(stoodAtMs).toBe(5);
+  });
+
+  it('asks when that is another than the last that was answered', async () => {
+    place.hint({ fence: 1n, aliveUntil: 1_000 });
+    place.goesOn({}, { sentAtMs: 5, aliveUntil: 1_002 });
+    expect(await place.retry()).toBe(place);
+    place.hint({ fence: 1n, aliveUntil: 1_004 });
+    expect(await place.retry()).toBe(place);
+    expect(stoodAtMs).toBeUndefined();
+  });
+});

@@ -1,0 +1,88 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { createCluster } from 'redis';
+import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
+import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
+import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { granted, until } from '../../support/backends/redis-trial.js';
+import { modes, testMoves } from './cluster-moves.js';
+
+const clusterOf = ({ nodes }: RedisClusterWorld, options: object) =>
+  createCluster({ rootNodes: nodes.map((socket) => ({ socket })), ...options });
+type ClusterClient = ReturnType<typeof clusterOf>;
+
+describe('locks on a Redis cluster, with a client of node-redis', () => {
+  const trial = new BackendTrial();
+  const clients: ClusterClient[] = [];
+  let world: RedisClusterWorld;
+  beforeAll(async () => {
+    world = await RedisClusterWorld.start();
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    for (const client of clients.splice(0)) if (client.isOpen) client.destroy();
+    await world.heal();
+    for (const primary of await world.primaries()) await primary.call('FLUSHALL');
+  });
+  afterAll(() => world.stop());
+
+  const client = (options: object = {}): ClusterClient => {
+    const made = clusterOf(world, options);
+    made.on('error', () => undefined);
+    clients.push(made);
+    return made;
+  };
+  const connect = (options?: object, settings?: RedisLockSettings): Promise<Client> =>
+    trial.start(redis(client(options), settings));
+
+  testMoves(trial, () => world, connect);
+
+  it('knows all its nodes with their roles, though the client has no connection to the replicas', async () => {
+    const { backend } = await connect();
+    const nodes = await backend.nodes();
+    expect(nodes.map(({ role, state }) => `${role} ${state}`).sort()).toEqual([
+      ...Array.from({ length: 3 }, () => 'primary up'),
+      ...Array.from({ length: 3 }, () => 'replica up'),
+    ]);
+  });
+
+  it.each([
+    { what: 'that reads from replicas', options: { useReplicas: true } },
+    { what: 'with as few connections as possible', options: { minimizeConnections: true } },
+    { what: 'that speaks RESP2', options: { RESP: 2 } },
+  ])('[46] has grants acknowledged with a client $what', async ({ options }) => {
+    const { backend, reports } = await connect(options, { replicas: 1 });
+    for (const [nth, wish] of [...modes, ...modes, ...modes].entries()) {
+      const grant = await granted(backend, trial.claim({ ...wish, key: `trial:${nth}` }));
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+      expect(await backend.release(grant)).toBe('released');
+    }
+    expect(reports).toEqual([]);
+  });
+
+  it('leaves it open, and without a listener of ours', async () => {
+    const mine = client();
+    await mine.connect();
+    const emitters = [mine, ...(await Promise.all(mine.masters.map((node) => mine.nodeClient(node))))];
+    const listeners = (): number[] =>
+      emitters.flatMap((emitter) => emitter.eventNames().map((event) => emitter.listenerCount(event)));
+    const before = listeners();
+    const { backend } = await trial.start(redis(mine));
+    await granted(backend, trial.claim());
+    await backend.stop();
+    expect(listeners()).toEqual(before);
+    expect(await mine.set('news', 'one')).toBe('OK');
+  });
+
+  it('starts while the application is connecting it', async () => {
+    const mine = client();
+    const connecting = mine.connect();
+    const { backend } = await trial.start(redis(mine));
+    await connecting;
+    await granted(backend, trial.claim());
+    mine.destroy();
+    await until(() => !mine.isOpen, 'the end');
+    await expect(backend.claim(trial.claim())).rejects.toThrow(
+      'the application has closed the client that the locks use',
+    );
+  });
+});

@@ -1,0 +1,99 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import type { Grant } from '../../../lib/spi/lock-backend.js';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { speaking, type Dialect } from '../../support/backends/dialect.js';
+import { listed } from '../../support/backends/listed.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { failureOf, granted, RedisTrial, until, waitFor } from '../../support/backends/redis-trial.js';
+
+it('warns of a Redis that grants locks without the replicas that it is told to have', async () => {
+  const trial = await RedisTrial.open('--min-replicas-to-write', '1');
+  const warningsOf = async (version: string): Promise<string[]> => {
+    const info = (text: string): string => text.replace(/redis_version:.*/, `redis_version:${version}`);
+    await using wire = await speaking({ info }, trial.server.port);
+    const { backend, reports } = await trial.connect(redis(wire.url));
+    await backend.stop();
+    return reports.map(({ message }) => message);
+  };
+  try {
+    expect(await warningsOf('6.2.6')).toEqual([
+      expect.stringContaining(
+        'min-replicas-to-write applies to scripts only from version 6.2.7, and the server runs 6.2.6.',
+      ),
+    ]);
+    for (const version of ['6.2.7', '7.0.0', '8.2.1']) expect(await warningsOf(version)).toEqual([]);
+  } finally {
+    await trial.close();
+  }
+});
+
+describe('a cluster behind one address', () => {
+  let server: RedisServer;
+  const trial = new BackendTrial();
+  beforeAll(async () => {
+    server = await RedisServer.start('--cluster-enabled', 'yes');
+    await server.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16_383);
+    const isWell = async (): Promise<boolean> =>
+      String(await server.call('CLUSTER', 'INFO')).includes('cluster_state:ok');
+    await until(isWell, 'the cluster is well');
+  });
+  afterEach(async () => {
+    await trial.stopAll();
+    await server.call('FLUSHALL');
+  });
+  afterAll(() => server.stop());
+
+  /** It does not say that it is one, and no client is redirected. */
+  const info = (text: string): string => text.replace('redis_mode:cluster', 'redis_mode:standalone');
+  const withoutKeys = ([command, , keyCount]: readonly string[]): string | undefined =>
+    command?.startsWith('eval') && keyCount === '0'
+      ? 'ERR Lua scripts without any input keys are not supported.'
+      : undefined;
+
+  it.each<[string, Dialect]>([
+    ['scripts with keys of two slots', { info }],
+    ['scripts without keys either', { info, refusal: withoutKeys }],
+  ])('keeps locks, though it takes no %s', async (_, dialect) => {
+    await using wire = await speaking(dialect, server.port);
+    const { backend, reports } = await trial.start(redis(wire.url));
+    const grants = [];
+    for (let n = 0; n < 5; n++) {
+      for (const wish of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const)
+        grants.push(await granted(backend, trial.claim({ key: `trial:${wish.mode}:${n}`, ...wish })));
+    }
+    expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
+    const [first] = grants;
+    const next = waitFor(backend, trial.claim({ key: 'trial:undefined:0', queue: true }));
+    expect(await backend.release(first as Grant)).toBe('released');
+    expect((await next).fence).toBeGreaterThan(first?.fence ?? 0n);
+    expect(await listed(backend, 'trial:')).toHaveLength(grants.length);
+    expect(reports).toEqual([]);
+  });
+
+  it('says what to allow a user whose rights hide it', async () => {
+    const rules = ['on', '>x', '&*', '+@all'];
+    await server.call('ACL', 'SETUSER', 'ann', ...rules, '~{trial*');
+    await using wire = await speaking({ info }, server.port);
+    const url = wire.url.replace('//', '//ann:x@');
+    const { backend } = await trial.start(redis(url));
+    const { certainty, message } = await failureOf(backend.claim(trial.claim()));
+    expect(message).toContain("add the key pattern ~{#* to the user's ACL (CROSSSLOT");
+    expect(certainty).toBe('denied');
+    await server.call('ACL', 'SETUSER', 'ann', '~{#*');
+    await granted((await trial.start(redis(url))).backend, trial.claim());
+  });
+
+  it('is refused at the start when scripts may not touch what they were not given', async () => {
+    const refusal = ([command, source]: readonly string[]): string | undefined =>
+      command === 'eval' && source?.includes(':held')
+        ? 'ERR script tried accessing undeclared key'
+        : undefined;
+    await using wire = await speaking({ info, refusal }, server.port);
+    const { certainty, message } = await failureOf(trial.start(redis(wire.url)));
+    expect(message).toContain(
+      'its scripts cannot access the keys of a lock (ERR script tried accessing undeclared key)',
+    );
+    expect(certainty).toBe('denied');
+  });
+});

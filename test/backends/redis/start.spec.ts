@@ -1,0 +1,349 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
+import { Redis } from 'ioredis';
+import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { allowedScript, allScripts } from '../../../lib/backends/redis/scripts/redis-script.js';
+import { assertUsable, parseInfo } from '../../../lib/backends/redis/servers/redis-server-info.js';
+import { listed } from '../../support/backends/listed.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { Tunnel } from '../../support/network/tunnel.js';
+import { freePort } from '../../support/network/ports.js';
+
+/** What docs/backends/redis.md lets the user do who keeps the locks of the prefix `shop`. */
+const page = readFileSync(new URL('../../../docs/backends/redis.md', import.meta.url), 'utf8');
+const rulesOnPage = /^ACL SETUSER locks on >secret (.+)$/m.exec(page)?.[1] ?? '';
+
+describe('starting on a Redis server', () => {
+  let trial: RedisTrial;
+  beforeAll(async () => {
+    trial = await RedisTrial.open();
+  });
+  afterEach(() => trial.clear());
+  afterAll(() => trial.close());
+
+  const refusal = async (backend: LockBackend): Promise<string> => {
+    const { message, certainty } = await failureOf(trial.connect(backend));
+    // who cannot be reached may be there in a moment, and a replica may be promoted
+    expect(certainty).toBe(
+      /cannot be reached|it is a read-only replica/.test(message) ? 'unknown' : 'denied',
+    );
+    return message;
+  };
+
+  it('fails in a sentence when nobody listens there', async () => {
+    const address = `127.0.0.1:${await freePort()}`;
+    expect(await refusal(redis(`redis://${address}`))).toBe(
+      `Redis at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to redis().`,
+    );
+  });
+
+  it('fails in a sentence, without the password, when the password is wrong', async () => {
+    await trial.admin.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
+    const backend = redis(`redis://ann:wr0ng@127.0.0.1:${trial.server.port}`);
+    const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
+    expect(String(failure)).toContain('cannot be used: the user name or the password is wrong (WRONGPASS');
+    expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
+  });
+
+  it('fails in a sentence when a password is missing', async () => {
+    await trial.admin.config('SET', 'requirepass', 'secret');
+    try {
+      expect(await refusal(redis(trial.server.url))).toContain(
+        'it requires a password: pass one to redis() (NOAUTH',
+      );
+    } finally {
+      await trial.admin.config('SET', 'requirepass', '');
+    }
+  });
+
+  it('fails in a sentence when the user may not run scripts', async () => {
+    await trial.admin.call('ACL', 'SETUSER', 'bob', 'on', '>x', '~*', '&*', '+@all', '-@scripting');
+    const backend = redis(`redis://bob:x@127.0.0.1:${trial.server.port}`);
+    expect(await refusal(backend)).toContain("cannot be used: the user's ACL does not allow it (NOPERM");
+  });
+
+  it('names the commands that the user may not run', async () => {
+    const rules = ['on', '>x', '~{trial*', '&interlock:*', '+@all', '-zadd', '-zrange'];
+    await trial.admin.call('ACL', 'SETUSER', 'dan', ...rules);
+    expect(await refusal(redis(`redis://dan:x@127.0.0.1:${trial.server.port}`))).toMatch(
+      /cannot be used: the user's ACL does not allow ZADD, ZRANGE, which the locks need\.$/,
+    );
+    expect(await trial.names()).toEqual([]);
+  });
+
+  it('needs no more of an ACL than its page says', async () => {
+    const rules = ['on', '>x', ...rulesOnPage.replace('{shop', '{trial').split(' ')];
+    // as it is before Redis 7
+    await trial.admin.config('SET', 'acl-pubsub-default', 'allchannels');
+    await trial.admin.call('ACL', 'SETUSER', 'fay', ...rules);
+    await trial.admin.config('SET', 'acl-pubsub-default', 'resetchannels');
+    const target = redis(`redis://fay:x@127.0.0.1:${trial.server.port}`);
+    const { backend, reports } = await trial.connect(target);
+    for (const wish of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const) {
+      const holder = await granted(backend, trial.claim(wish));
+      const place = await busy(backend, trial.claim({ queue: true }));
+      const ear = listenTo(place);
+      expect(await backend.renew([holder])).toEqual(['renewed']);
+      expect(await backend.release(holder)).toBe('released');
+      await until(() => ear.hints === 1, 'the hint');
+      expect(await place.retry()).toHaveProperty('fence');
+      expect(await backend.evict('trial:key')).toBe(true);
+    }
+    expect(await listed(backend, 'trial:')).toEqual([]);
+    expect(reports).toEqual([]);
+  });
+
+  it('reports that the user may not publish, and works without hints', async () => {
+    const rules = ['on', '>x', '~*', '&*', '+@all', '-publish'];
+    await trial.admin.call('ACL', 'SETUSER', 'gus', ...rules);
+    const { backend, reports } = await trial.connect(redis(`redis://gus:x@127.0.0.1:${trial.server.port}`));
+    expect(reports.map(({ message }) => message)).toEqual([
+      expect.stringContaining(
+        'denies publishing to channels "interlock:*", so waiting falls back to polling',
+      ),
+    ]);
+    const holder = await granted(backend, trial.claim());
+    await busy(backend, trial.claim({ queue: true }));
+    expect(await backend.release(holder)).toBe('released');
+  });
+
+  it('tries every command that a script uses', () => {
+    const used = allScripts.flatMap(({ source }) => [...source.matchAll(/\b(?:call|pcall)\('(\w+)'/g)]);
+    const tried = [...allowedScript.source.matchAll(/\{ '(\w+)'/g)].map(([, command]) => command);
+    expect(new Set(tried)).toEqual(new Set(used.map(([, command]) => command)));
+  });
+
+  it('says how far the clock of the server is from ours', async () => {
+    const now = jest
+      .spyOn(Date, 'now')
+      .mockImplementation(() => performance.timeOrigin + performance.now() - 3_600_000);
+    try {
+      const { reports } = await trial.connect();
+      expect(reports.map(({ message }) => message)).toEqual([
+        expect.stringMatching(
+          /^The clock of Redis at .* is 3600 s ahead of the local clock\. Locks are not affected/,
+        ),
+      ]);
+    } finally {
+      now.mockRestore();
+    }
+  });
+
+  it('warns of settings of a client by which it does things late', async () => {
+    const warningsOf = async (options: object): Promise<string[]> => {
+      const client = new Redis({ port: trial.server.port, ...options });
+      const { reports, backend } = await trial.connect(redis(client));
+      await backend.stop();
+      client.disconnect();
+      return reports.map(({ message }) => message);
+    };
+    expect(await warningsOf({})).toEqual([]);
+    expect(await warningsOf({ enableOfflineQueue: true, maxRetriesPerRequest: 3 })).toEqual([]);
+    expect(await warningsOf({ maxRetriesPerRequest: null })).toEqual([
+      expect.stringContaining(
+        'has the setting maxRetriesPerRequest: null: it resends in-flight commands after a reconnect, however late,',
+      ),
+    ]);
+    expect(await warningsOf({ commandTimeout: 500 })).toEqual([
+      expect.stringContaining('has the setting commandTimeout: it resends timed-out commands'),
+    ]);
+    const without = { autoResendUnfulfilledCommands: false };
+    expect(await warningsOf({ maxRetriesPerRequest: null, commandTimeout: 500, ...without })).toEqual([]);
+  });
+
+  it('refuses a URL beside a cluster, which it would not use', () => {
+    expect(() => redis(trial.server.url, { cluster: [trial.server.url] })).toThrow(
+      'redis() received both a URL and `cluster`; pass only the cluster addresses',
+    );
+  });
+
+  it('leaves a server that became a replica when its address leads to another one by now', async () => {
+    const next = await RedisServer.start();
+    await using tunnel = await Tunnel.to(trial.server.port);
+    const { backend } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}`));
+    try {
+      tunnel.leadTo(next.port);
+      await trial.admin.call('REPLICAOF', '127.0.0.1', String(next.port));
+      const { message } = await failureOf(backend.claim(trial.claim()));
+      expect(message).toContain('READONLY');
+      await until(() => backend.claim(trial.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
+    } finally {
+      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      await trial.stopAll();
+      await next.stop();
+    }
+  });
+
+  it('refuses a database that the server does not have', async () => {
+    const client = new Redis({ port: trial.server.port, db: 99 });
+    client.on('error', () => undefined);
+    for (const target of [redis(`${trial.server.url}/99`), redis(client)]) {
+      expect(await refusal(target)).toContain(
+        'cannot be used: database 99 cannot be selected (ERR DB index is out of range)',
+      );
+    }
+    client.disconnect();
+    expect(await trial.admin.dbsize()).toBe(0);
+  });
+
+  it('keeps the locks in the database that the address names', async () => {
+    const url = trial.server.url.replace('redis:', 'valkey:');
+    const { backend } = await trial.connect(redis(`${url}/3`));
+    await granted(backend, trial.claim());
+    expect(await trial.admin.info('keyspace')).toMatch(/db3:keys=2/);
+    expect(await trial.admin.dbsize()).toBe(0);
+  });
+
+  it('grants nothing on a server that lacks the database and is at the address by now', async () => {
+    await using next = await RedisServer.start('--databases', '2');
+    await using tunnel = await Tunnel.to(trial.server.port);
+    const { backend, reports } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}/3`));
+    tunnel.leadTo(next.port);
+    tunnel.heal();
+    await until(() => reports.length > 0, 'the report');
+    for (let tries = 0; tries < 20; tries++) {
+      await failureOf(backend.claim(trial.claim()));
+      await sleep(20);
+    }
+    expect(reports.map(({ message }) => message)).toContainEqual(
+      expect.stringContaining('ERR DB index is out of range'),
+    );
+    expect(await next.call('DBSIZE')).toBe(0);
+    tunnel.leadTo(trial.server.port);
+    await until(() => backend.claim(trial.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
+  });
+
+  it.each([
+    ['redis://h:1/staging', {}, 'ends in an invalid database number'],
+    ['redis://h:1/2/3', {}, 'ends in an invalid database number'],
+    ['redis:///run/redis.sock', {}, 'or { path } for a Unix socket'],
+    [{ db: Number(undefined) }, undefined, 'db is NaN; pass a database number to redis(), or omit it'],
+    [{ socket: { host: 'h' } }, undefined, 'has no option socket'],
+    [{ host: 'h', database: 3 }, undefined, 'has no option database'],
+    [{ cluster: 'redis://h:1/2' }, undefined, 'a cluster only has database 0'],
+    [{ cluster: ['redis://h:1/2'] }, undefined, 'a cluster only has database 0'],
+    [{ cluster: ['redis://h:1'], redisOptions: { db: 2 } }, undefined, 'a cluster only has database 0'],
+  ])('refuses %j, a part of which would not count', (target, options, why) => {
+    expect(() => redis(target as string, options)).toThrow(why);
+  });
+
+  it('fails in a sentence on a replica', async () => {
+    await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
+    try {
+      expect(await refusal(redis(trial.server.url))).toContain(
+        'cannot be used: it is a read-only replica: connect to the primary.',
+      );
+    } finally {
+      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+    }
+  });
+
+  it('waits for a replica that is promoted meanwhile, and else says what it is', async () => {
+    await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
+    const start = async (startTimeout: '300ms' | '60s'): Promise<boolean> => {
+      const locks = new Locks(redis(trial.server.url), { startTimeout });
+      try {
+        return await locks.using('key', () => true);
+      } finally {
+        await locks.stop();
+      }
+    };
+    try {
+      await expect(start('300ms')).rejects.toThrow('it is a read-only replica: connect to the primary.');
+      const starting = start('60s');
+      await sleep(200);
+      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      expect(await starting).toBe(true);
+    } finally {
+      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+    }
+  });
+
+  it('fails within five seconds when the server does not answer', async () => {
+    trial.server.freeze();
+    const startMs = performance.now();
+    try {
+      expect(await refusal(redis(trial.server.url))).toContain(
+        'cannot be reached (no response within 5000 ms)',
+      );
+      expect(performance.now() - startMs).toBeLessThan(20_000);
+    } finally {
+      trial.server.thaw();
+    }
+  });
+
+  it('refuses a closed client', async () => {
+    const closed = new Redis({ port: trial.server.port, lazyConnect: true });
+    await closed.connect();
+    closed.disconnect();
+    await until(() => closed.status === 'end', 'the end');
+    expect(await refusal(redis(closed))).toContain('the supplied client is closed');
+  });
+
+  it('refuses the client of another package, in place of going to a server that nobody named', () => {
+    const foreign = { connect: () => undefined, evalSha: () => undefined };
+    expect(() => redis(foreign)).toThrow(
+      'redis() received an unsupported client; pass an ioredis Redis or Cluster, a node-redis client from `createClient`, `createCluster` or `createSentinel`, or the server address.',
+    );
+  });
+
+  it('refuses a node of a cluster, a Sentinel and a version that is too old', () => {
+    const check = (facts: object) => () => {
+      const all = { redis_version: '7.0.15', redis_mode: 'standalone', role: 'master', ...facts };
+      const text = Object.entries(all)
+        .map(([name, value]) => `${name}:${value}`)
+        .join('\r\n');
+      assertUsable(parseInfo(text), 'here', 'standalone');
+    };
+    expect(check({})).not.toThrow();
+    expect(check({ redis_version: '6.2.0' })).not.toThrow();
+    expect(check({ redis_version: '6.0.16' })).toThrow(
+      'Redis at here cannot be used: its version is 6.0.16, but 6.2 or newer is required',
+    );
+    expect(check({ redis_version: '5.0.14' })).toThrow('its version is 5.0.14');
+    expect(check({ redis_mode: 'cluster' })).toThrow('it is a cluster node');
+    expect(check({ redis_mode: 'sentinel' })).toThrow('it is a Sentinel');
+  });
+
+  it('reports that the server may throw locks away when its memory is full', async () => {
+    await trial.admin.config('SET', 'maxmemory', '1gb', 'maxmemory-policy', 'volatile-lru');
+    try {
+      const { reports } = await trial.connect();
+      expect(reports.map(({ message }) => message)).toEqual([
+        expect.stringContaining('may evict locks when its memory is full (maxmemory-policy volatile-lru)'),
+      ]);
+    } finally {
+      await trial.admin.config('SET', 'maxmemory', '0', 'maxmemory-policy', 'noeviction');
+    }
+  });
+
+  it('reports that the user may not listen, and works without hints', async () => {
+    await trial.admin.call('ACL', 'SETUSER', 'eve', 'on', '>x', '~*', 'resetchannels', '+@all');
+    const { backend, reports } = await trial.connect(redis(`redis://eve:x@127.0.0.1:${trial.server.port}`));
+    expect(reports.map(({ message }) => message)).toEqual([
+      expect.stringContaining('denies publishing to channels "interlock:*"'),
+      expect.stringContaining(
+        'denies subscribing to channels "interlock:*", so waiting falls back to polling',
+      ),
+    ]);
+    const holder = await granted(backend, trial.claim());
+    const place = await busy(backend, trial.claim({ queue: true }));
+    expect(await backend.release(holder)).toBe('released');
+    expect(await place.retry()).toHaveProperty('fence');
+  });
+
+  it('says before the start and after the stop that it is not running', async () => {
+    const backend = redis(trial.server.url);
+    expect((await failureOf(backend.claim(trial.claim()))).message).toContain('is not running');
+    await trial.connect(backend);
+    await backend.stop();
+    expect((await failureOf(backend.inspect('trial:key'))).message).toContain('is not running');
+    expect(await backend.nodes()).toMatchObject([{ state: 'down' }]);
+    await backend.stop();
+  });
+});

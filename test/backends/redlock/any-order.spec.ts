@@ -1,0 +1,171 @@
+import { expect, it } from '@jest/globals';
+import { deadlineOf } from '../../../lib/core/lease/hold.js';
+import {
+  isGrant,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type Place,
+} from '../../../lib/spi/lock-backend.js';
+import { ManualClock } from '../../../lib/testing/manual-clock.js';
+import { Random } from '../../faults/simulator/random.js';
+import { SimulatedQuorum, type SimulatedClient } from '../../support/backends/simulated-quorum.js';
+
+const TTL_MS = 1_000;
+const PLAYS = 60;
+const STEPS = 600;
+
+interface Hold {
+  readonly grant: Grant;
+  untilMs: number;
+}
+
+/** Three clients who want one lock, on nodes and over connections to which anything happens. */
+class Play {
+  readonly faults: string[] = [];
+  grants = 0;
+  /** Of them, those that came with a message. */
+  takenOver = 0;
+  private readonly clock = new ManualClock();
+  private readonly quorum: SimulatedQuorum;
+  private readonly holds = new Map<LockBackend, Hold>();
+  private readonly busy = new Set<LockBackend>();
+  private lastFence = 0n;
+  private owners = 0;
+
+  /** @param abstainsForMs how long a node that was restarted gives no vote */
+  constructor(
+    private readonly random: Random,
+    private readonly size: number,
+    private readonly abstainsForMs: number,
+  ) {
+    this.quorum = new SimulatedQuorum(this.clock, size);
+    for (const node of this.quorum.nodes) node.skewMs = random.between(0, 1_000);
+  }
+
+  async run(): Promise<this> {
+    const connect = (): Promise<SimulatedClient> => this.quorum.connect();
+    const clients = [await connect(), await connect(), await connect()] as const;
+    for (let step = 0; step < STEPS && this.faults.length === 0; step++) {
+      const client = this.random.pick(clients);
+      const { backend } = client;
+      if (this.random.chance(0.5)) await this.disturb(client);
+      else if (!this.busy.has(backend)) {
+        this.busy.add(backend);
+        void this.act(backend).finally(() => this.busy.delete(backend));
+      }
+      if (this.random.chance(0.7)) await this.clock.settle();
+    }
+    return this;
+  }
+
+  private async disturb({ roads }: SimulatedClient): Promise<void> {
+    const road = roads[this.random.whole(0, this.size - 1)]!;
+    const dice = this.random.whole(0, 99);
+    if (this.random.chance(0.1)) road.holdMessages();
+    else if (this.random.chance(0.3)) road.letMessagesGo();
+    if (dice < 5) road.freeze();
+    else if (dice < 25) road.thaw();
+    else if (dice < 30) road.holdAnswers();
+    else if (dice < 45) road.letAnswersGo();
+    else if (dice < 60) road.isDown = dice < 49;
+    else if (dice < 61)
+      this.quorum.nodes[this.random.whole(0, this.size - 1)]!.restartEmpty(this.abstainsForMs);
+    else if (dice < 63) this.clock.skip(this.random.whole(0, TTL_MS));
+    else await this.clock.advance(this.random.whole(0, 59));
+  }
+
+  private async act(backend: LockBackend): Promise<void> {
+    const hold = this.holds.get(backend);
+    if (!hold) return this.claim(backend);
+    const { grant } = hold;
+    if (hold.untilMs > this.clock.now() && this.random.chance(0.7)) return this.renew(backend, hold);
+    this.holds.delete(backend);
+    const isFollowed = this.random.chance(0.5);
+    const released = backend.release(grant, 0, isFollowed);
+    // in the same turn, so one step may do for both
+    const next = isFollowed ? this.claim(backend) : undefined;
+    await released.catch(() => backend.abandon(grant.claim).catch(() => undefined));
+    await next;
+  }
+
+  private async claim(backend: LockBackend): Promise<void> {
+    const owner = `owner-${++this.owners}`;
+    const queue = this.random.chance(0.5);
+    const claim: Claim = { key: 'seat', owner, mode: 'exclusive', take: 1, of: 1, ttlMs: TTL_MS, queue };
+    try {
+      let answer = await backend.claim(claim);
+      for (let more = 0; more < 3 && !isGrant(answer); more++) {
+        const place = answer;
+        if (queue) await this.hintFor(place);
+        const given = place.takeOver?.();
+        if (given) this.takenOver++;
+        answer = given ?? (await place.retry());
+      }
+      if (isGrant(answer) && this.take(backend, answer)) return;
+    } catch {
+      // given up below
+    }
+    await backend.abandon(claim).catch(() => undefined);
+  }
+
+  /** Or a while without one. */
+  private hintFor(place: Place): Promise<void> {
+    return new Promise((resolve) => {
+      place.onHint(resolve);
+      this.clock.setTimer(resolve, this.random.whole(1, 400));
+    });
+  }
+
+  private take(backend: LockBackend, grant: Grant): boolean {
+    const untilMs = deadlineOf(grant.sentAtMs, TTL_MS);
+    const nowMs = this.clock.now();
+    if (nowMs >= untilMs) return false;
+    this.grants++;
+    const other = [...this.holds.values()].find((hold) => hold.untilMs > nowMs);
+    if (other) this.faults.push(`${other.grant.claim.owner} and ${grant.claim.owner} hold it`);
+    if (grant.fence <= this.lastFence) this.faults.push(`${grant.fence} came after ${this.lastFence}`);
+    this.lastFence = grant.fence;
+    this.holds.set(backend, { grant, untilMs });
+    return true;
+  }
+
+  private async renew(backend: LockBackend, hold: Hold): Promise<void> {
+    const sentAtMs = this.clock.now();
+    const [answer] = await backend.renew([hold.grant]).catch(() => ['unknown']);
+    if (this.clock.now() >= hold.untilMs) return;
+    if (answer === 'renewed') hold.untilMs = deadlineOf(sentAtMs, TTL_MS);
+    if (answer === 'gone') hold.untilMs = -Infinity;
+  }
+}
+
+async function playAll(
+  size: number,
+  abstainsForMs: number,
+): Promise<{ faults: string[]; grants: number; takenOver: number }> {
+  const faults: string[] = [];
+  let grants = 0;
+  let takenOver = 0;
+  for (let seed = 1; seed <= PLAYS; seed++) {
+    const play = await new Play(new Random(seed), size, abstainsForMs).run();
+    grants += play.grants;
+    takenOver += play.takenOver;
+    faults.push(...play.faults.map((fault) => `play ${seed}: ${fault}`));
+  }
+  return { faults, grants, takenOver };
+}
+
+it.each([3, 5])(
+  '[44, 47] whatever happens to %d nodes, one holds it at a time, and fences rise',
+  async (size) => {
+    const { faults, grants, takenOver } = await playAll(size, TTL_MS);
+    expect(faults).toEqual([]);
+    expect(grants).toBeGreaterThan(PLAYS);
+    expect(takenOver).toBeGreaterThan(PLAYS);
+  },
+);
+
+it('[44] they do not when nodes vote right after they have forgotten everything', async () => {
+  const { faults } = await playAll(3, 0);
+  expect(faults).not.toEqual([]);
+});

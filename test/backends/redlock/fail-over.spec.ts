@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, expect, it } from '@jest/globals';
+import { redlock, type RedisOptions } from '../../../lib/backends/redis/index.js';
+import { isGrant } from '../../../lib/spi/lock-backend.js';
+import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { RedisQuorum } from '../../support/servers/redis-quorum.js';
+import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { until } from '../../support/until.js';
+
+const trial = new BackendTrial();
+let singles: RedisQuorum;
+let world: RedisSentinelWorld;
+
+beforeEach(async () => {
+  [singles, world] = await Promise.all([
+    RedisQuorum.start(2),
+    RedisSentinelWorld.start('--appendonly', 'yes'),
+  ]);
+});
+
+afterEach(async () => {
+  await trial.stopAll();
+  await Promise.all([singles.stop(), world.stop()]);
+});
+
+/** Two single servers, and a primary behind Sentinels. */
+function nodes(more: RedisOptions = {}): (string | RedisOptions)[] {
+  return [...singles.urls, { sentinels: world.sentinels, name: world.name, ...more }];
+}
+
+it('[44] a node whose fail-over can lose votes is told of, and gives none for a while after one', async () => {
+  const { backend, reports } = await trial.start(redlock({ nodes: nodes(), durable: true, maxTtl: '3s' }));
+  expect(reports.map(({ message }) => message)).toEqual([
+    expect.stringMatching(
+      /^A failover of the redlock\(\) node locks .*`replicas: 1` for that node, or use a standalone server\.$/,
+    ),
+  ]);
+  const isWary = async (): Promise<boolean> =>
+    (await backend.nodes()).some(({ error = '' }) => error.includes('may have lost votes'));
+  // there may have been one right before the start
+  expect(await isWary()).toBe(true);
+  await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'all votes');
+  await world.failOver();
+  await until(isWary, 'the new primary is not trusted');
+  const answer = await backend.claim(trial.claim({ ttlMs: 3_000 }));
+  assert(isGrant(answer));
+  expect(await backend.release(answer)).toBe('released');
+});
+
+it('[44, 46] with `replicas: 1` its votes outlive the fail-over, and count at once', async () => {
+  const backend = redlock({ nodes: nodes({ replicas: 1 }), durable: true, maxTtl: '1h' });
+  const { reports } = await trial.start(backend);
+  expect(reports).toEqual([]);
+  const answer = await backend.claim(trial.claim({ ttlMs: 60_000 }));
+  assert(isGrant(answer));
+  await world.failOver();
+  await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'the new primary');
+  // without one of the others, that vote decides
+  await singles.server(0).kill();
+  expect(await backend.renew([answer])).toEqual(['renewed']);
+  expect(await backend.release(answer)).toBe('released');
+});

@@ -1,0 +1,560 @@
+import assert from 'node:assert/strict';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import {
+  isGrant,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type Place,
+} from '../../../lib/spi/lock-backend.js';
+import { ManualClock } from '../../../lib/testing/manual-clock.js';
+import { NODE_TIMEOUT_MS, SimulatedQuorum, type SimulatedClient } from '../../support/backends/simulated-quorum.js';
+
+const KEY = 'app:seat';
+const TTL_MS = 10_000;
+
+let clock: ManualClock;
+let quorum: SimulatedQuorum;
+let client: SimulatedClient;
+let owners = 0;
+
+beforeEach(async () => {
+  clock = new ManualClock();
+  quorum = new SimulatedQuorum(clock);
+  client = await quorum.connect();
+});
+
+function claimOf(given: Partial<Claim> = {}): Claim {
+  const owner = `owner-${++owners}`;
+  return { key: KEY, owner, mode: 'exclusive', take: 1, of: 1, ttlMs: TTL_MS, queue: false, ...given };
+}
+
+async function granted(backend: LockBackend, claim = claimOf()): Promise<Grant> {
+  const answer = await backend.claim(claim);
+  assert(isGrant(answer), 'it is granted');
+  return answer;
+}
+
+async function refused(backend: LockBackend, claim = claimOf()): Promise<void> {
+  assert(!isGrant(await backend.claim(claim)), 'it is not granted');
+}
+
+/** For nodes by their number from 1 on. */
+function set(numbers: readonly number[], change: (road: SimulatedClient['roads'][number]) => void): void {
+  for (const number of numbers) change(client.roads[number - 1]!);
+}
+
+/** Nodes 4 and 5 are away while it is claimed, and back then: a bare majority. */
+async function grantedByThree(): Promise<Grant> {
+  set([4, 5], (road) => (road.isDown = true));
+  const grant = await granted(client.backend);
+  set([4, 5], (road) => (road.isDown = false));
+  return grant;
+}
+
+const holders = (): (string | undefined)[] => quorum.nodes.map((node) => node.holderOf(KEY));
+
+describe('a holder', () => {
+  it.each([
+    { renewed: [1], down: [], freeInMs: 4_000 },
+    { renewed: [1, 2], down: [], freeInMs: 4_000 },
+    { renewed: [1, 2, 3], down: [], freeInMs: TTL_MS },
+    { renewed: [1, 2], down: [4, 5], freeInMs: TTL_MS },
+  ])(
+    '[16, 44] whose last renewal reached the nodes $renewed is waited for until a majority is free, with $down away',
+    async ({ renewed, down, freeInMs }) => {
+      const grant = await granted(client.backend);
+      await clock.advance(6_000);
+      set(
+        [1, 2, 3, 4, 5].filter((number) => !renewed.includes(number)),
+        (road) => (road.isDown = true),
+      );
+      await client.backend.renew([grant]).catch(() => undefined);
+      client = await quorum.connect();
+      set(down, (road) => (road.isDown = true));
+      const sinceMs = clock.now();
+      for (let asked = 1; ; asked++) {
+        const answer = await client.backend.claim(claimOf());
+        if (isGrant(answer)) break;
+        expect(asked).toBeLessThan(3);
+        await clock.advance(answer.busy.expiresInMs!);
+      }
+      expect(clock.now() - sinceMs).toBe(freeInMs);
+    },
+  );
+
+  it('[44] with three votes of five survives the loss of one once it has been renewed', async () => {
+    const grant = await grantedByThree();
+    expect(await client.backend.renew([grant])).toEqual(['renewed']);
+    expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
+    quorum.nodes[0]!.restartEmpty(30_000);
+    expect(await client.backend.renew([grant])).toEqual(['renewed']);
+    await refused((await quorum.connect()).backend);
+  });
+
+  it('[44] gets the vote of a node that was away, though somebody gave up a try there meanwhile', async () => {
+    const grant = await grantedByThree();
+    const { backend, roads } = await quorum.connect();
+    // so it knows the time of the nodes
+    await granted(backend, claimOf({ key: 'app:other' }));
+    await clock.advance(1);
+    for (const road of roads) road.holdAnswers();
+    const claim = claimOf({ queue: true });
+    void backend.claim(claim);
+    void backend.abandon(claim);
+    for (const road of roads) road.letAnswersGo();
+    await clock.advance(100);
+    expect(await client.backend.renew([grant])).toEqual(['renewed']);
+    expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
+  });
+
+  it('[44] with a bare majority that loses one is told so before anybody else can have the lock', async () => {
+    const grant = await grantedByThree();
+    quorum.nodes[0]!.restartEmpty(30_000);
+    const other = await quorum.connect();
+    await expect(other.backend.claim(claimOf())).resolves.not.toHaveProperty('fence');
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+    // a failed renewal is final
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+  });
+
+  it('[19] is never brought back by a renewal after the end, though all nodes are free', async () => {
+    const grant = await granted(client.backend);
+    await clock.advance(TTL_MS + 1);
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+    expect(holders()).toEqual(Array(5).fill(undefined));
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+  });
+
+  it('[20] does not know what became of it while a majority is silent, and that is no loss', async () => {
+    const grant = await granted(client.backend);
+    set([1, 2, 3], (road) => road.freeze());
+    const renewed = client.backend.renew([grant]);
+    await clock.advance(NODE_TIMEOUT_MS);
+    expect(await renewed).toEqual(['unknown']);
+    set([1, 2, 3], (road) => road.thaw());
+    expect(await client.backend.renew([grant])).toEqual(['renewed']);
+  });
+
+  it('[44] is renewed without waiting for a minority that hangs', async () => {
+    const grant = await grantedByThree();
+    set([5], (road) => road.freeze());
+    const told = jest.fn();
+    void client.backend.renew([grant]).then(told);
+    await clock.settle();
+    expect(told).toHaveBeenCalledWith(['renewed']);
+    set([5], (road) => road.thaw());
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
+  });
+
+  it('[19] gets no vote back from a renewal during which it was released', async () => {
+    const grant = await grantedByThree();
+    set([5], (road) => road.freeze());
+    const renewed = client.backend.renew([grant]);
+    expect(await client.backend.release(grant)).toBe('released');
+    await clock.advance(NODE_TIMEOUT_MS);
+    await renewed;
+    set([5], (road) => road.thaw());
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(undefined));
+  });
+
+  it('[30] who releases an expired lock is told at once that it was gone', async () => {
+    const grant = await granted(client.backend);
+    await clock.advance(TTL_MS + 1);
+    expect(await client.backend.release(grant)).toBe('gone');
+  });
+
+  it('[32] who is evicted gets no vote back, however late the other nodes hear of it', async () => {
+    const grant = await granted(client.backend);
+    const { backend, roads } = await quorum.connect();
+    for (const road of roads) road.freeze();
+    const evicted = backend.evict(KEY);
+    for (const road of roads) {
+      road.thaw();
+      await clock.settle();
+      await client.backend.renew([grant]);
+    }
+    expect(await evicted).toBe(true);
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+  });
+
+  it('[44] does not get votes of nodes that know of a later fence', async () => {
+    const grant = await grantedByThree();
+    await clock.advance(10);
+    // all but one forget it, without anybody noticing
+    for (const node of quorum.nodes.slice(1)) node.restartEmpty(0);
+    const other = await quorum.connect();
+    const later = await granted(other.backend);
+    expect(later.fence).toBeGreaterThan(grant.fence);
+    await other.backend.release(later);
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+    // as a vote that was on its way for long would be
+    for (const road of client.roads) road.restore(grant);
+    expect(await client.backend.renew([grant])).toEqual(['gone']);
+  });
+});
+
+describe('a claim', () => {
+  it('[26] whose votes took longer than its ttl is no grant, and leaves no key', async () => {
+    const claim = claimOf({ ttlMs: 200 });
+    set([1, 2, 3], (road) => road.freeze());
+    const answer = client.backend.claim(claim).catch((error: Error) => error);
+    await clock.advance(199);
+    set([1, 2, 3], (road) => road.thaw());
+    expect(await answer).toMatchObject({
+      certainty: 'denied',
+      message: expect.stringContaining('took 199 ms'),
+    });
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(undefined));
+  });
+
+  it('[26] is no grant when this process read the votes after the ttl', async () => {
+    const claim = claimOf({ ttlMs: 200 });
+    set([1, 2, 3, 4, 5], (road) => road.holdAnswers());
+    const answer = client.backend.claim(claim).catch((error: Error) => error);
+    clock.skip(5_000);
+    set([1, 2, 3, 4, 5], (road) => road.letAnswersGo());
+    expect(await answer).toMatchObject({ certainty: 'denied' });
+    expect(holders()).toEqual(Array(5).fill(undefined));
+  });
+
+  it('[44] does not wait for a minority that hangs, nor leave a key on it', async () => {
+    set([4, 5], (road) => road.freeze());
+    const grant = await granted(client.backend);
+    expect(await client.backend.release(grant)).toBe('released');
+    set([4, 5], (road) => road.thaw());
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(undefined));
+    await clock.advance(2 * NODE_TIMEOUT_MS);
+    expect(clock.pendingTimers).toBe(0);
+  });
+
+  it('[44] waits once for a node that hangs, where its vote would decide', async () => {
+    const other = await quorum.connect();
+    set([4, 5], (road) => road.freeze());
+    // two votes for somebody else, one for nobody: the frozen ones decide
+    const rival = claimOf();
+    for (const road of other.roads.slice(0, 1)) await road.vote({ claim: rival, round: '1' }, undefined);
+    const first = client.backend.claim(claimOf());
+    await clock.advance(NODE_TIMEOUT_MS);
+    assert(!isGrant(await first));
+    await refused(client.backend);
+  });
+
+  it('[44] fails with a word on each node when half of them are away or silent, in bounded time', async () => {
+    set([1, 2], (road) => (road.isDown = true));
+    set([3], (road) => road.freeze());
+    const answer = client.backend.claim(claimOf()).catch((error: Error) => error);
+    await clock.advance(NODE_TIMEOUT_MS);
+    const failure = (await answer) as Error;
+    expect(failure).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    expect(failure.message).toBe(
+      `Could not acquire ${KEY}: 3 of 5 nodes are needed. node-1: there is no connection; node-2: there is no connection; node-3: it did not respond within 250 ms; node-4: voted for it; node-5: voted for it.`,
+    );
+    set([3], (road) => road.thaw());
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(undefined));
+  });
+
+  it('[44] fails without waiting again for nodes that have been silent, and says that', async () => {
+    set([3, 4, 5], (road) => road.freeze());
+    const first = client.backend.claim(claimOf()).catch((error: Error) => error);
+    await clock.advance(NODE_TIMEOUT_MS);
+    await first;
+    set([3], (road) => road.thaw());
+    await clock.settle();
+    set([3], (road) => (road.isDown = true));
+    await expect(client.backend.claim(claimOf())).rejects.toThrow(
+      'node-3: there is no connection; node-4: it has been unresponsive; node-5: it has been unresponsive.',
+    );
+  });
+
+  it('[44] is not blocked by votes that it got before', async () => {
+    const claim = claimOf({ queue: true });
+    set([1, 2, 3], (road) => road.holdAnswers());
+    const lost = client.backend.claim(claim).catch((error: Error) => error);
+    await clock.advance(NODE_TIMEOUT_MS);
+    expect(await lost).toMatchObject({ certainty: 'unknown' });
+    set([1, 2, 3], (road) => road.letAnswersGo());
+    const grant = await granted(client.backend, claim);
+    expect(holders()).toEqual(Array(5).fill(claim.owner));
+    expect(await client.backend.renew([grant])).toEqual(['renewed']);
+  });
+
+  it('[44] that came first to too few nodes, as did another, ends in a grant for one of them', async () => {
+    const other = await quorum.connect();
+    // so both know the time of the nodes
+    for (const { backend } of [client, other])
+      await backend.release(await granted(backend, claimOf({ key: 'app:other' })));
+    set([5], (road) => (road.isDown = true));
+    other.roads[4]!.isDown = true;
+    // each reaches two nodes before the other
+    set([3, 4], (road) => road.freeze());
+    for (const road of other.roads.slice(0, 2)) road.freeze();
+    const sinceMs = clock.now();
+    const asked = [client, other].map(({ backend }, nth) =>
+      backend.claim(claimOf({ queue: true, sinceMs: sinceMs - nth })),
+    );
+    for (const road of [...client.roads, ...other.roads]) road.thaw();
+    const places = await Promise.all(asked);
+    const told = new Set<Place>();
+    for (const place of places) {
+      assert(!isGrant(place));
+      expect(place.busy.holder).toBeUndefined();
+      // should the messages get lost
+      expect(place.busy.expiresInMs).toBeLessThanOrEqual(16);
+      place.onHint(() => told.add(place));
+    }
+    await clock.advance(5);
+    const [first, second] = places as Place[];
+    assert(first && second);
+    expect([...told]).toEqual([second]);
+    assert(!isGrant(await first.retry()));
+    assert(isGrant(await second.retry()));
+  });
+});
+
+describe('a waiter', () => {
+  /** Refused by all nodes, and listening. */
+  async function waitBehind(holder: Grant): Promise<{ place: Place; roads: SimulatedClient['roads'] }> {
+    const { backend, roads } = await quorum.connect();
+    const place = await backend.claim(claimOf({ queue: true }));
+    assert(!isGrant(place), `${holder.claim.owner} has it`);
+    place.onHint(() => undefined);
+    return { place, roads };
+  }
+
+  it('[15] has the lock with the message of the release, and a higher fence, without asking', async () => {
+    const grant = await granted(client.backend);
+    const { place } = await waitBehind(grant);
+    const stoodAtMs = clock.now();
+    await clock.advance(100);
+    await client.backend.release(grant);
+    await clock.settle();
+    const next = place.takeOver?.();
+    expect(next).toMatchObject({ sentAtMs: stoodAtMs, cameAtMs: clock.now() });
+    expect(next?.fence).toBeGreaterThan(grant.fence);
+    expect(new Set(holders())).toEqual(new Set([next?.claim.owner]));
+  });
+
+  it('[15] is not passed over by a caller of the process that had the lock and came later', async () => {
+    const grant = await granted(client.backend);
+    const { place } = await waitBehind(grant);
+    await clock.advance(5);
+    const released = client.backend.release(grant, 0, true);
+    const late = client.backend.claim(claimOf({ queue: true, sinceMs: clock.now() }));
+    expect(await released).toBe('released');
+    assert(!isGrant(await late));
+    await clock.settle();
+    expect(place.takeOver?.()?.fence).toBeGreaterThan(grant.fence);
+  });
+
+  it('[15] comes behind a caller of that process who came earlier, though he was sent later', async () => {
+    const sinceMs = clock.now();
+    const grant = await granted(client.backend);
+    await clock.advance(5);
+    const { place } = await waitBehind(grant);
+    await clock.advance(5);
+    const released = client.backend.release(grant, 0, true);
+    const next = await granted(client.backend, claimOf({ queue: true, sinceMs }));
+    expect(await released).toBe('released');
+    expect(next.fence).toBeGreaterThan(grant.fence);
+    assert(!isGrant(await place.retry()));
+    await clock.advance(1);
+    await client.backend.release(next);
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(place.takeOver?.()?.claim.owner));
+  });
+
+  it.each([
+    { what: 'as it was claimed', ttlMs: TTL_MS },
+    { what: 'that was extended', ttlMs: 2 * TTL_MS },
+  ])(
+    '[15] has a turn after 100 ms, though the process that has a lock $what is behind the nodes with its clock',
+    async ({ ttlMs }) => {
+      let grant = await granted(client.backend);
+      for (const node of quorum.nodes) node.skewMs = 60_000;
+      const { place } = await waitBehind(grant);
+      let turns = 0;
+      for (let next: Grant | Place = grant; isGrant(next) && turns < 20; turns++) {
+        grant = { ...next, claim: { ...next.claim, ttlMs } };
+        expect(await client.backend.renew([grant])).toEqual(['renewed']);
+        assert(!isGrant(await place.retry()));
+        await clock.advance(10);
+        const released = client.backend.release(grant, 0, true);
+        next = await client.backend.claim(claimOf({ queue: true, sinceMs: clock.now() }));
+        await released;
+        await clock.settle();
+      }
+      expect(turns).toBe(11);
+      expect(place.takeOver?.()?.fence).toBeGreaterThan(grant.fence);
+    },
+  );
+
+  it.each([
+    { what: 'whose process heard of a node that was ahead for a while', ahead: 1, isSetBack: true },
+    { what: 'though the clocks of all nodes were set forward meanwhile', ahead: 5 },
+    { what: 'who came a moment after them', ahead: 0, crowdAtMs: 0 },
+  ])('[15] $what is not overtaken by callers without end', async ({ ahead, isSetBack, crowdAtMs }) => {
+    let grant = await granted(client.backend);
+    const wrong = quorum.nodes.slice(0, ahead);
+    for (const node of wrong) node.skewMs = 60_000;
+    const { backend } = await quorum.connect();
+    await granted(backend, claimOf({ key: 'app:other' }));
+    if (isSetBack) for (const node of wrong) node.skewMs = 0;
+    await clock.advance(5);
+    const place = await backend.claim(claimOf({ queue: true, sinceMs: clock.now() }));
+    assert(!isGrant(place));
+    for (let turn = 1; ; turn++) {
+      expect(turn).toBeLessThan(4);
+      await clock.advance(50);
+      const next = await client.backend.claim(claimOf({ queue: true, sinceMs: crowdAtMs ?? clock.now() }));
+      assert(!isGrant(next));
+      await clock.advance(50);
+      await client.backend.release(grant);
+      const answer = await next.retry();
+      if (!isGrant(answer)) break;
+      grant = answer;
+      assert(!isGrant(await place.retry()));
+    }
+    assert(isGrant(await place.retry()));
+  });
+
+  it('[44] does not take it over when too few nodes have passed it on, and keeps its place', async () => {
+    const grant = await granted(client.backend);
+    const { place } = await waitBehind(grant);
+    set([1, 2, 3], (road) => road.freeze());
+    void client.backend.release(grant);
+    await clock.settle();
+    expect(place.takeOver?.()).toBeUndefined();
+    assert(!isGrant(await place.retry()));
+    set([1, 2, 3], (road) => road.thaw());
+    await clock.settle();
+    assert(isGrant(await place.retry()));
+  });
+
+  it('[44] does not believe a message that comes after the lease that it brought has ended', async () => {
+    const grant = await granted(client.backend);
+    const { place, roads } = await waitBehind(grant);
+    for (const road of roads) road.holdMessages();
+    await client.backend.release(grant);
+    await clock.advance(TTL_MS + 1);
+    await granted(client.backend);
+    assert(!isGrant(await place.retry()));
+    for (const road of roads) road.letMessagesGo();
+    await clock.settle();
+    expect(place.takeOver?.()).toBeUndefined();
+  });
+
+  it('[44] does not count votes that it gave back, though an earlier try was answered late', async () => {
+    const grant = await granted(client.backend);
+    const { place, roads } = await waitBehind(grant);
+    for (const road of roads) {
+      road.holdAnswers();
+      road.holdMessages();
+    }
+    void place.retry();
+    set([3, 4, 5], (road) => road.freeze());
+    await clock.advance(1);
+    void client.backend.release(grant);
+    // nobody waited for the first answer any longer
+    const second = place.retry();
+    await clock.advance(1);
+    set([3], (road) => road.thaw());
+    for (const road of roads) road.letAnswersGo();
+    assert(!isGrant(await second));
+    for (const road of roads) road.letMessagesGo();
+    await clock.settle();
+    expect(holders().slice(0, 2)).toEqual([undefined, undefined]);
+    expect(place.takeOver?.()).toBeUndefined();
+  });
+
+  it('[44] that took it over keeps a vote of which it hears late', async () => {
+    const grant = await granted(client.backend);
+    const { place, roads } = await waitBehind(grant);
+    quorum.nodes[4]!.restartEmpty(0);
+    roads[4]!.holdAnswers();
+    assert(!isGrant(await place.retry()));
+    await clock.advance(1);
+    await client.backend.release(grant);
+    await clock.settle();
+    const next = place.takeOver?.();
+    assert(next);
+    roads[4]!.letAnswersGo();
+    await clock.settle();
+    expect(holders()).toEqual(Array(5).fill(next.claim.owner));
+  });
+
+  it('[15] is not overtaken for ever by a process that never asked the node whose clock is ahead', async () => {
+    quorum.nodes[0]!.skewMs = 60_000;
+    const other = await quorum.connect();
+    other.roads[0]!.isDown = true;
+    await granted(other.backend, claimOf({ key: 'app:other' }));
+    other.roads[0]!.isDown = false;
+    // it is given the lock once
+    const before = await granted(client.backend);
+    const place = await other.backend.claim(claimOf({ queue: true }));
+    assert(!isGrant(place));
+    place.onHint(() => undefined);
+    await clock.advance(1);
+    await client.backend.release(before);
+    await clock.settle();
+    const taken = place.takeOver?.();
+    assert(taken);
+    await clock.advance(1);
+    await other.backend.release(taken);
+
+    const holder = await granted(client.backend);
+    const first = claimOf({ queue: true });
+    assert(!isGrant(await client.backend.claim(first)));
+    await clock.advance(100);
+    assert(!isGrant(await other.backend.claim(claimOf({ queue: true }))));
+    await client.backend.release(holder);
+    expect(holders()).toEqual(Array(5).fill(first.owner));
+  });
+
+  it('[22] asks when its last sign of life is so old that little of the lease may be left', async () => {
+    const grant = await granted(client.backend);
+    const { place } = await waitBehind(grant);
+    await clock.advance(TTL_MS / 2 + 1);
+    await client.backend.release(grant);
+    await clock.settle();
+    expect(place.takeOver?.()).toBeUndefined();
+    assert(isGrant(await place.retry()));
+  });
+});
+
+describe('a fence', () => {
+  it('[47] rises when a node that knew the last one restarts empty', async () => {
+    let last = 0n;
+    for (let n = 0; n < 50; n++) {
+      const grant = await granted(client.backend);
+      expect(grant.fence).toBeGreaterThan(last);
+      last = grant.fence;
+      await client.backend.release(grant);
+      quorum.nodes[n % 5]!.restartEmpty(0);
+    }
+  });
+
+  it('[47] is not one that was given before, when a vote comes after it was computed', async () => {
+    // its votes are 1 to 3; 4 hears of it late
+    set([4, 5], (road) => road.freeze());
+    set([1, 2, 3], (road) => road.holdAnswers());
+    const slow = client.backend.claim(claimOf());
+    // the third forgets its vote, and somebody else is granted by 3 to 5 meanwhile
+    quorum.nodes[2]!.restartEmpty(0);
+    quorum.nodes[3]!.skewMs = 60_000;
+    const other = await quorum.connect();
+    const between = await granted(other.backend);
+    await other.backend.release(between);
+    set([1, 2, 3], (road) => road.letAnswersGo());
+    await clock.settle();
+    set([4, 5], (road) => road.thaw());
+    const answer = await slow;
+    assert(isGrant(answer));
+    expect(answer.fence).toBeGreaterThan(between.fence);
+  });
+});

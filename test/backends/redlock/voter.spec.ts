@@ -1,0 +1,363 @@
+import assert from 'node:assert/strict';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { HandedOver } from '../../../lib/backends/shared/hints.js';
+import { SystemClock } from '../../../lib/common/clock.js';
+import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
+import { redlockOf } from '../../../lib/backends/redlock/quorum-settings.js';
+import { RedisNodes } from '../../../lib/backends/redlock/redis-nodes.js';
+import type { Try, Voter } from '../../../lib/backends/redlock/voter.js';
+import { RedisQuorum } from '../../support/servers/redis-quorum.js';
+import { SimulatedNode, SimulatedVoter } from '../../support/backends/simulated-node.js';
+import { until } from '../../support/until.js';
+
+/** Two clients of one node. */
+interface World {
+  open(): Promise<readonly [Voter, Voter]>;
+  close(): Promise<void>;
+}
+
+const clock = new SystemClock();
+
+function simulated(): World {
+  const node = new SimulatedNode(clock);
+  return {
+    open: async () => [new SimulatedVoter(node, 'one'), new SimulatedVoter(node, 'two')],
+    close: async () => undefined,
+  };
+}
+
+function real(): World {
+  const closing: (() => Promise<void>)[] = [];
+  return {
+    open: async () => {
+      const quorum = await RedisQuorum.start(3);
+      const connect = async (): Promise<Voter> => {
+        const nodes = new RedisNodes(redlockOf({ nodes: quorum.urls, durable: true }));
+        const context = { clock, identity: 'x', doubt: () => undefined, report: () => undefined };
+        const { panel, close } = await nodes.open(context).then((open) => ({
+          panel: open.panel,
+          close: () => open.close(),
+        }));
+        closing.push(close);
+        const [voter] = panel.voters;
+        assert(voter);
+        return voter;
+      };
+      const pair = [await connect(), await connect()] as const;
+      closing.push(() => quorum.stop());
+      return pair;
+    },
+    close: async () => {
+      for (const close of closing) await close();
+    },
+  };
+}
+
+describe.each([
+  { what: 'a Redis server', make: real },
+  { what: 'the simulated node of these tests', make: simulated },
+])('as a voter, $what', ({ make }) => {
+  const world = make();
+  let one: Voter;
+  let two: Voter;
+  let count = 0;
+
+  beforeAll(async () => {
+    [one, two] = await world.open();
+  });
+  afterAll(() => world.close());
+
+  const tryOf = (given: Partial<Claim> = {}, round = '1'): Try => {
+    const owner = `owner-${++count}`;
+    const claim = {
+      key: `app:${count}`,
+      owner,
+      mode: 'exclusive',
+      take: 1,
+      of: 1,
+      ttlMs: 20_000,
+      queue: true,
+    } as const;
+    return { claim: { ...claim, ...given }, round };
+  };
+  const grantOf = (claim: Claim, fence: number): Grant => ({ claim, fence: BigInt(fence), sentAtMs: 0 });
+  const floorOf = async (voter: Voter, attempt: Try): Promise<number> => {
+    const vote = await voter.vote({ ...attempt, fence: 0 }, undefined);
+    assert(vote.kind === 'yes');
+    return vote.floor;
+  };
+
+  it('has one vote a key, and says whose it is', async () => {
+    const first = tryOf();
+    const second = tryOf({ key: first.claim.key });
+    expect(await one.vote(first, undefined)).toEqual({ kind: 'yes', floor: expect.any(Number) });
+    const refusal = await two.vote(second, undefined);
+    expect(refusal).toEqual({
+      kind: 'no',
+      holder: first.claim.owner,
+      leftMs: expect.any(Number),
+      ticket: '',
+      atUs: 0,
+    });
+    expect(await one.vote(first, undefined)).toEqual({ kind: 'yes', floor: expect.any(Number) });
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: first.claim.owner, waiting: 0 });
+    expect(await one.release(first.claim, 0, 0)).toBe(true);
+    expect(await one.release(first.claim, 0, 0)).toBe(false);
+    expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 0 });
+  });
+
+  it('writes a fence only for whose vote it is, and only a higher one', async () => {
+    const first = tryOf();
+    const floor = await floorOf(one, first);
+    expect(await one.writeFence(first.claim, floor + 1_000_000)).toBe(floor + 1_000_000);
+    expect(await one.writeFence(first.claim, floor + 1_000_000)).toBe(floor + 1_000_000);
+    expect(await one.vote(first, undefined)).toMatchObject({ kind: 'yes', fence: floor + 1_000_000 });
+    expect(await two.writeFence(tryOf({ key: first.claim.key }).claim, floor + 9_000_000)).toBe(0);
+    await one.release(first.claim, 0, 0);
+    const second = tryOf({ key: first.claim.key });
+    expect(await floorOf(two, second)).toBe(floor + 1_000_000);
+    expect(await two.writeFence(second.claim, floor + 1_000_000)).toBe(-(floor + 1_000_000));
+    await two.release(second.claim, 0, 0);
+  });
+
+  it('writes a fence with the vote, unless it knows one as high, or is far ahead of it', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    const fence = (await floorOf(one, first)) + 1_000_000;
+    await one.release(first.claim, 0, 0);
+    const second = tryOf({ key });
+    expect(await one.vote({ ...second, fence }, undefined)).toEqual({ kind: 'yes', floor: fence, fence });
+    // a later try of the same claim has the same one
+    const again = { ...second, round: '2', fence: fence + 5 };
+    expect(await two.vote(again, undefined)).toEqual({ kind: 'yes', floor: fence, fence });
+    await two.release(second.claim, 0, 0);
+    const third = tryOf({ key });
+    expect(await two.vote({ ...third, fence }, undefined)).toEqual({ kind: 'yes', floor: fence });
+    await two.release(third.claim, 0, 0);
+    const late = tryOf();
+    const before = (await floorOf(one, tryOf())) - 1_000_000;
+    expect(await one.vote({ ...late, fence: before }, undefined)).toEqual({
+      kind: 'yes',
+      floor: expect.any(Number),
+    });
+    await one.release(late.claim, 0, 0);
+  });
+
+  it('forgets the fence of a try that came to nothing, and the holder gets his vote back', async () => {
+    const holder = tryOf();
+    const { key } = holder.claim;
+    const fence = (await floorOf(one, holder)) + 1_000_000;
+    await one.writeFence(holder.claim, fence);
+    await one.release(holder.claim, 0, 0);
+    const rival = tryOf({ key });
+    await two.vote({ ...rival, fence: fence + 5 }, undefined);
+    two.withdraw(rival, undefined);
+    expect(await two.inspect(key)).toMatchObject({ holder: undefined, fence });
+    two.restore(grantOf(holder.claim, fence));
+    expect(await two.inspect(key)).toMatchObject({ holder: holder.claim.owner });
+    await one.release(holder.claim, 0, 0);
+    // the same when it was abandoned before that was known
+    const another = tryOf({ key });
+    await two.vote({ ...another, fence: fence + 9 }, undefined);
+    await two.abandon(another.claim);
+    expect(await two.inspect(key)).toMatchObject({ fence: fence + 9 });
+    two.withdraw(another, undefined);
+    expect(await two.inspect(key)).toMatchObject({ holder: undefined, fence });
+  });
+
+  it('passes its vote on to who has waited longest, with his ttl and a new fence, and tells him', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    const fence = (await floorOf(one, first)) + 1_000_000;
+    const second = tryOf({ key, ttlMs: 15_000 });
+    const refusal = await two.vote(second, '');
+    assert(refusal.kind === 'no');
+    const heard: (HandedOver | undefined)[] = [];
+    const hint = (handedOver?: HandedOver): void => void heard.push(handedOver);
+    two.listen(second.claim.owner, { hint, stoodAt: () => undefined });
+    expect(await one.release(first.claim, 0, fence)).toBe(true);
+    await until(() => heard.length > 0, 'the hint');
+    expect(heard).toEqual([{ fence: BigInt(fence), aliveUntil: expect.any(Number) }]);
+    expect(heard[0]?.aliveUntil).toBeGreaterThan(refusal.atUs);
+    const { holder, leftMs, waiting, fence: known } = await one.inspect(key);
+    expect({ holder, waiting, known }).toEqual({ holder: second.claim.owner, waiting: 0, known: fence });
+    expect(leftMs).toBeGreaterThan(10_000);
+    expect(leftMs).toBeLessThanOrEqual(15_000);
+    // who did not get enough of them gives it back, and keeps his place
+    expect(await two.vote(second, refusal.ticket)).toEqual({ kind: 'yes', floor: fence, fence });
+    two.withdraw(second, refusal.ticket);
+    expect(await two.inspect(key)).toMatchObject({ holder: undefined, waiting: 1 });
+    await two.abandon(second.claim);
+  });
+
+  it('does not believe that anybody comes later than now', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    const floor = await floorOf(one, first);
+    const waiter = tryOf({ key });
+    const late = String(floor + 60_000_000);
+    const refusal = await two.vote(waiter, late);
+    assert(refusal.kind === 'no');
+    expect(Number(refusal.ticket)).toBeLessThanOrEqual(refusal.atUs);
+    // nor does it lose its place by saying that again
+    expect(await two.vote(waiter, late)).toMatchObject({ kind: 'no', ticket: refusal.ticket });
+    for (const { claim } of [first, waiter]) await two.abandon(claim);
+  });
+
+  it('goes from a release to the next claim of the same client in one step', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    const fence = (await floorOf(one, first)) + 1_000_000;
+    const next = { ...tryOf({ key }), fence };
+    const { released, vote } = one.pass(first.claim, fence + 1, next, '');
+    expect(await released).toBe(true);
+    expect(await vote).toEqual({ kind: 'yes', floor: fence, fence });
+    expect(await two.inspect(key)).toMatchObject({ holder: next.claim.owner, waiting: 0, fence });
+    // there is nothing to give back, and somebody else has it
+    const late = one.pass(first.claim, fence + 2, tryOf({ key }), undefined);
+    expect(await late.released).toBe(false);
+    expect(await late.vote).toMatchObject({ kind: 'no', holder: next.claim.owner, ticket: '' });
+    expect(await two.release(next.claim, 0, 0)).toBe(true);
+  });
+
+  it('passes over whoever came a moment earlier then, and nobody who came before that', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    const fence = (await floorOf(one, first)) + 1_000_000;
+    const waiter = tryOf({ key });
+    const refusal = await two.vote(waiter, String(fence));
+    expect(refusal).toMatchObject({ kind: 'no', ticket: String(fence) });
+    const second = { ...tryOf({ key }), fence };
+    expect(await one.pass(first.claim, fence + 1, second, String(fence + 900)).vote).toMatchObject({ fence });
+    expect(await one.inspect(key)).toMatchObject({ holder: second.claim.owner, waiting: 1 });
+    const heard: (HandedOver | undefined)[] = [];
+    const hint = (handedOver?: HandedOver): void => void heard.push(handedOver);
+    two.listen(waiter.claim.owner, { hint, stoodAt: () => undefined });
+    const third = { ...tryOf({ key }), fence: fence + 2 };
+    const { released, vote } = one.pass(second.claim, fence + 3, third, String(fence + 1_100));
+    expect(await released).toBe(true);
+    expect(await vote).toMatchObject({ kind: 'no', holder: waiter.claim.owner });
+    await until(() => heard.length > 0, 'the hint');
+    expect(heard).toEqual([{ fence: BigInt(fence + 3), aliveUntil: expect.any(Number) }]);
+    // nor does one without a place in the line
+    const brief = tryOf({ key });
+    expect(await two.pass(waiter.claim, fence + 4, brief, undefined).vote).toMatchObject({ kind: 'no' });
+    await one.abandon(third.claim);
+  });
+
+  it('takes back the vote of that try alone', async () => {
+    const first = tryOf();
+    await one.vote(first, undefined);
+    await one.vote({ ...first, round: '2' }, undefined);
+    one.withdraw(first, undefined);
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: first.claim.owner });
+    one.withdraw({ ...first, round: '2' }, undefined);
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
+  });
+
+  it('prolongs votes, and gives none by that', async () => {
+    const first = tryOf();
+    await one.vote(first, undefined);
+    const other = tryOf();
+    expect(await one.renew([grantOf(first.claim, 1), grantOf(other.claim, 1)])).toEqual([true, false]);
+    expect(await one.inspect(other.claim.key)).toMatchObject({ holder: undefined });
+    await one.release(first.claim, 0, 0);
+  });
+
+  it('gives a holder his vote back, unless it is taken, or somebody has had the lock since', async () => {
+    const first = tryOf();
+    const floor = await floorOf(one, first);
+    await one.writeFence(first.claim, floor + 1);
+    await one.release(first.claim, 0, 0);
+    two.restore(grantOf(tryOf({ key: first.claim.key }).claim, floor));
+    expect(await two.inspect(first.claim.key)).toMatchObject({ holder: undefined });
+    const later = tryOf({ key: first.claim.key });
+    two.restore(grantOf(later.claim, floor + 2));
+    expect(await two.inspect(first.claim.key)).toMatchObject({ holder: later.claim.owner, fence: floor + 2 });
+    await two.release(later.claim, 0, 0);
+  });
+
+  it('refuses whoever was abandoned, busy or not', async () => {
+    const first = tryOf();
+    await one.vote(first, undefined);
+    const second = tryOf({ key: first.claim.key });
+    expect(await two.abandon(second.claim)).toBe(false);
+    expect(await two.vote(second, undefined)).toEqual({ kind: 'gone' });
+    expect(await one.abandon(first.claim)).toBe(true);
+    expect(await two.vote(first, undefined)).toEqual({ kind: 'gone' });
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
+  });
+
+  it('keeps a key for who has waited longest, tells him, and keeps the place of one whose try failed', async () => {
+    const first = tryOf();
+    const { key } = first.claim;
+    await one.vote(first, undefined);
+    const [second, third] = [tryOf({ key }), tryOf({ key })];
+    const refusals = [await two.vote(second, ''), await one.vote(third, '')];
+    for (const refusal of refusals)
+      expect(refusal).toMatchObject({ kind: 'no', ticket: expect.stringMatching(/\d/) });
+    expect(await one.inspect(key)).toMatchObject({ waiting: 2 });
+    const heard: string[] = [];
+    two.listen(second.claim.owner, { hint: () => void heard.push('second'), stoodAt: () => undefined });
+    one.listen(third.claim.owner, { hint: () => void heard.push('third'), stoodAt: () => undefined });
+    await one.release(first.claim, 0, 0);
+    expect(await one.vote(tryOf({ key }), undefined)).toMatchObject({
+      kind: 'no',
+      holder: `?${second.claim.owner}`,
+    });
+    await until(() => heard.length > 0, 'the hint');
+    expect(heard).toEqual(['second']);
+    const [ticket] = refusals.map((refusal) => (refusal.kind === 'no' ? refusal.ticket : ''));
+    expect(await two.vote(second, ticket)).toMatchObject({ kind: 'yes' });
+    two.withdraw(second, ticket);
+    expect(await two.inspect(key)).toMatchObject({ holder: undefined, waiting: 2 });
+    const brief = tryOf({ key });
+    await one.vote(brief, undefined);
+    await one.release(brief.claim, 0, 0);
+    await until(() => heard.length > 1, 'the next hint');
+    expect(heard).toEqual(['second', 'second']);
+    for (const { claim } of [second, third]) await one.abandon(claim);
+    await two.abandon(second.claim);
+  });
+
+  it('has nobody in its line who has its vote', async () => {
+    const first = tryOf();
+    await one.vote(first, '');
+    // that try came to nothing, and the next one begins without knowing its place
+    one.withdraw(first, '');
+    expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 1 });
+    expect(await one.vote({ ...first, round: '2' }, '')).toMatchObject({ kind: 'yes' });
+    expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 0 });
+    await one.release(first.claim, 0, 0);
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
+    // refused here, he has a majority without this vote, and gets it when it is free
+    const second = tryOf({ key: first.claim.key });
+    await two.vote(first, undefined);
+    await one.vote(second, '');
+    two.withdraw(first, undefined);
+    expect(await two.inspect(first.claim.key)).toMatchObject({ holder: undefined, waiting: 1 });
+    one.restore(grantOf(second.claim, 1));
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: second.claim.owner, waiting: 0 });
+    await one.release(second.claim, 0, 0);
+  });
+
+  it('gives no vote back to whoever was evicted', async () => {
+    const first = tryOf();
+    await one.vote(first, undefined);
+    expect(await two.evict(first.claim.key)).toBe(true);
+    one.restore(grantOf(first.claim, 1));
+    expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
+    expect(await one.vote(first, undefined)).toEqual({ kind: 'gone' });
+  });
+
+  it('lingers for nobody, until it is evicted', async () => {
+    const first = tryOf();
+    await one.vote(first, undefined);
+    expect(await one.release(first.claim, 10_000, 0)).toBe(true);
+    const other = tryOf({ key: first.claim.key });
+    expect(await two.vote(other, undefined)).toMatchObject({ kind: 'no', holder: `|${first.claim.owner}` });
+    expect(await two.vote(first, undefined)).toMatchObject({ kind: 'no' });
+    expect(await two.evict(first.claim.key)).toBe(true);
+    expect(await two.evict(first.claim.key)).toBe(false);
+  });
+});

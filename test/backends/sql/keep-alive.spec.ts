@@ -1,0 +1,34 @@
+import { describe, it } from '@jest/globals';
+import { readFile } from 'node:fs/promises';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { until } from '../../support/until.js';
+
+/** For each connection to that port: how soon the system asks whether the other side is alive, in hundredths of a second. */
+async function askedIn(port: number): Promise<readonly number[]> {
+  const remote = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
+  const rows = (await readFile('/proc/net/tcp', 'utf8')).split('\n').map((row) => row.trim().split(/\s+/));
+  const timers = rows
+    .filter(([, , to, state]) => to?.endsWith(remote) && state === '01')
+    .map((row) => row[5]);
+  return timers.map((timer) => (timer?.startsWith('02:') ? Number.parseInt(timer.slice(3), 16) : Infinity));
+}
+
+describe.each([
+  { name: 'PostgreSQL', open: () => PostgresTrial.open() },
+  { name: 'MariaDB', open: () => MysqlTrial.open() },
+])('connections of ours to $name', ({ open }) => {
+  it('are asked after 10 s of silence whether they are alive: a router may have forgotten them', async () => {
+    const trial = await open();
+    try {
+      await trial.connect();
+      const isSoon = async (): Promise<boolean> => {
+        const ticks = await askedIn(trial.server.port);
+        return ticks.length > 0 && ticks.every((one) => one <= 1_000);
+      };
+      await until(isSoon, 'a timer for each of them');
+    } finally {
+      await trial.close();
+    }
+  });
+});

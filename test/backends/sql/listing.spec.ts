@@ -1,0 +1,62 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { Grant, KeySight, LockSnapshot } from '../../../lib/spi/lock-backend.js';
+import { patiently } from '../../../lib/testing/contract/strain.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { busy, granted } from '../../support/backends/redis-trial.js';
+
+/** More than two pages. */
+const KEYS = 520;
+
+describe.each([
+  { name: 'PostgreSQL', open: () => PostgresTrial.open() },
+  { name: 'MariaDB', open: () => MysqlTrial.open() },
+])('a list of more locks than one statement answers, on $name,', ({ open }) => {
+  let trial: PostgresTrial | MysqlTrial;
+  beforeAll(async () => {
+    trial = await open();
+  });
+  afterAll(() => trial.close());
+
+  it('has each of them once, and those that are waited for or shared as well', () => patiently(list));
+
+  let round = 0;
+  async function list(): Promise<void> {
+    const { backend } = await trial.connect();
+    const prefix = `trial:${++round}:`;
+    const keys = Array.from({ length: KEYS }, (_, nth) => `${prefix}${nth}`);
+    const grants: Grant[] = [];
+    for (let at = 0; at < KEYS; at += 20)
+      grants.push(
+        ...(await Promise.all(
+          keys
+            .slice(at, at + 20)
+            .map((key, nth) =>
+              granted(backend, trial.claim({ key, mode: nth % 2 ? 'shared' : 'exclusive' })),
+            ),
+        )),
+      );
+    // at the end, because those who are silent for a second have left
+    await Promise.all(
+      grants
+        .filter((_, nth) => nth % 20 === 2)
+        .map(async (grant) => {
+          await busy(backend, trial.claim({ key: grant.claim.key, queue: true }));
+          await backend.release(grant);
+        }),
+    );
+    await backend.release(await granted(backend, trial.claim({ key: `${prefix}free` })));
+    await busy(backend, trial.claim({ key: `${prefix}1`, queue: true }));
+    const listed: LockSnapshot[] = [];
+    for await (const snapshot of backend.list(prefix)) if (snapshot) listed.push(snapshot);
+    expect(listed.map(({ key }) => key).sort()).toEqual([...keys].sort());
+    // the same without who holds them, and of some by their names: each is one statement
+    const sights: KeySight[] = [];
+    for await (const page of backend.keys?.(prefix) ?? []) sights.push(...page);
+    expect(sights).toEqual(listed.map(({ key, waiting }) => ({ key, isWaitedFor: waiting > 0 })));
+    expect(sights).toContainEqual({ key: `${prefix}1`, isWaitedFor: true });
+    const some = ['free', '1', '0'].map((name) => prefix + name);
+    const [free, waitedFor, held] = (await backend.inspectAll?.(some)) ?? [];
+    expect([free, waitedFor?.waiting, held?.key, held?.holders.length]).toEqual([null, 1, some[2], 1]);
+  }
+});

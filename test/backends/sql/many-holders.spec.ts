@@ -1,0 +1,157 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
+import { isGrant } from '../../../lib/spi/lock-backend.js';
+import { Random } from '../../faults/simulator/random.js';
+import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { granted, until } from '../../support/backends/redis-trial.js';
+
+const HOLDERS = 1_000;
+/** The least that all of them would have to read, if each looked at those before it. */
+const SQUARE = (HOLDERS * HOLDERS) / 2;
+const STEPS = 300;
+const PERMITS = 120;
+
+interface World {
+  readonly name: string;
+  open(): Promise<PostgresTrial | MysqlTrial>;
+  /** Rows of holders that the server has read since it started. */
+  rowsRead(trial: PostgresTrial | MysqlTrial): Promise<number>;
+  /** Sets the ends of leases to a moment ago. */
+  readonly past: string;
+}
+
+const WORLDS: readonly World[] = [
+  {
+    name: 'PostgreSQL',
+    open: () => PostgresTrial.open(),
+    rowsRead: async ({ server }) => {
+      const rows = (): Promise<readonly Record<string, unknown>[]> =>
+        server.query(
+          `SELECT seq_tup_read + coalesce(idx_tup_fetch, 0) AS read, n_tup_ins + n_tup_del AS changed,
+                  (SELECT count(*) FROM pg_stat_activity WHERE application_name = 'nestjs-interlock') AS open
+             FROM pg_stat_user_tables WHERE relname = 'interlock_holder'`,
+        );
+      // a connection tells what it has read when it ends
+      await until(async () => Number((await rows())[0]?.['open']) === 0, 'the end of all connections');
+      let before: unknown;
+      for (let row = (await rows())[0]; row?.['changed'] !== before; row = (await rows())[0]) {
+        before = row?.['changed'];
+        await sleep(600);
+      }
+      return Number((await rows())[0]?.['read']);
+    },
+    past: `clock_timestamp() - interval '1 millisecond'`,
+  },
+  ...MYSQL_WORLDS.map(({ name, start }): World => ({
+    name,
+    open: async () => new MysqlTrial(await start()),
+    rowsRead: async ({ server }) => {
+      const rows = await server.query(
+        `SHOW GLOBAL STATUS WHERE Variable_name IN ('Handler_read_rnd_next', 'Handler_read_next', 'Handler_read_prev')`,
+      );
+      return rows.reduce((sum, row) => sum + Number(row['Value']), 0);
+    },
+    past: `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) - 1000`,
+  })),
+];
+
+describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRead, past }) => {
+  let trial: PostgresTrial | MysqlTrial;
+  beforeAll(async () => {
+    trial = await open();
+    await trial.connect();
+    await trial.stopAll();
+  });
+  afterAll(() => trial.close());
+
+  /** What the row of the lock says that they add up to, and what they do. */
+  const sums = async (): Promise<{ kept: string[]; real: string[] }> => {
+    const [row] = await trial.server.query(
+      `SELECT l.owner AS kept, CONCAT_WS(' ', '+', MIN(h.mode), MIN(h.permits), SUM(h.take), COUNT(*)) AS heads
+         FROM interlock_lock AS l JOIN interlock_holder AS h ON h.${column('key')} = l.${column('key')} GROUP BY l.owner`,
+    );
+    const parts = (text: unknown): string[] => (typeof text === 'string' ? text.split(' ').slice(0, 5) : []);
+    return { kept: parts(row?.['kept']), real: parts(row?.['heads']) };
+  };
+  const column = (name: string): string => (trial instanceof PostgresTrial ? name : `\`${name}\``);
+
+  it.each([{ mode: 'shared' }, { mode: 'permits', of: HOLDERS }] as const)(
+    '[42] come and go without a look at all the others: %j',
+    async (terms) => {
+      const claims = Array.from({ length: HOLDERS }, () => trial.claim({ ...terms, ttlMs: 600_000 }));
+      const grants: Grant[] = [];
+      const inTurns = async (work: (backend: LockBackend) => Promise<unknown>): Promise<number> => {
+        const before = await rowsRead(trial);
+        const { backend } = await trial.connect();
+        await work(backend);
+        await trial.stopAll();
+        return (await rowsRead(trial)) - before;
+      };
+      const coming = await inTurns(async (backend) => {
+        for (const claim of claims) grants.push(await granted(backend, claim));
+      });
+      const renewing = await inTurns((backend) => backend.renew(grants));
+      const going = await inTurns(async (backend) => {
+        for (const grant of grants) expect(await backend.release(grant)).toBe('released');
+      });
+      expect(Math.max(coming, renewing, going)).toBeLessThan(SQUARE / 5);
+      expect(coming + renewing + going).toBeGreaterThan(0);
+    },
+    120_000,
+  );
+
+  it.each([1, 2, 3])(
+    '[42] are added up rightly, whatever happens to them: seed %i',
+    async (seed) => {
+      const random = new Random(seed);
+      const { backend } = await trial.connect();
+      const key = 'trial:key';
+      let inside: Grant[] = [];
+      const any = (): Grant => inside.splice(random.whole(0, inside.length - 1), 1)[0]!;
+      const wish = (): Claim =>
+        trial.claim({
+          mode: 'permits',
+          ttlMs: 600_000,
+          take: random.whole(1, 3),
+          of: random.chance(0.02) ? 100 : PERMITS,
+        });
+      const taken = (): number => inside.reduce((sum, { claim }) => sum + claim.take, 0);
+      const least = (claim: Claim): number => Math.min(claim.of, ...inside.map((one) => one.claim.of));
+
+      for (let step = 0; step < STEPS; step++) {
+        const dice = random.next();
+        if (dice < 0.6 || inside.length < 40) {
+          const claim = wish();
+          const fits = taken() + claim.take <= least(claim);
+          const answer = await backend.claim(claim);
+          expect(isGrant(answer)).toBe(fits);
+          if (isGrant(answer)) inside.push(answer);
+        } else if (dice < 0.85) {
+          expect(await backend.release(any())).toBe('released');
+        } else if (dice < 0.92) {
+          await backend.abandon(any().claim);
+        } else if (dice < 0.99) {
+          const { owner } = any().claim;
+          await trial.server.query(
+            `UPDATE interlock_holder SET lease_until = ${past}, closed_until = ${past} WHERE owner = '${owner}'`,
+          );
+          // for so long what was counted may be believed
+          await sleep(5);
+        } else {
+          expect(await backend.evict(key)).toBe(true);
+          inside = [];
+        }
+        if (step % 10 > 0) continue;
+        const { kept, real } = await sums();
+        // the permits of one who has left may still be the smallest that is known
+        if (kept.length > 0) expect([kept[1], kept[3], kept[4]]).toEqual([real[1], real[3], real[4]]);
+      }
+      await backend.evict(key);
+      await trial.stopAll();
+    },
+    120_000,
+  );
+});

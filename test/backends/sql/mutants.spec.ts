@@ -1,0 +1,342 @@
+import { createRequire } from 'node:module';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { contractCases, describeLockBackend } from 'nestjs-interlock/testing';
+import type { BackendContext, Claim, Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
+import { migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
+import { QuickSteps } from '../../../lib/backends/shared/sql/quick-steps.js';
+import { migration, postgres } from '../../../lib/backends/postgres/index.js';
+import type { Clock } from '../../../lib/common/clock.js';
+import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { granted } from '../../support/backends/redis-trial.js';
+import { CollectingRunner } from '../../testing/collecting-runner.js';
+import { Delegate } from '../../testing/mutants/delegate.js';
+
+/** What is planted into the functions of a database: each text is there, and all of it is replaced. */
+interface Patch {
+  readonly find: string;
+  readonly replace: string;
+  /** Where other cases find it than in the other databases. */
+  readonly caughtBy?: readonly string[];
+}
+
+/** A bug of the database's side, and the cases of the contract that find it. */
+interface SqlMutant {
+  readonly bug: string;
+  readonly caughtBy: readonly string[];
+  /** The quick ones are for what is done without a function or procedure. */
+  readonly patch: {
+    readonly postgres?: Patch;
+    readonly quickPostgres?: Patch;
+    readonly mysql?: Patch;
+    readonly quickMysql?: Patch;
+  };
+  readonly mutate?: (inner: LockBackend) => LockBackend;
+}
+
+/** Sends an end by its own clock, as a time left. */
+class EndsByItsOwnClock extends Delegate {
+  private clock: Clock | undefined;
+
+  override start(context: BackendContext): Promise<void> {
+    this.clock = context.clock;
+    return this.inner.start(context);
+  }
+
+  override claim(claim: Claim): Promise<Grant | Place> {
+    const aheadMs = Math.round((this.clock?.now() ?? 0) - performance.now());
+    // a clock that is right is so within what the test takes to make it
+    return this.inner.claim({
+      ...claim,
+      ttlMs: Math.max(1, claim.ttlMs + Math.round(aheadMs / 1_000) * 1_000),
+    });
+  }
+}
+
+const MUTANTS: readonly SqlMutant[] = [
+  {
+    bug: 'a release that does not look at whose lease it is',
+    caughtBy: ['stale-owner/exclusive', 'owner-identity'],
+    patch: {
+      postgres: {
+        find: 'AND t.owner = p_owner AND NOT t.lingers AND t.lease_until > clock_timestamp()\n    RETURNING',
+        replace: 'AND NOT t.lingers AND t.lease_until > clock_timestamp()\n    RETURNING',
+      },
+      mysql: {
+        find: 'IF l_owner = p_owner AND l_lease > v_now THEN',
+        replace: 'IF l_owner IS NOT NULL AND l_lease > v_now THEN',
+      },
+      quickMysql: {
+        find: 'owner = ? AND lingers = 0',
+        replace: '? IS NOT NULL AND lingers = 0',
+        caughtBy: ['stale-owner/exclusive'],
+      },
+      quickPostgres: {
+        find: 'owner = $2 AND',
+        replace: "$2 <> '' AND",
+        caughtBy: ['stale-owner/exclusive'],
+      },
+    },
+  },
+  {
+    bug: 'a fence that is not raised',
+    caughtBy: ['fence/exclusive'],
+    patch: {
+      postgres: {
+        find: 'greatest(l.fence + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)',
+        replace: 'l.fence',
+      },
+      mysql: { find: 'SET l_fence = GREATEST(l_fence + 1, v_now);', replace: 'SET l_fence = l_fence + 0;' },
+      quickMysql: { find: 'LAST_INSERT_ID(GREATEST(fence + 1, ', replace: 'LAST_INSERT_ID(LEAST(fence, ' },
+      quickPostgres: { find: 'greatest(fence + 1, ', replace: 'least(fence, ' },
+    },
+  },
+  {
+    bug: 'a line that is not respected',
+    caughtBy: ['no-barging'],
+    patch: {
+      postgres: {
+        find: 'IF v_room AND (ahead.heads = 0 OR (',
+        replace: 'IF v_room AND (ahead.heads >= 0 OR (',
+      },
+      mysql: { find: 'IF v_room AND (v_ahead = 0 OR (', replace: 'IF v_room AND (v_ahead >= 0 OR (' },
+      quickMysql: { find: ' AND crowded = 0', replace: '' },
+      quickPostgres: { find: ' AND NOT crowded', replace: '' },
+    },
+  },
+  {
+    bug: 'a turn that is taken by whoever asks',
+    caughtBy: ['no-barging'],
+    patch: { postgres: { find: 'IF v_first AND', replace: 'IF v_first IS NOT NULL AND' } },
+  },
+  {
+    bug: 'a lock that is handed over with the fence of the one before',
+    caughtBy: ['fence-line'],
+    patch: {
+      postgres: {
+        find: 'owner = v_head, fence = greatest(t.fence + 1, ',
+        replace: 'owner = v_head, fence = least(t.fence, ',
+      },
+    },
+  },
+  {
+    bug: 'a lease that ends by the clock of the client',
+    caughtBy: ['wrong-clocks'],
+    patch: {},
+    mutate: (inner) => new EndsByItsOwnClock(inner),
+  },
+  {
+    bug: "a renewal of a lease that is somebody else's",
+    caughtBy: ['stale-owner/exclusive', 'owner-identity'],
+    patch: {
+      postgres: {
+        find: 'AND t.key = a.key AND t.owner = a.owner',
+        replace: 'AND t.key = a.key AND t.owner IS NOT NULL',
+      },
+      mysql: {
+        find: 'AND t.owner = CONVERT(a.o USING ascii) COLLATE ascii_bin',
+        replace: 'AND t.owner IS NOT NULL',
+      },
+    },
+  },
+  {
+    bug: 'a mark that nobody looks for',
+    caughtBy: ['late-claim/exclusive'],
+    patch: {
+      postgres: { find: 'IF NOT v_marked THEN', replace: 'IF v_fence > 0 THEN' },
+      mysql: { find: ' AND g.until > v_now)', replace: ' AND g.until < 0)' },
+    },
+  },
+  {
+    bug: 'a grant of what somebody holds',
+    caughtBy: ['busy-key/exclusive'],
+    patch: {
+      postgres: {
+        find: 'AND NOT l.crowded AND l.closed_until <= clock_timestamp()',
+        replace: 'AND NOT l.crowded',
+      },
+      mysql: {
+        find: 'SET v_room = l_closed <= v_now AND',
+        replace: 'SET v_room =',
+        // a try is answered by a look before
+        caughtBy: ['retry-decides'],
+      },
+      quickMysql: { find: ' AND closed_until <= ', replace: ' AND 0 <= ' },
+      quickPostgres: { find: ' AND closed_until <= now()', replace: '' },
+    },
+  },
+];
+
+/** No case of the contract waits for an hour, after which a key is forgotten: this one is found by a look at the rows. */
+const FORGETS_FENCES: SqlMutant['patch'] = {
+  postgres: {
+    find: 'DO UPDATE SET fence = v_fence WHERE f.fence < v_fence;',
+    replace: 'DO UPDATE SET fence = f.fence WHERE f.fence < v_fence;',
+  },
+  mysql: {
+    find: 'UPDATE fence = GREATEST(fence, v_fence);',
+    replace: 'UPDATE fence = fence;',
+  },
+};
+
+interface Database {
+  readonly name: string;
+  /** What its bugs are planted into. */
+  readonly kind: keyof SqlMutant['patch'];
+  open(): Promise<PostgresTrial | MysqlTrial>;
+  statements(name: string): readonly string[];
+  backend(url: string, name: string): LockBackend;
+  sweep(name: string): string;
+}
+
+const POSTGRES = {
+  open: () => PostgresTrial.open(),
+  statements: (name: string) => [migration({ name })],
+  sweep: (name: string) => `SELECT ${name}_sweep_v5('', 100)`,
+};
+const MARIADB = {
+  open: () => MysqlTrial.open(),
+  statements: (name: string) => migrationStatements({ name }),
+  sweep: (name: string) => `CALL ${name}_sweep_v7('', 100)`,
+};
+
+const DATABASES: readonly Database[] = [
+  {
+    name: 'the functions in PostgreSQL',
+    kind: 'postgres',
+    ...POSTGRES,
+    // connections with a lock limit of the user's own have the functions do all
+    backend: (url, name) => postgres(url, { name, create: false, max: 2, lock_timeout: 5_000 }),
+  },
+  {
+    name: 'the single statements that are tried first in PostgreSQL',
+    kind: 'quickPostgres',
+    ...POSTGRES,
+    backend: (url, name) => postgres(url, { name, create: false, max: 2 }),
+  },
+  {
+    name: 'the procedures in MariaDB',
+    kind: 'mysql',
+    ...MARIADB,
+    // connections that forget their session have the procedures do all
+    backend: (url, name) => mysql(url, { name, create: false, resetOnRelease: true }),
+  },
+  {
+    name: 'the single statements that are tried first in MariaDB',
+    kind: 'quickMysql',
+    ...MARIADB,
+    backend: (url, name) => mysql(url, { name, create: false }),
+  },
+];
+
+type Execute = (sql: string, values: unknown, callback: unknown) => unknown;
+/** Its types hide that this is a class. */
+const { Connection } = createRequire(import.meta.url)('mysql2') as {
+  Connection: { prototype: { execute: Execute } };
+};
+const { execute } = Connection.prototype;
+type Parse = (query: { readonly text: string }, more?: unknown) => unknown;
+const wire = pg.Connection.prototype as unknown as { parse: Parse };
+const { parse } = wire;
+const { of } = QuickSteps.prototype;
+
+const HOUR_US = 3_600_000_000n;
+
+describe.each(DATABASES)('a bug that is planted into $name', (database) => {
+  let trial: PostgresTrial | MysqlTrial;
+  let planted = 0;
+  const isQuick = database.kind.startsWith('quick');
+  beforeAll(async () => {
+    trial = await database.open();
+    if (!isQuick) return;
+    // tries as well, which are most of what the contract sends, and releases of what was held for long
+    QuickSteps.prototype.of = function (verb, given) {
+      const settings = { ...this['settings'], tries: true, longestHoldMs: Infinity };
+      return of.call(Object.create(this, { settings: { value: settings } }) as QuickSteps, verb, given);
+    };
+  });
+  afterEach(() => {
+    Connection.prototype.execute = execute;
+    wire.parse = parse;
+  });
+  afterAll(() => {
+    QuickSteps.prototype.of = of;
+    return trial.close();
+  });
+
+  const inTables = ({ patch }: Pick<SqlMutant, 'patch'>): Patch | undefined =>
+    database.kind.endsWith('ostgres') ? patch.postgres : patch.mysql;
+
+  /** Into each statement that is prepared, on its way to the server. */
+  const plantOnTheWay = ({ find, replace }: Patch): void => {
+    Connection.prototype.execute = function (sql, values, callback) {
+      return execute.call(this, sql.replaceAll(find, replace), values, callback);
+    };
+    wire.parse = function (query, more) {
+      return parse.call(this, { ...query, text: query.text.replaceAll(find, () => replace) }, more);
+    };
+  };
+
+  /** Tables and functions of a name of their own. */
+  const plant = async (patch?: Patch): Promise<string> => {
+    const name = `planted_${++planted}`;
+    const right = database.statements(name);
+    const wrong = right.map((sql) => (patch ? sql.replaceAll(patch.find, patch.replace) : sql));
+    expect(wrong.join() === right.join()).toBe(patch === undefined);
+    for (const sql of wrong) await trial.server.query(sql);
+    return name;
+  };
+
+  const failuresOf = async (
+    caseIds: readonly string[],
+    name: string,
+    mutate: SqlMutant['mutate'] = (inner) => inner,
+  ): Promise<readonly string[]> => {
+    const runner = new CollectingRunner();
+    describeLockBackend('mutant', {
+      runner,
+      shortTtlMs: 600,
+      traits: { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue', stay: true },
+      create: () => mutate(database.backend(trial.server.url, name)),
+    });
+    const names = new Map(contractCases.map((one) => [one.name, one.id]));
+    const results = await runner.run((title) => caseIds.includes(names.get(title) ?? ''));
+    expect(results).toHaveLength(caseIds.length);
+    return results.filter(({ error }) => error !== undefined).map((result) => names.get(result.name) ?? '');
+  };
+
+  it('is in none of them: the cases that find bugs pass', async () => {
+    const all = [...new Set(MUTANTS.flatMap(({ caughtBy }) => caughtBy))];
+    expect(await failuresOf(all, await plant())).toEqual([]);
+  });
+
+  it.each(MUTANTS.filter(({ patch, mutate }) => mutate ?? inTables({ patch })))(
+    'is found by the contract: $bug',
+    async (mutant) => {
+      const { patch, mutate } = mutant;
+      const onTheWay = isQuick ? patch[database.kind] : undefined;
+      const { caughtBy } = { ...mutant, ...(onTheWay ?? inTables(mutant)) };
+      if (onTheWay) plantOnTheWay(onTheWay);
+      const name = await plant(onTheWay ? undefined : inTables(mutant));
+      expect([...(await failuresOf(caughtBy, name, mutate))].sort()).toEqual([...caughtBy].sort());
+    },
+  );
+
+  it.each([
+    ['is found by a look at the rows: a row that is swept away together with its fence', true],
+    ['is not in the sweep: it leaves the highest fence that it forgets', false],
+  ])('%s', async (_, wrong) => {
+    const name = await plant(wrong ? inTables({ patch: FORGETS_FENCES }) : undefined);
+    const { backend } = await trial.connect(database.backend(trial.server.url, name));
+    const grant = await granted(backend, trial.claim());
+    await backend.release(grant);
+    await trial.server.query(`UPDATE ${name}_lock SET fence = fence - ${2n * HOUR_US}`);
+    await trial.server.query(database.sweep(name));
+    expect(await trial.server.query(`SELECT 1 FROM ${name}_lock`)).toEqual([]);
+    const [floor] = await trial.server.query(`SELECT fence FROM ${name}_floor`);
+    const forgotten = BigInt(String(floor?.['fence'])) < grant.fence - 2n * HOUR_US;
+    expect(forgotten).toBe(wrong);
+    await trial.stopAll();
+  });
+});

@@ -1,0 +1,108 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { LockService, type LockBackend } from 'nestjs-interlock';
+import { LatchService } from 'nestjs-interlock/latches';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
+import { QueueService } from 'nestjs-interlock/queues';
+import { SignalService } from 'nestjs-interlock/signals';
+import { MariadbServer } from '../../support/servers/mariadb-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/until.js';
+
+Logger.overrideLogger(false);
+
+interface Database {
+  readonly name: string;
+  readonly start: () => Promise<PostgresServer | MariadbServer>;
+  readonly backend: (url: string, options?: { create?: boolean }) => LockBackend;
+  readonly dropAll: string;
+}
+
+const DATABASES: readonly Database[] = [
+  {
+    name: 'PostgreSQL',
+    start: () => PostgresServer.start(),
+    backend: postgres,
+    dropAll: 'DROP SCHEMA public CASCADE; CREATE SCHEMA public',
+  },
+  {
+    name: 'MariaDB',
+    start: () => MariadbServer.start(),
+    backend: mysql,
+    dropAll: 'SET STATEMENT foreign_key_checks = 0 FOR CREATE OR REPLACE DATABASE locks',
+  },
+];
+
+const eventually = (what: string, check: () => Promise<boolean>): Promise<void> =>
+  until(() => check().catch(() => false), what, 30_000, 100);
+
+describe.each(DATABASES)('a running service on $name', ({ start, backend, dropAll }) => {
+  let server: PostgresServer | MariadbServer;
+  const closers: (() => unknown)[] = [];
+  beforeAll(async () => {
+    server = await start();
+  });
+  afterEach(async () => {
+    for (const close of closers.splice(0).reverse()) await close();
+  });
+  afterAll(() => server.stop());
+
+  async function service(ttl: number, create = true): Promise<LockService> {
+    const locks = new LockService(backend(server.url, { create }), { ttl, callTimeout: '5s' });
+    closers.push(() => locks.stop());
+    await locks.start();
+    return locks;
+  }
+  const work = (locks: LockService): Promise<boolean> =>
+    locks.using('a', { ttl: '30s', wait: 0 }, () => true);
+
+  it('recreates the dropped schema of locks and features, and notifies holders', async () => {
+    const locks = await service(300);
+    const [latches, queues, signals] = [
+      new LatchService(locks),
+      new QueueService(locks),
+      new SignalService(locks),
+    ];
+    closers.push(
+      () => queues.onApplicationShutdown(),
+      () => signals.stop(),
+    );
+    for (const feature of [latches, queues, signals]) await feature.onModuleInit();
+    const logged: string[] = [];
+    locks.events$.subscribe((event) => event.type === 'backend-error' && logged.push(event.error.message));
+    await work(locks);
+    await queues.push('mails', 1);
+    const lease = await locks.acquire('held', { ttl: '1h' });
+
+    await server.query(dropAll);
+    await expect(work(locks)).rejects.toThrow('the lock tables are missing');
+    await eventually('the repair is logged', async () => logged.some((text) => text.includes('recreated')));
+    await eventually('the holder is notified', async () => lease.signal.aborted);
+    expect(await locks.using('held', { ttl: '30s' }, ({ fence }) => fence > lease.fence)).toBe(true);
+    expect(await latches.open('import', { count: 1 })).toBe(true);
+    await queues.push('mails', 2);
+    expect(await queues.inspect('mails')).toMatchObject({ waiting: 1 });
+    expect(await signals.broadcast('ready')).toBe(0);
+
+    await server.query('DROP TABLE interlock_cell_v1');
+    await eventually('one feature table is recreated', () => latches.open('import', { count: 1 }));
+  });
+
+  it('creates nothing while leases may be valid or with create: false, and is down until a migration', async () => {
+    const services = [await service(30_000), await service(100, false)];
+    const allAre = async (expected: string): Promise<boolean> => {
+      const results = await Promise.all(services.map((locks) => locks.health({ maxAge: 0, timeout: '5s' })));
+      return results.every(({ status }) => status === expected);
+    };
+    await server.query(dropAll);
+    for (let round = 0; round < 4; round++) {
+      if (round > 0) await sleep(500);
+      for (const locks of services) await expect(work(locks)).rejects.toThrow('the lock tables are missing');
+    }
+    expect(await allAre('down')).toBe(true);
+    await service(30_000);
+    await eventually('health recovers without traffic', () => allAre('up'));
+  });
+});

@@ -1,0 +1,58 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Sweeper } from '../../../lib/backends/shared/sql/sweeper.js';
+import type { SqlSession } from '../../../lib/backends/shared/sql/sql-session.js';
+import { Random } from '../../faults/simulator/random.js';
+
+const LIVES = 6_000;
+
+describe('the sweep of keys that nobody uses any more', () => {
+  /** Those in use, and those that were used once. */
+  let used: Set<string>;
+  let idle: Set<string>;
+  let sweeps: number;
+
+  /** As the databases do it. */
+  const step = async (_verb: string, _what: string, [after, most]: [string, number]): Promise<string[]> => {
+    sweeps++;
+    const page = [...used, ...idle]
+      .sort()
+      .filter((key) => key > after)
+      .slice(0, most);
+    for (const key of page) idle.delete(key);
+    return [page.length === most ? page.at(-1)! : ''];
+  };
+  const live = async (keys: readonly string[]): Promise<void> => {
+    const sweeper = new Sweeper({ step } as unknown as SqlSession);
+    for (const key of keys) {
+      idle.add(key);
+      sweeper.granted(key);
+      await Promise.resolve();
+    }
+  };
+
+  beforeEach(() => {
+    used = new Set();
+    idle = new Set();
+    sweeps = 0;
+    const random = new Random(1);
+    jest.spyOn(Math, 'random').mockImplementation(() => random.next());
+  });
+
+  afterEach(() => void jest.restoreAllMocks());
+
+  it('[48] comes as often for many short lives as for a long one', async () => {
+    for (let n = 0; n < LIVES; n++) await live([`shop:tick:${n}`]);
+    // 24 on average
+    expect(sweeps).toBeGreaterThan(5);
+    expect(sweeps).toBeLessThan(60);
+    sweeps = 0;
+    await live(Array.from({ length: LIVES }, (_, n) => `shop:tick:${n}`));
+    expect(sweeps).toBeGreaterThanOrEqual(LIVES / 250 - 1);
+  });
+
+  it('[48] reaches what short lives leave behind, though more keys than one looks at are in use before that', async () => {
+    for (let n = 0; n < 2_000; n++) used.add(`shop:order:${n}`);
+    for (let n = 0; n < LIVES; n++) await live([`shop:tick:${String(n).padStart(9, '0')}`]);
+    expect(idle.size).toBeLessThan(LIVES / 2);
+  });
+});

@@ -1,0 +1,162 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { createConnection, createServer, type AddressInfo, type Server } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createServer as createSecureServer } from 'node:tls';
+import { readFile } from 'node:fs/promises';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { JuteWriter } from '../../../lib/backends/zookeeper/client/jute.js';
+import { Session } from '../../../lib/backends/zookeeper/client/session.js';
+import { isGrant, type Grant, type LockSnapshot, type Place } from '../../../lib/spi/lock-backend.js';
+import { systemClock, type Clock } from '../../../lib/common/clock.js';
+import { Certificate } from '../../support/servers/certificate.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { freePort } from '../../support/network/ports.js';
+import { until } from '../../support/until.js';
+import { ticketOn } from '../../support/network/zookeeper-line.js';
+import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
+import { endSession } from '../../support/backends/zookeeper-visitor.js';
+
+let server: ZookeeperServer;
+beforeAll(async () => {
+  server = await ZookeeperServer.start();
+});
+afterAll(() => server.stop());
+
+function granted(answer: Grant | Place): Grant {
+  if (isGrant(answer)) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
+}
+
+async function portOf(listener: Server): Promise<number> {
+  await once(listener.listen(0, '127.0.0.1'), 'listening');
+  return (listener.address() as AddressInfo).port;
+}
+
+describe('a server', () => {
+  it('that is far away is reached', async () => {
+    await using far = await ZookeeperServer.start('tickTime=2000');
+    await using trial = new ZookeeperTrial(far);
+    const wire = await trial.wire();
+    wire.latencyMs = 200;
+    const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
+    granted(await backend.claim(trial.claim()));
+  });
+
+  it('that accepts a session and hangs up each time is not asked without a pause', async () => {
+    let greetings = 0;
+    const moody = createServer((socket) => {
+      socket.on('error', () => undefined);
+      socket.once('data', () => {
+        greetings++;
+        const greeting = new JuteWriter().int(0).int(30_000).long(7n).bytes(Buffer.alloc(16)).bool(false);
+        socket.end(greeting.frame());
+      });
+    });
+    const hosts = [{ host: '127.0.0.1', port: await portOf(moody) }];
+    const session = await Session.begin(
+      { clock: systemClock, tls: undefined, login: undefined, hosts, timeoutMs: 30_000 },
+      { onReturn: () => undefined, onExpired: () => undefined },
+    );
+    await sleep(1_000);
+    session.leave();
+    moody.close();
+    expect(greetings).toBeGreaterThan(2);
+    expect(greetings).toBeLessThan(20);
+  });
+
+  it('that is silent does not keep a process that stops', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    granted(await backend.claim(trial.claim()));
+    await backend.claim(trial.claim({ queue: true }));
+    wire.silent();
+    void backend.stop();
+    // by the session alone it would be ten seconds
+    await until(() => wire.connections === 0, 'the end of the connections', 6_000);
+  });
+
+  it('that is silent is left also by a process that is always late', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const wire = await trial.wire();
+    const clock: Clock = {
+      now: () => systemClock.now(),
+      setTimer: (callback, delayMs, background) => systemClock.setTimer(callback, delayMs + 100, background),
+    };
+    const hosts = [{ host: '127.0.0.1', port: wire.port }];
+    const session = await Session.begin(
+      { clock, tls: undefined, login: undefined, hosts, timeoutMs: 1_500 },
+      { onReturn: () => undefined, onExpired: () => undefined },
+    );
+    wire.silent();
+    await until(() => session.host === undefined, 'it notices', 10_000);
+    session.leave();
+  });
+
+  it('that does not know the way to log in is left alone until somebody asks again', async () => {
+    await using strict = await ZookeeperServer.make(await freePort(), [], undefined, [
+      'zookeeper.DigestAuthenticationProvider.enabled=false',
+    ]);
+    await strict.begin();
+    await strict.untilUp();
+    await using trial = new ZookeeperTrial(strict);
+    const failure = await failureOf(trial.client({ username: 'locks', password: 'secret' }));
+    expect(failure).toMatchObject({ message: expect.stringMatching(/does not accept the credentials/) });
+  });
+
+  it('tells the time to each new session', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    granted(await backend.claim(trial.claim({ ttlMs: 600_000 })));
+    const ticket = ticketOn(wire);
+    await endSession(server.port, ticket);
+    let snapshot: LockSnapshot | null | undefined;
+    await until(async () => {
+      snapshot = await backend.inspect(trial.key).catch(() => undefined);
+      return snapshot !== undefined && ticketOn(wire).id !== ticket.id;
+    }, 'a new session');
+    expect(snapshot!.holders[0]!.expiresInMs).toBeLessThanOrEqual(600_000);
+  });
+});
+
+describe('by TLS', () => {
+  let certificate: Certificate;
+  let port: number;
+  let proxy: Server;
+  beforeAll(async () => {
+    certificate = await Certificate.issue();
+    const [cert, key] = [await certificate.read(), await readFile(certificate.keyFile)];
+    proxy = createSecureServer({ cert, key }, (near) => {
+      const far = createConnection(server.port, '127.0.0.1');
+      for (const socket of [near, far]) socket.on('error', () => undefined);
+      near.pipe(far).pipe(near);
+      near.on('close', () => far.destroy());
+    });
+    port = await portOf(proxy);
+  });
+  afterAll(async () => {
+    proxy.close();
+    await certificate.remove();
+  });
+
+  it.each(['localhost', '127.0.0.1'])('a server whose certificate is for %s has the locks', async (host) => {
+    await using trial = new ZookeeperTrial(server);
+    const ca = await certificate.read();
+    const { backend } = await trial.start(zookeeper(`${host}:${port}`, { tls: { ca } }));
+    const grant = granted(await backend.claim(trial.claim()));
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+    expect(await backend.nodes()).toMatchObject([{ state: 'up', role: 'standalone' }]);
+    expect(await backend.release(grant)).toBe('released');
+  });
+
+  it.each([
+    ['a certificate that nobody vouches for', () => port, true, /self-signed certificate/],
+    ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
+    ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
+  ])('%s is refused in a sentence', async (_, portNow, tls, message) => {
+    await using trial = new ZookeeperTrial(server);
+    const failure = await failureOf(trial.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));
+    expect(failure).toMatchObject({ message: expect.stringMatching(message) });
+  });
+});

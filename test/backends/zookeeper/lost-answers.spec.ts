@@ -1,0 +1,123 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { isGrant, type Grant, type Place } from '../../../lib/spi/lock-backend.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { until } from '../../support/until.js';
+import { isRelease, ticketOn } from '../../support/network/zookeeper-line.js';
+import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
+import { endSession } from '../../support/backends/zookeeper-visitor.js';
+
+let server: ZookeeperServer;
+beforeAll(async () => {
+  server = await ZookeeperServer.start();
+});
+afterAll(() => server.stop());
+
+/** A transaction that puts one node in the place of another begins like a release. */
+const isReplacement = isRelease;
+
+function granted(answer: Grant | Place): Grant {
+  if (isGrant(answer)) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
+}
+
+describe('when the answer is lost', () => {
+  it('to the adoption of a handle, the next renewal finds it done', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [first, second] = [await trial.client(), await trial.client()];
+    const grant = granted(await first.backend.claim(trial.claim()));
+    const { arrived } = second.wire.loseReply(isReplacement);
+    expect(await failureOf(second.backend.renew([grant]))).toMatchObject({ certainty: 'unknown' });
+    await arrived;
+    expect(await second.backend.renew([grant])).toEqual(['renewed']);
+    expect(await second.backend.renew([grant])).toEqual(['renewed']);
+    expect(await trial.nodes()).toHaveLength(1);
+    expect(await second.backend.release(grant)).toBe('released');
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('to the adoption of a handle, and nobody asks again, the key is free after the ttl', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [first, second] = [await trial.client(), await trial.client()];
+    const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 700 })));
+    second.wire.loseReply(isReplacement);
+    await failureOf(second.backend.renew([grant]));
+    expect(await trial.nodes()).toHaveLength(1);
+    await until(async () => (await trial.nodes()).length === 0, 'the end of the lease');
+  });
+
+  it('to a renewal that makes a lease longer than any session, it is held all the same', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const longer = { ...grant, claim: { ...grant.claim, ttlMs: 600_000 } };
+    wire.loseReply(isReplacement);
+    expect(await failureOf(backend.renew([longer]))).toMatchObject({ certainty: 'unknown' });
+    expect(await backend.renew([longer])).toEqual(['renewed']);
+    expect(await backend.release(longer)).toBe('released');
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('to a claim that is longer than any session, its lease counts from the next one', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim({ ttlMs: 600_000 });
+    wire.loseReply(isReplacement);
+    expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
+    await sleep(500);
+    const { sentAtMs } = granted(await backend.claim(claim));
+    const snapshot = await backend.inspect(trial.key);
+    const heldMs = trial.clock.now() - sentAtMs;
+    // the holder goes by its own clock, so the servers may not be earlier
+    expect(snapshot!.holders[0]!.expiresInMs).toBeGreaterThanOrEqual(claim.ttlMs - heldMs);
+  });
+
+  it('to a claim that is longer than any session, and the session ends too, it is found again', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim({ ttlMs: 600_000, queue: true });
+    wire.loseReply(isReplacement);
+    await failureOf(backend.claim(claim));
+    await endSession(server.port, ticketOn(wire));
+    await until(async () => {
+      const answer = await backend.claim(claim).catch(() => undefined);
+      return answer !== undefined && isGrant(answer);
+    }, 'the grant');
+    expect(await trial.nodes()).toHaveLength(1);
+    await backend.abandon(claim);
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('to the making of the node of a key, the next one still goes when it is empty', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    wire.loseReply(([name]) => name === 'container');
+    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'unknown' });
+    const asked: string[] = [];
+    wire.holdReply((words) => {
+      asked.push(words.join(' '));
+      return false;
+    });
+    await backend.claim(trial.claim({ key: 'trial:next' }));
+    expect(asked).toContain('container /interlock/trial:next');
+  });
+
+  it('each time that a container is asked for at startup, keys do without, and are removed by whoever leaves last', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const wire = await trial.wire();
+    const loseContainer = (): Promise<void> => wire.loseReply(([name]) => name === 'container').arrived;
+    void loseContainer().then(loseContainer);
+    const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
+    const [first, second] = [1, 2].map(() => trial.claim({ key: 'trial:plain', mode: 'shared' }));
+    const grants = [granted(await backend.claim(first!)), granted(await backend.claim(second!))];
+    const isThere = async (): Promise<boolean> =>
+      (await server.paths('/interlock')).includes('/interlock/trial:plain');
+    await backend.release(grants[0]!);
+    expect(await isThere()).toBe(true);
+    await backend.release(grants[1]!);
+    expect(await isThere()).toBe(false);
+    granted(await backend.claim(first!));
+  });
+});

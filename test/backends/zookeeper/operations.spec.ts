@@ -1,0 +1,259 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { appendFile } from 'node:fs/promises';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { ANYBODY, create, getData, setData } from '../../../lib/backends/zookeeper/client/requests.js';
+import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
+import { Overview } from '../../../lib/backends/zookeeper/overview.js';
+import { Locks } from '../../../lib/core/locks.js';
+import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import { runAttemptMix } from '../../support/backends/attempt-mix.js';
+import { granted, waiting } from '../../support/backends/claim-results.js';
+import { until } from '../../support/until.js';
+import { variants } from '../../support/variants.js';
+import { ZookeeperData } from '../../support/servers/zookeeper-data.js';
+import { isRelease, ticketsOn } from '../../support/network/zookeeper-line.js';
+import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
+import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+
+const MAX_SEQUENCE = 2 ** 31 - 1;
+const LONG_TTL_MS = 600_000;
+/** Below the session timeout, so that session expiry cannot satisfy a wait. */
+const LIMIT_MS = 12_000;
+const RECIPES = ['sequential', 'simple'] as const;
+
+let server: ZookeeperServer;
+let data: ZookeeperData;
+beforeAll(async () => {
+  server = await ZookeeperServer.start();
+  data = await ZookeeperData.of(server);
+  await data.seedCounters({
+    'full:sequential': MAX_SEQUENCE - 2,
+    'full:simple': MAX_SEQUENCE - 2,
+    'full:queue': MAX_SEQUENCE - 1,
+    'full:foreign': MAX_SEQUENCE,
+  });
+});
+afterAll(() => server.stop());
+
+function untilRemoved(prefix: string): Promise<void> {
+  const isClean = async (): Promise<boolean> =>
+    !(await server.paths('/interlock')).some((path) => path.startsWith(`/interlock/${prefix}`));
+  return until(isClean, `the removal of ${prefix}`, LIMIT_MS, 100);
+}
+
+describe('a key whose sequence counter is exhausted', () => {
+  it.each(RECIPES)('has one holder at a time, with increasing tokens (%s)', async (recipe) => {
+    await using trial = new ZookeeperTrial(server);
+    const [a, b] = [await trial.client({ recipe }), await trial.client()];
+    const key = `full:${recipe}`;
+    let fence = 0n;
+    for (let round = 0; round < 20; round++) {
+      const grant = granted(await a.backend.claim(trial.claim({ key })));
+      waiting(await b.backend.claim(trial.claim({ key })));
+      expect(grant.fence).toBeGreaterThan(fence);
+      ({ fence } = grant);
+      await a.backend.release(grant);
+    }
+  });
+
+  it('gets a new counter once its holder has released it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const key = 'full:queue';
+    const grant = granted(await backend.claim(trial.claim({ key })));
+    const place = waiting(await backend.claim(trial.claim({ key, queue: true })));
+    expect(waiting(await place.retry()).busy.holder).toBe(grant.claim.owner);
+    await backend.release(grant);
+    granted(await place.retry());
+    expect(await trial.nodes(key)).toEqual([expect.stringMatching(/-0000000000$/)]);
+  });
+
+  it('names a foreign node that prevents the reset', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await visitor.call(create('/interlock/full:foreign/note', 'persistent', ANYBODY));
+    const { backend } = await trial.client();
+    await expect(backend.claim(trial.claim({ key: 'full:foreign' }))).rejects.toThrow(/exhausted.*"note"/);
+  });
+});
+
+describe('a bystander that pauses after reading an expired lease', () => {
+  it.each([
+    ['inspect', 'renew'],
+    ['claim', 'renew'],
+    ['inspect', 'claim'],
+  ] as const)('in %s() keeps the lease that %s() has restarted', async (read, restart) => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    const [holder, { backend, wire }] = [await trial.client(), await trial.client()];
+    const claim = trial.claim({ ttlMs: LONG_TTL_MS });
+    const grant = granted(await holder.backend.claim(claim));
+    const [path = ''] = await trial.nodes();
+    await visitor.call(setData(path, `${claim.owner} -60000 ${grant.fence}`));
+    const pause = wire.holdReply(([name]) => name === 'get');
+    const reading = read === 'inspect' ? backend.inspect(trial.key) : backend.claim(trial.claim());
+    await pause.arrived;
+    if (restart === 'claim') granted(await holder.backend.claim(claim));
+    // after a recreation, this would bring the node back to the version that was read
+    expect(await holder.backend.renew([grant])).toEqual(['renewed']);
+    pause.letGo();
+    const { owner } = claim;
+    expect(await reading).toMatchObject(
+      read === 'inspect' ? { holders: [{ owner }] } : { busy: { holder: owner } },
+    );
+    expect(await holder.backend.release(grant)).toBe('released');
+  });
+});
+
+describe('server-side objects', () => {
+  it.each(RECIPES.flatMap((recipe) => variants([1, 2, 3, 4, 5]).map((seed) => ({ recipe, seed }))))(
+    'return to their baseline after a mix of attempts ($recipe, seed $seed)',
+    async ({ recipe, seed }) => {
+      const watches = await server.figure('watch_count');
+      await using trial = new ZookeeperTrial(server);
+      const clients = [await trial.client({ recipe }), await trial.client({ recipe })];
+      const outcomes = await runAttemptMix(trial, {
+        seed,
+        backends: clients.map(({ backend }) => backend),
+        ttlsMs: [4_000, 20_000, 59_900, 60_001, LONG_TTL_MS, 86_400_000],
+        cut: () => clients.forEach(({ wire }) => wire.cut()),
+      });
+      expect(outcomes).toEqual(['abandoned', 'busy', 'granted']);
+      await untilRemoved('mix:');
+      expect(await server.figure('watch_count')).toBe(watches);
+    },
+  );
+
+  it('are removed after a connection dropped with several claims in flight', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [{ backend, wire }, other] = [await trial.client(), await trial.client()];
+    wire.loseReply(([name]) => name === 'container');
+    await Promise.allSettled(['lost:a', 'lost:b'].map((key) => backend.claim(trial.claim({ key }))));
+    const terms = { key: 'drop:k', mode: 'shared' } as const;
+    const first = granted(await backend.claim(trial.claim(terms)));
+    const last = granted(await other.backend.claim(trial.claim(terms)));
+    await backend.release(first);
+    await backend.inspect(terms.key);
+    await other.backend.release(last);
+    await untilRemoved('drop:');
+  });
+
+  it('are removed after a release with minHold whose response was lost', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim({ key: 'linger:k' })));
+    wire.loseReply(isRelease);
+    await expect(backend.release(grant, 50)).rejects.toMatchObject({ certainty: 'unknown' });
+    expect(await backend.release(grant, 50)).toBe('released');
+    await untilRemoved('linger:');
+  });
+
+  it('are removed at the TTL when a resent claim is granted after the first was busy', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, { backend, wire }] = [await trial.client(), await trial.client()];
+    const grant = granted(await holder.backend.claim(trial.claim({ key: 'resent:k' })));
+    const claim = trial.claim({ key: 'resent:k', ttlMs: 1_500 });
+    const pause = wire.holdReply(isRelease);
+    const results = Promise.all([backend.claim(claim), backend.claim(claim)]);
+    await pause.arrived;
+    await holder.backend.release(grant);
+    pause.letGo();
+    expect((await results).map(isGrant)).toEqual([false, true]);
+    await untilRemoved('resent:');
+  });
+
+  it('are swept if they are empty key nodes that the server would keep', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await visitor.call(create('/swept', 'persistent', ANYBODY));
+    for (const kind of ['persistent', 'container'] as const)
+      await visitor.call(create(`/swept/app:${kind}`, kind, ANYBODY));
+    const servers = { aheadMs: 0, hasContainers: true };
+    await new Overview(new LockTree(visitor.session, trial.clock, '/swept', ANYBODY, servers)).sweep(10);
+    expect(await visitor.paths('/swept')).toEqual([]);
+  });
+
+  it('include few sessions, however many TTLs are used', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const claims = Array.from({ length: 60 }, (_, n) =>
+      trial.claim({ key: `ttl:${n}`, ttlMs: 10_000 + 50 * n }),
+    );
+    await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
+    expect(ticketsOn(wire).length).toBeLessThan(15);
+  });
+
+  it('fit into the transaction that closes their session', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    // long paths reach the limit with few locks
+    const root = `/${'r'.repeat(5_000)}`;
+    const { backend } = await trial.start(zookeeper(server.url + root));
+    const claims = Array.from({ length: 250 }, (_, n) => trial.claim({ key: `many:${n}` }));
+    const grants = await Promise.all(claims.map(async (claim) => granted(await backend.claim(claim))));
+    const bytes = new Map<bigint, number>();
+    const count = async (path: string): Promise<void> => {
+      const { ephemeralOwner } = (await visitor.call(getData(path))).stat;
+      if (ephemeralOwner !== 0n)
+        bytes.set(ephemeralOwner, (bytes.get(ephemeralOwner) ?? 0) + path.length + 4);
+    };
+    await Promise.all((await visitor.paths(root)).map(count));
+    const renewals = await backend.renew(grants).catch(String);
+    await Promise.all(grants.map((grant) => backend.release(grant)));
+    expect(Math.max(...bytes.values())).toBeLessThan(1_000_000);
+    expect(bytes.size).toBeLessThan(5);
+    expect(renewals).toEqual(grants.map(() => 'renewed'));
+  });
+});
+
+describe('a running client', () => {
+  async function advanceZxid(trial: ZookeeperTrial, backend: LockBackend, locks: number): Promise<void> {
+    const claims = Array.from({ length: locks }, (_, n) => trial.claim({ key: `busy:${n}` }));
+    await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
+  }
+
+  it('removes the released locks that a restore brings back, whether or not the server is behind it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [early, late] = [await trial.client(), await trial.client()];
+    const acquire = async (backend: LockBackend, key: string) =>
+      granted(await backend.claim(trial.claim({ key, ttlMs: 30_000 })));
+    const kept = await acquire(early.backend, 'restored:kept');
+    const first = await acquire(early.backend, 'ghost:early');
+    const second = await acquire(late.backend, 'ghost:late');
+    const restore = await data.backUp();
+    await Promise.all([early.backend.release(first), late.backend.release(second)]);
+    await late.wire.refuse();
+    await advanceZxid(trial, early.backend, 300);
+    const lost = await acquire(early.backend, 'restored:lost');
+    await restore();
+
+    await until(() => early.doubts.length > 0, 'revalidation', LIMIT_MS);
+    expect(await early.backend.renew([kept, lost])).toEqual(['renewed', 'gone']);
+    expect(early.reports.join()).toContain('wiped or restored');
+    await advanceZxid(trial, early.backend, 100);
+    await late.wire.accept();
+    await untilRemoved('ghost:');
+    expect(await early.backend.release(kept)).toBe('released');
+  });
+
+  it('notifies holders and locks again after a wipe, also with a new tickTime', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const wire = await trial.wire();
+    const locks = new Locks(zookeeper(`127.0.0.1:${wire.port}`), { prefix: 'wiped', ttl: '50s' });
+    await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
+    const leases = [
+      await locks.acquire('renewed'),
+      await locks.acquire('fixed', { renew: false }),
+      await locks.acquire('long', { ttl: LONG_TTL_MS }),
+    ];
+    await appendFile(data.configFile, 'tickTime=5000\n');
+    await data.wipe();
+
+    await until(() => leases.every(({ signal }) => signal.aborted), 'the losses', LIMIT_MS);
+    for (const { signal } of leases) expect(signal.reason).toMatchObject({ reason: 'gone' });
+    const sessions = ticketsOn(wire).length;
+    for (let n = 0; n < 10; n++) await locks.using('renewed', { ttl: '3s' }, () => undefined);
+    expect(ticketsOn(wire).length - sessions).toBeLessThan(5);
+  });
+});

@@ -1,0 +1,559 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  create,
+  getChildren,
+  getData,
+  remove,
+  setData,
+  ANYBODY,
+} from '../../../lib/backends/zookeeper/client/requests.js';
+import { Session } from '../../../lib/backends/zookeeper/client/session.js';
+import { Locks } from '../../../lib/core/locks.js';
+import {
+  isGrant,
+  type Claim,
+  type Grant,
+  type LockBackend,
+  type Place,
+  type RenewOutcome,
+} from '../../../lib/spi/lock-backend.js';
+import { zookeeper } from 'nestjs-interlock/zookeeper';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { until } from '../../support/until.js';
+import { isClaim, ticketOn } from '../../support/network/zookeeper-line.js';
+import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
+import { endSession, ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+
+let server: ZookeeperServer;
+beforeAll(async () => {
+  server = await ZookeeperServer.start();
+});
+afterAll(() => server.stop());
+
+function granted(answer: Grant | Place): Grant {
+  if (isGrant(answer)) return answer;
+  throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
+}
+
+function waiting(answer: Grant | Place): Place {
+  if (isGrant(answer)) throw new Error(`it was granted ${answer.fence}`);
+  return answer;
+}
+
+const listen = (place: Place): Promise<void> =>
+  new Promise((resolve) => {
+    place.onHint(resolve);
+  });
+
+describe('a connection that breaks', () => {
+  it('behind a create leaves one node, and the next try has the lock by it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim();
+    const { arrived } = wire.loseReply(isClaim);
+    const lost = failureOf(backend.claim(claim));
+    await arrived;
+    expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    const nodes = await trial.nodes();
+    expect(nodes).toHaveLength(1);
+    granted(await backend.claim(claim));
+    expect(await trial.nodes()).toEqual(nodes);
+  });
+
+  it('and comes back within the time-out keeps the lock, its fence, and the place in the line', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const claim = trial.claim();
+    const grant = granted(await holder.backend.claim(claim));
+    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
+    const behind = waiting(await holder.backend.claim(trial.claim({ queue: true })));
+    const before = await trial.nodes();
+    for (const { wire } of [holder, waiter]) wire.cut();
+    await until(async () => (await renewed(holder.backend, grant)) === 'renewed', 'the renewal');
+    expect(granted(await holder.backend.claim(claim)).fence).toBe(grant.fence);
+    expect(waiting(await place.retry()).busy).toMatchObject({ holder: claim.owner, ahead: 0 });
+    expect(waiting(await behind.retry()).busy).toMatchObject({ ahead: 1 });
+    expect(await trial.nodes()).toEqual(before);
+    await until(() => holder.doubts.length > 0, 'what is held is looked after at once');
+  });
+
+  it('and one of a user who logs in come back with all rights', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const login = { username: 'locks', password: 'secret' };
+    const { backend, wire } = await trial.client(login);
+    const key = 'private:key';
+    const grant = granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
+    wire.cut();
+    await until(async () => (await renewed(backend, grant)) === 'renewed', 'the renewal');
+    expect(await backend.release(grant)).toBe('released');
+    granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
+  });
+
+  it('during a release is made good, and the process can lock again', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const wire = await trial.wire();
+    const backend = zookeeper(`127.0.0.1:${wire.port}`);
+    const locks = new Locks(backend, { prefix: 'good', ttl: '20s', callTimeout: 700 });
+    const lease = await locks.acquire('k');
+    await wire.refuse();
+    expect(await failureOf(lease.release())).toMatchObject({ name: 'LockUnavailableError' });
+    await wire.accept();
+    const again = await locks.acquire('k', { wait: '5s' });
+    expect(again.fence).toBeGreaterThan(lease.fence);
+    await again.release();
+    expect(await trial.nodes('good:k')).toEqual([]);
+    await locks.stop();
+  });
+
+  it('silently is told to the holder before the next one has the lock', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const wire = await trial.wire();
+    const settings = { prefix: 'silent', ttl: '1500ms' } as const;
+    const cutOff = new Locks(zookeeper(`127.0.0.1:${wire.port}`), settings);
+    const other = new Locks(zookeeper(server.url), settings);
+    const lease = await cutOff.acquire('k');
+    let toldMs = Infinity;
+    lease.signal.addEventListener('abort', () => (toldMs = performance.now()));
+    wire.silent();
+    const next = await other.acquire('k', { wait: '10s' });
+    expect(toldMs).toBeLessThan(performance.now());
+    expect(lease.signal.aborted).toBe(true);
+    expect(next.fence).toBeGreaterThan(lease.fence);
+    wire.audible();
+    await next.release();
+    await Promise.all([cutOff.stop(), other.stop()]);
+  });
+});
+
+describe('a session that ends', () => {
+  it('while its process stood still takes the old node along: it is nobody’s', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const claim = trial.claim({ ttlMs: 400 });
+    const grant = granted(await backend.claim(claim));
+    const endMs = performance.now() + 1_200;
+    while (performance.now() < endMs);
+    await until(async () => (await renewed(backend, grant)) === 'gone', 'the loss');
+    expect(granted(await backend.claim(trial.claim({ ttlMs: 400 }))).fence).toBeGreaterThan(grant.fence);
+  });
+
+  it('ends each call, tells of what was held, and is followed by a new one', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire, doubts } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    const hint = listen(place);
+    await endSession(server.port, ticketOn(wire));
+    const calls = [
+      backend.renew([grant]),
+      backend.inspect(trial.key),
+      backend.claim(trial.claim({ key: 'trial:2' })),
+    ];
+    await Promise.allSettled(calls);
+    await hint;
+    await until(() => doubts.includes(undefined), 'a doubt about all that was held');
+    await until(async () => (await renewed(backend, grant)) === 'gone', 'the loss');
+    expect(granted(await place.retry()).fence).toBeGreaterThan(grant.fence);
+  });
+
+  it('does not end while the server has much to tell', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const grant = granted(await holder.backend.claim(trial.claim({ ttlMs: 10_000 })));
+    waiting(await waiter.backend.claim(trial.claim({ queue: true, ttlMs: 500 })));
+    const { id } = ticketOn(waiter.wire);
+    const [node = ''] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    const endMs = performance.now() + 3_000;
+    while (performance.now() < endMs) {
+      await visitor.call(setData(node, `${grant.claim.owner} 10000`));
+      await sleep(10);
+    }
+    expect(ticketOn(waiter.wire).id).toBe(id);
+    expect(waiter.doubts).toEqual([]);
+  });
+});
+
+describe('a lease that is longer than any session', () => {
+  it('outlives the process that took it, and goes at its time', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const first = await trial.client();
+    const second = await trial.client();
+    const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 600_000 })));
+    await endSession(server.port, ticketOn(first.wire));
+    const { busy } = waiting(await second.backend.claim(trial.claim()));
+    expect(busy.expiresInMs).toBeGreaterThan(590_000);
+    const short = { ...grant, claim: { ...grant.claim, ttlMs: 500 } };
+    await until(async () => (await renewed(first.backend, short)) === 'renewed', 'the lease goes on');
+    const long = { ...grant, claim: { ...grant.claim, ttlMs: 70_000 } };
+    await until(async () => (await renewed(first.backend, long)) === 'renewed', 'and lasts again');
+    expect(await second.backend.inspect(trial.key)).toMatchObject({ holders: [{ fence: grant.fence }] });
+    expect(await second.backend.release(grant, 300)).toBe('released');
+    await first.backend.stop();
+    await second.backend.stop();
+    const third = await trial.client();
+    await until(
+      async () => isGrant(await third.backend.claim(trial.claim())),
+      'the end of what nobody removed',
+      3_000,
+    );
+  });
+});
+
+describe('whoever waits', () => {
+  it('and gives up while its node is being made leaves none', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    const claim = trial.claim({ queue: true });
+    const held = wire.holdReply(isClaim);
+    const asked = failureOf(backend.claim(claim));
+    await held.arrived;
+    const abandoned = backend.abandon(claim);
+    held.letGo();
+    await abandoned;
+    expect(await asked).toMatchObject({ certainty: 'denied' });
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('does not get in early when the one ahead gives up', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const middle = trial.claim({ queue: true });
+    waiting(await backend.claim(middle));
+    const last = waiting(await backend.claim(trial.claim({ queue: true })));
+    let hints = 0;
+    last.onHint(() => hints++);
+    await backend.abandon(middle);
+    expect(waiting(await last.retry()).busy).toMatchObject({ holder: grant.claim.owner, ahead: 0 });
+    expect(hints).toBe(0);
+    await backend.release(grant);
+    await until(() => hints === 1, 'its turn');
+    granted(await last.retry());
+  });
+
+  it('asks nothing when the one ahead goes, because it is told of that and of its own end', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, waiter] = [await trial.client(), await trial.client()];
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
+    const turn = listen(place);
+    waiter.wire.loseReply(([name = '']) => ['children', 'get', 'multi'].includes(name));
+    await holder.backend.release(grant);
+    await turn;
+    expect(place.takeOver?.()).toMatchObject({ claim: { key: trial.key } });
+  });
+
+  it('holds from when its turn came, and not from when the servers last heard of it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
+    let grant = granted(await holder.backend.claim(trial.claim()));
+    const line: { readonly backend: LockBackend; readonly place: Place }[] = [];
+    for (const { backend } of [next, last])
+      line.push({ backend, place: waiting(await backend.claim(trial.claim({ queue: true }))) });
+    let { backend: before } = holder;
+    for (const { backend, place } of line) {
+      const turn = listen(place);
+      const endsAtMs = trial.clock.now();
+      await before.release(grant);
+      await turn;
+      grant = place.takeOver!()!;
+      expect(grant.cameAtMs).toBeGreaterThanOrEqual(endsAtMs);
+      before = backend;
+    }
+  });
+
+  it('does not get in when the one ahead leaves, and the key busy for a while', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, waiter] = [await trial.client(), await trial.client()];
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
+    let hints = 0;
+    place.onHint(() => hints++);
+    expect(await holder.backend.release(grant, 400)).toBe('released');
+    expect(waiting(await place.retry()).busy.expiresInMs).toBeGreaterThan(0);
+    expect(hints).toBe(0);
+    await until(() => hints === 1, 'its turn');
+    granted(await place.retry());
+  });
+
+  it('has no lock when its node was removed by hand while it was next', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    const before = await trial.nodes();
+    const robbed = waiting(await next.backend.claim(trial.claim({ queue: true })));
+    const [own = ''] = (await trial.nodes()).filter((path) => !before.includes(path));
+    const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
+    const turns = [listen(robbed), listen(heir)];
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await visitor.call(remove(own));
+    await holder.backend.release(grant);
+    await Promise.all(turns);
+    const answers = await Promise.all([robbed, heir].map(async (one) => one.takeOver?.() ?? one.retry()));
+    expect(answers.filter(isGrant)).toHaveLength(1);
+    expect(isGrant(answers[1]!)).toBe(true);
+  });
+
+  it('has no lock when its node is removed right behind that of the one ahead', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
+    granted(await holder.backend.claim(trial.claim()));
+    const robbed = waiting(await next.backend.claim(trial.claim({ queue: true })));
+    const [ahead, own] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
+    const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
+    const turns = [listen(robbed), listen(heir)];
+    // what the server tells of both arrives in one piece
+    const held = next.wire.holdReply(([name]) => name === 'sync');
+    const look = next.backend.inspect('trial:nobody');
+    await held.arrived;
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    for (const path of [ahead!, own!]) await visitor.call(remove(path));
+    await turns[1];
+    held.letGo();
+    await Promise.all([look, turns[0]]);
+    granted(heir.takeOver?.() ?? (await heir.retry()));
+    waiting(robbed.takeOver?.() ?? (await robbed.retry()));
+  });
+
+  it('and gives up while it looks who is ahead is not told of its own end', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client();
+    granted(await backend.claim(trial.claim()));
+    const claim = trial.claim({ queue: true });
+    const held = wire.holdReply(isClaim);
+    const asked = failureOf(backend.claim(claim));
+    await held.arrived;
+    const before = await server.figure('sum_node_deleted_watch_count');
+    const abandoned = backend.abandon(claim);
+    held.letGo();
+    await Promise.all([abandoned, asked]);
+    expect((await server.figure('sum_node_deleted_watch_count')) - before).toBe(0);
+  });
+
+  it('is granted at once when the one ahead goes before it can be watched', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const grant = granted(await holder.backend.claim(trial.claim()));
+    // the answer says that somebody is ahead, and is old when it comes
+    const held = waiter.wire.holdReply(([name]) => name === 'children');
+    const asked = waiter.backend.claim(trial.claim({ queue: true }));
+    await held.arrived;
+    await holder.backend.release(grant);
+    held.letGo();
+    granted(await asked);
+  });
+
+  it('after a try without a wait has a place, and is told of its turn', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    const claim = trial.claim();
+    waiting(await backend.claim(claim));
+    const hint = listen(waiting(await backend.claim({ ...claim, queue: true })));
+    expect(await trial.nodes()).toHaveLength(2);
+    await backend.release(grant);
+    await hint;
+  });
+
+  it('is excluded by another lock of the same process', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    granted(await backend.claim(trial.claim()));
+    const { busy } = waiting(await backend.claim(trial.claim()));
+    expect(busy.holder).toBe('owner-1');
+  });
+
+  it('is one of two hundred, of whom each hand-off wakes one, as the server counts it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const clients = [await trial.client(), await trial.client(), await trial.client(), await trial.client()];
+    const [first] = clients;
+    let grant = granted(await first!.backend.claim(trial.claim()));
+    const line: { claim: Claim; place: Place; turn: Promise<void>; backend: LockBackend }[] = [];
+    // as the core does it, and else they are dropped
+    const alive = setInterval(() => {
+      for (const { backend } of clients) void backend.stay?.(line.map(({ claim }) => claim));
+    }, 300);
+    for (let n = 0; n < 200; n++) {
+      const { backend } = clients[n % 4]!;
+      const claim = trial.claim({ queue: true });
+      const place = waiting(await backend.claim(claim));
+      line.push({ claim, place, turn: listen(place), backend });
+    }
+    const events = (): Promise<number> => server.figure('sum_node_deleted_watch_count');
+    const before = await events();
+    let holder = first!.backend;
+    for (const { place, turn, backend } of line) {
+      await holder.release(grant);
+      await turn;
+      grant = granted(await place.retry());
+      holder = backend;
+    }
+    clearInterval(alive);
+    expect((await events()) - before).toBe(200);
+    await holder.release(grant);
+  });
+
+  it('leaves no watch behind ten thousand tries without a wait', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const grant = granted(await backend.claim(trial.claim()));
+    for (let round = 0; round < 100; round++) {
+      expect(await backend.renew([grant])).toEqual(['renewed']);
+      await Promise.all(Array.from({ length: 100 }, async () => waiting(await backend.claim(trial.claim()))));
+    }
+    expect(await server.figure('watch_count')).toBe(0);
+    await backend.release(grant);
+    expect(await trial.nodes()).toEqual([]);
+  });
+});
+
+/**
+ * The requests of a claim leave together, but the servers may do those of others in between. Here that happens at each
+ * request that is named, which waits for it, with all that its session sends behind it.
+ */
+function interleave(...steps: [type: number, between: () => Promise<unknown>][]): Disposable {
+  const { call } = Session.prototype;
+  let before: Promise<unknown> = Promise.resolve();
+  const spy: jest.SpiedFunction<Session['call']> = jest
+    .spyOn(Session.prototype, 'call')
+    .mockImplementation(function (this: Session, request) {
+      if (this !== spy.mock.contexts[0]) return call.call(this, request);
+      const between = steps[0]?.[0] === request.type ? steps.shift()?.[1] : undefined;
+      const answer = before.then(between).then(() => call.call(this, request));
+      before = answer.catch(() => undefined);
+      return answer;
+    });
+  return { [Symbol.dispose]: () => spy.mockRestore() };
+}
+
+describe('the simple recipe', () => {
+  const [READS_NODE, READS_LINE] = [getData('/').type, getChildren('/').type];
+
+  it('leaves the next holder his `lock` when a claim finds the key taken, and its line empty a moment later', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const [late, other] = [
+      await trial.client({ recipe: 'simple' }),
+      await trial.client({ recipe: 'simple' }),
+    ];
+    const first = granted(await other.backend.claim(trial.claim()));
+    using _ = interleave(
+      [READS_LINE, () => other.backend.release(first)],
+      [READS_NODE, () => other.backend.claim(trial.claim())],
+    );
+    waiting(await late.backend.claim(trial.claim({ queue: true })));
+    expect((await trial.nodes()).sort()).toEqual([
+      `/interlock/${trial.key}/lock`,
+      expect.stringContaining('/x-'),
+    ]);
+  });
+
+  it('grants a claim whose `lock` is removed right after its making, with the fence of its own node', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    const { backend } = await trial.client({ recipe: 'simple' });
+    const gate = `/interlock/${trial.key}/lock`;
+    const replaceGate = async (): Promise<void> => {
+      await visitor.call(remove(gate));
+      await visitor.call(create(gate, 'ephemeral', ANYBODY));
+    };
+    using _ = interleave([READS_NODE, replaceGate]);
+    const { fence } = granted(await backend.claim(trial.claim()));
+    const own = (await trial.nodes()).find((path) => path !== gate)!;
+    expect(fence).toBe((await visitor.call(getData(own))).stat.czxid);
+  });
+
+  it('excludes the usual one, which can take a lock away from it', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const usual = await trial.client();
+    const simple = await trial.client({ recipe: 'simple' });
+    const first = granted(await usual.backend.claim(trial.claim()));
+    const next = waiting(await simple.backend.claim(trial.claim({ queue: true })));
+    await Promise.all([listen(next), usual.backend.release(first)]);
+    const second = granted(await next.retry());
+    waiting(await usual.backend.claim(trial.claim()));
+    expect(await usual.backend.evict(trial.key)).toBe(true);
+    const third = granted(await simple.backend.claim(trial.claim()));
+    expect(await renewed(simple.backend, second)).toBe('gone');
+    expect(await simple.backend.release(second)).toBe('gone');
+    waiting(await simple.backend.claim(trial.claim()));
+    expect(third.fence > second.fence && second.fence > first.fence).toBe(true);
+    await simple.backend.release(third);
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('leaves one node, and the lock, when the answer to its making is lost', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend, wire } = await trial.client({ recipe: 'simple' });
+    const claim = trial.claim();
+    wire.loseReply(([name]) => name === 'multi');
+    expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
+    const nodes = await trial.nodes();
+    const grant = granted(await backend.claim(claim));
+    expect(await trial.nodes()).toEqual(nodes);
+    await backend.release(grant);
+    expect(await trial.nodes()).toEqual([]);
+  });
+
+  it('wakes all who wait by each release, and lets one of them in', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client({ recipe: 'simple' });
+    const grant = granted(await backend.claim(trial.claim()));
+    const places = [];
+    for (let n = 0; n < 20; n++) places.push(waiting(await backend.claim(trial.claim({ queue: true }))));
+    const all = Promise.all(places.map(listen));
+    await backend.release(grant);
+    await all;
+    const answers = await Promise.all(places.map((place) => place.retry()));
+    expect(answers.filter(isGrant)).toHaveLength(1);
+  });
+});
+
+describe('the nodes of a key', () => {
+  it('may be removed while nobody is there: the next lock has a higher fence', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    const first = granted(await backend.claim(trial.claim()));
+    await backend.release(first);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await visitor.call(remove(`/interlock/${trial.key}`));
+    expect(granted(await backend.claim(trial.claim())).fence).toBeGreaterThan(first.fence);
+  });
+
+  it('are removed by the server when they are not used any more', async () => {
+    await using trial = new ZookeeperTrial(server);
+    const { backend } = await trial.client();
+    await backend.release(granted(await backend.claim(trial.claim({ key: 'trial:once' }))));
+    const isThere = async (): Promise<boolean> =>
+      (await server.paths('/interlock')).includes('/interlock/trial:once');
+    await until(async () => !(await isThere()), 'the server removed it');
+  });
+
+  it('may have children that are somebody else’s, which are left alone', async () => {
+    await using trial = new ZookeeperTrial(server);
+    await using visitor = await ZookeeperVisitor.connect(server.port);
+    const { backend } = await trial.client();
+    await backend.release(granted(await backend.claim(trial.claim())));
+    const foreign = ['note', '_c_1234-lock-0000000000'].map((name) => `/interlock/${trial.key}/${name}`);
+    for (const path of foreign) await visitor.call(create(path, 'persistent', ANYBODY));
+    const grant = granted(await backend.claim(trial.claim()));
+    expect(await backend.inspect(trial.key)).toMatchObject({
+      holders: [{ fence: grant.fence }],
+      waiting: 0,
+    });
+    expect(await backend.evict(trial.key)).toBe(true);
+    expect(await trial.nodes()).toEqual(foreign);
+    for (const path of foreign) await visitor.call(remove(path));
+  });
+});
+
+/** As the core sees it: a renewal that fails says nothing. */
+async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome | undefined> {
+  const [outcome] = await backend.renew([grant]).catch(() => []);
+  return outcome;
+}

@@ -1,0 +1,187 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { LockConfigurationError } from 'nestjs-interlock';
+import { zookeeper, type ZookeeperOptions } from 'nestjs-interlock/zookeeper';
+import type { LockBackend } from '../../../lib/spi/lock-backend.js';
+import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { failureOf } from '../../support/apps/guarded-app.js';
+import { freePort } from '../../support/network/ports.js';
+import { ZookeeperEnsemble, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { until } from '../../support/until.js';
+import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
+import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+
+async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
+  const trial = new BackendTrial();
+  const failure = await failureOf(trial.start(backend));
+  await trial.stopAll();
+  return failure as { message: string; certainty: string };
+}
+
+describe('what is given to zookeeper()', () => {
+  it.each([
+    ['', /received ""/],
+    ['zk1:2181,,zk2', /cannot parse the server ""/],
+    ['zk1:99999', /cannot parse the server "zk1:99999"/],
+    ['redis://localhost:6379', /cannot parse the server|cannot parse its address/],
+    ['zk1:2181/app//locks', /invalid path "\/app\/\/locks"/],
+    ['zk1:2181/app/../locks', /received the invalid path/],
+  ])('%j is refused in a sentence', (address, message) => {
+    expect(() => zookeeper(address)).toThrow(message);
+    expect(() => zookeeper(address)).toThrow(LockConfigurationError);
+  });
+
+  it.each([
+    [{ username: 'locks' }, /username and password together/],
+    [{ timeout: 5 }, /no option "timeout"; valid options: username, password, tls, recipe, create/],
+    [{ recipe: 'herd' }, /no recipe "herd"; use sequential or simple/],
+    [{ create: 'no' }, /create is "no"; use true/],
+  ])('the options %j are refused in a sentence', (options, message) => {
+    expect(() => zookeeper('localhost', options as ZookeeperOptions)).toThrow(message);
+  });
+
+  it('an address that is undefined is not taken for the usual one', () => {
+    expect(() => zookeeper(undefined as unknown as string)).toThrow(/received undefined as its address/);
+  });
+});
+
+describe('one server', () => {
+  let server: ZookeeperServer;
+  beforeAll(async () => {
+    server = await ZookeeperServer.start('maxSessionTimeout=4000');
+  });
+  afterAll(() => server.stop());
+
+  it('that is not there is named, and may be there in a moment', async () => {
+    const port = await freePort();
+    const { message, certainty } = await startFailure(zookeeper(`127.0.0.1:${port}`));
+    expect(message).toMatch(
+      `ZooKeeper at 127.0.0.1:${port} did not open a session: 127.0.0.1:${port}: connect ECONNREFUSED`,
+    );
+    expect(certainty).toBe('unknown');
+  });
+
+  it('that allows only short sessions keeps longer leases by its clock', async () => {
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(zookeeper(server.url));
+    const claim = trial.claim({ ttlMs: 15_000 });
+    const answer = await backend.claim(claim);
+    expect(answer).toMatchObject({ claim });
+    expect(await server.paths('/interlock/trial:key')).toEqual([expect.stringMatching(/\/tx-/)]);
+    if ('fence' in answer) expect(await backend.release(answer)).toBe('released');
+    expect(await server.paths('/interlock/trial:key')).toEqual([]);
+    await trial.stopAll();
+  });
+
+  it('says how it is', async () => {
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(zookeeper(server.url));
+    const [node] = await backend.nodes();
+    expect(node).toMatchObject({
+      node: server.url,
+      role: 'standalone',
+      state: 'up',
+      version: expect.stringMatching(/^3\./),
+    });
+    await using _visitor = await ZookeeperVisitor.connect(server.port);
+    const [withVisitor] = await backend.nodes();
+    expect([node?.connections, withVisitor?.connections]).toEqual([1, 2]);
+    expect(node?.latencyMs).toBeGreaterThan(0);
+    await trial.stopAll();
+  });
+
+  it('that has as many connections as it allows is told from one that is away', async () => {
+    await using full = await ZookeeperServer.start('maxClientCnxns=3');
+    const visitors = [];
+    for (let n = 0; n < 3; n++) visitors.push(await ZookeeperVisitor.connect(full.port));
+    const { message } = await startFailure(zookeeper(full.url));
+    expect(message).toMatch(/rejects connections: .*maxClientCnxns/);
+    for (const visitor of visitors) await visitor[Symbol.asyncDispose]();
+  });
+
+  it('keeps the locks of a user who logs in from everybody else, with the remedy', async () => {
+    const trial = new BackendTrial();
+    const address = `${server.url}/deep/down/here`;
+    const { backend } = await trial.start(zookeeper(`zookeeper://locks:secret@${address}`));
+    await backend.claim(trial.claim({ ttlMs: 1_000 }));
+    const { message, certainty } = await startFailure(
+      zookeeper(address, { username: 'locks', password: 'wrong' }),
+    );
+    expect(message).toMatch(
+      /permission denied: pass zookeeper\(\) the username and password .*\/deep\/down\/here\/interlock/,
+    );
+    expect(message).not.toContain('wrong');
+    expect(certainty).toBe('denied');
+    await trial.stopAll();
+  });
+});
+
+describe('three servers', () => {
+  let ensemble: ZookeeperEnsemble;
+  beforeAll(async () => {
+    ensemble = await ZookeeperEnsemble.start('4lw.commands.whitelist=srvr,mntr');
+  });
+  afterAll(() => ensemble.stop());
+
+  it('keep a lock when the one that its holder is connected to is lost', async () => {
+    const trial = new BackendTrial();
+    const { backend } = await trial.start(zookeeper(ensemble.url));
+    const answer = await backend.claim(trial.claim({ ttlMs: 30_000 }));
+    const grant = 'fence' in answer ? answer : undefined;
+    // the question is a connection too
+    const counts = await Promise.all(ensemble.servers.map((one) => one.figure('num_alive_connections')));
+    const lost = ensemble.servers[counts.findIndex((count) => count > 1)]!;
+    await lost.kill();
+    await until(async () => (await ensemble.followers().catch(() => [])).length > 0, 'a leader');
+    await until(async () => (await backend.nodes()).some(({ role }) => role === 'follower'), 'a follower');
+    const nodes = await backend.nodes();
+    expect(nodes.filter(({ state }) => state === 'up')).toHaveLength(2);
+    expect(new Set(nodes.map(({ role }) => role))).toEqual(new Set(['leader', 'follower', 'unknown']));
+    await until(async () => (await backend.renew([grant!]).catch(() => []))[0] === 'renewed', 'the renewal');
+    await lost.restart();
+    await trial.stopAll();
+  });
+
+  it('give no lock by the word of a leader who has lost the others, and still answers', async () => {
+    await using trial = new ZookeeperTrial(await ensemble.leader());
+    const holder = await trial.client();
+    const waiter = await trial.client();
+    const claim = trial.claim({ queue: true });
+    const grant = await holder.backend.claim(trial.claim());
+    const place = await waiter.backend.claim(claim);
+    if (!('fence' in grant) || 'fence' in place) throw new Error('one holds, and one waits');
+    waiter.wire.deaf = true;
+    await holder.backend.release(grant);
+    const others = await ensemble.followers();
+    await Promise.all(others.map((server) => server.freeze()));
+    expect(await waiter.backend.inspect(trial.key)).toMatchObject({ holders: [{ owner: claim.owner }] });
+    expect(await failureOf(place.retry())).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
+    await Promise.all(others.map((server) => server.thaw()));
+    await ensemble.untilUp();
+    waiter.wire.deaf = false;
+    await until(async () => 'fence' in (await place.retry().catch(() => place)), 'its turn');
+  });
+
+  it('give no lock when only one is left, and the reason', async () => {
+    const [first, ...others] = ensemble.servers;
+    for (const server of others) await server.kill();
+    const { message } = await startFailure(zookeeper(ensemble.url));
+    expect(message).toMatch(/rejects connections: it has no quorum/);
+    expect(first?.alive).toBe(true);
+    await Promise.all(others.map((server) => server.restart()));
+  });
+});
+
+it('a server that has lost the others, and goes on for readers, gives no lock and is called down', async () => {
+  await using ensemble = await ZookeeperEnsemble.startWith(['readonlymode.enabled=true']);
+  const trial = new BackendTrial();
+  const { backend } = await trial.start(zookeeper(ensemble.url));
+  const [last, ...others] = ensemble.servers;
+  for (const server of others) await server.kill();
+  await until(async () => (await last!.ask('isro').catch(() => '')) === 'ro', 'it is read-only');
+  expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
+  expect(await backend.nodes()).toContainEqual(
+    expect.objectContaining({ state: 'down', error: 'it is read-only because it has lost its quorum' }),
+  );
+  expect((await startFailure(zookeeper(ensemble.url))).message).toMatch(/it has no quorum/);
+  await trial.stopAll();
+});

@@ -1,0 +1,134 @@
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
+import { Gate } from '../support/gate.js';
+import { turns } from '../support/apps/guarded-app.js';
+import { JobApps, jobsOf, story } from './support/job-apps.js';
+
+let apps: JobApps;
+let ran: string[];
+let loads: Gate;
+let failing: string[];
+
+beforeEach(() => {
+  apps = new JobApps('2026-06-01T02:59:50Z');
+  ran = [];
+  loads = new Gate();
+  failing = [];
+});
+afterEach(() => apps[Symbol.asyncDispose]());
+
+class Imports {
+  @Cron('0 * * * *', { name: 'load' })
+  @OncePerTick({ retry: { times: 1, backoff: '5s' } })
+  async load(): Promise<void> {
+    ran.push('load');
+    await loads.opened;
+    if (failing.includes('load')) throw new Error('no disk');
+  }
+
+  @Cron('0 * * * *', { name: 'parts' })
+  @Sharded({ group: 'parts', shards: 4 })
+  async parts(shards: readonly Shard[]): Promise<void> {
+    ran.push(`parts ${shards.length}`);
+    await loads.opened;
+    if (failing.includes('parts') && shards.some(({ index }) => index === 0)) throw new Error('no disk');
+  }
+}
+
+class Reports {
+  @Cron('0 * * * *', { name: 'nightly' })
+  @OncePerTick({ after: 'Imports.load' })
+  async nightly(): Promise<void> {
+    ran.push('nightly');
+  }
+
+  @Cron('0 * * * *', { name: 'whole' })
+  @OncePerTick({ after: 'Imports.parts' })
+  async whole(): Promise<void> {
+    ran.push('whole');
+  }
+}
+
+describe('a job that follows another one', () => {
+  it('waits without a lock for its run of the same tick, and runs once, wherever that was', async () => {
+    const one = await apps.start(Imports, Reports);
+    const two = await apps.start(Imports, Reports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    const before = two.locks.gauges;
+    await apps.fire('nightly', two, one);
+    await apps.fire('load', one, two);
+    await apps.pass(20_000);
+    expect(ran).toEqual(['load']);
+    expect(two.locks.gauges).toEqual(before);
+    loads.open();
+    await apps.pass(5_000);
+    expect(ran).toEqual(['load', 'nightly']);
+    expect(await story(one, 'Reports.nightly')).toEqual(['03:00:00 after 1 done']);
+    await apps.pass(60_000);
+    expect(ran).toHaveLength(2);
+  });
+
+  it('is left out when that has failed for good, and not before', async () => {
+    failing = ['load'];
+    loads.open();
+    const one = await apps.start(Imports, Reports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    await apps.fire('load', one);
+    await apps.fire('nightly', one);
+    await apps.pass(4_000);
+    expect(await story(one, 'Reports.nightly')).toEqual([]);
+    await apps.pass(10_000);
+    expect(ran).toEqual(['load', 'load']);
+    expect(await jobsOf(one).runs('Reports.nightly')).toMatchObject([
+      { outcome: 'skipped', error: 'It depends on Imports.load, which did not complete.' },
+    ]);
+  });
+
+  it('begins once, after the last shard, though the last two end in the same moment', async () => {
+    const one = await apps.start(Imports, Reports);
+    const two = await apps.start(Imports, Reports);
+    await apps.pass(60_000);
+    await apps.leapTo('2026-06-01T04:00:00Z');
+    await apps.pass(3_000);
+    ran = [];
+    await apps.fire('parts', one, two);
+    await apps.fire('whole', one, two);
+    await apps.pass(5_000);
+    expect(ran).toEqual(['parts 2', 'parts 2']);
+    loads.open();
+    await apps.pass(10_000);
+    expect(ran).toEqual(['parts 2', 'parts 2', 'whole']);
+  });
+
+  it('never begins when one shard has failed', async () => {
+    failing = ['parts'];
+    const one = await apps.start(Imports, Reports);
+    const two = await apps.start(Imports, Reports);
+    await apps.pass(60_000);
+    await apps.leapTo('2026-06-01T04:00:00Z');
+    await apps.pass(3_000);
+    await apps.fire('parts', one, two);
+    await apps.fire('whole', one, two);
+    loads.open();
+    await turns(10);
+    await apps.pass(10_000);
+    expect(ran.filter((what) => what === 'whole')).toEqual([]);
+    expect(await jobsOf(one).runs('Reports.whole', { limit: 1 })).toMatchObject([{ outcome: 'skipped' }]);
+  });
+});
+
+it('refuses jobs that wait for each other, at the start', async () => {
+  class Circle {
+    @Cron('0 * * * *', { name: 'egg' })
+    @OncePerTick({ after: 'Circle.hen' })
+    async egg(): Promise<void> {}
+
+    @Cron('0 * * * *', { name: 'hen' })
+    @OncePerTick({ after: 'Circle.egg' })
+    async hen(): Promise<void> {}
+  }
+  await expect(apps.start(Circle)).rejects.toThrow(
+    /^Circle\.(egg|hen) runs after Circle\.(hen|egg) runs after .* so it would never start/,
+  );
+});

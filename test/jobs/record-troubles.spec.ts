@@ -1,0 +1,155 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { Cron } from '@nestjs/schedule';
+import { BackendError, OncePerTick } from 'nestjs-interlock';
+import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
+import { Gate } from '../support/gate.js';
+import { JobApps, jobsOf, story } from './support/job-apps.js';
+
+let apps: JobApps;
+let ran: number;
+let gate: Gate;
+
+beforeEach(() => {
+  apps = new JobApps('2026-06-01T02:59:50Z');
+  ran = 0;
+  gate = new Gate();
+});
+afterEach(() => apps[Symbol.asyncDispose]());
+
+class Reports {
+  @Cron('* * * * *', { name: 'often' })
+  @OncePerTick()
+  async often(): Promise<void> {
+    ran++;
+  }
+
+  @Cron('0 * * * *', { name: 'wordy' })
+  @OncePerTick()
+  async wordy(): Promise<void> {
+    throw new Error(`${'é\n'.repeat(1_000)}`);
+  }
+
+  @Cron('* * * * *', { name: 'long' })
+  @OncePerTick()
+  async long(): Promise<void> {
+    ran++;
+    await gate.opened;
+  }
+}
+
+describe('records that cannot be written', () => {
+  it('keep no job from its run, and are made up for when they can be', async () => {
+    const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    const one = await apps.start(Reports);
+    const two = await apps.start(Reports);
+    apps.cut(one, 'records');
+    for (const minute of ['03:00', '03:01', '03:02']) {
+      await apps.passUntil(`2026-06-01T${minute}:00Z`);
+      await apps.fire('often', one, two);
+    }
+    expect(ran).toBe(3);
+    expect(await story(two, 'Reports.often')).toEqual([]);
+    apps.heal(one);
+    await apps.pass(30_000);
+    expect(ran).toBe(3);
+    expect(await story(two, 'Reports.often')).toEqual([
+      '03:00:00 cron 1 done',
+      '03:01:00 cron 1 done',
+      '03:02:00 cron 1 done',
+    ]);
+    const lines = warned.mock.calls.map(([line]) => String(line)).filter((line) => !line.includes('was due'));
+    expect(lines).toEqual([expect.stringMatching(/Could not monitor the jobs; retrying/)]);
+    warned.mockRestore();
+  });
+
+  it('because the server refuses them are tried less and less often, and told of once', async () => {
+    const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    const refused = jest
+      .spyOn(MemoryJournal.prototype, 'exchange')
+      .mockRejectedValue(new BackendError('no right to', 'denied', { said: 'no right to' }));
+    const one = await apps.start(Reports);
+    await apps.fire('often', one);
+    await apps.pass(8 * 60_000);
+    const lines = warned.mock.calls.map(([line]) => String(line));
+    const { length } = refused.mock.calls;
+    refused.mockRestore();
+    warned.mockRestore();
+    expect([ran, length]).toEqual([1, 8]);
+    expect(lines).toEqual([expect.stringMatching(/^Could not monitor the jobs/)]);
+    await apps.pass(8 * 60_000);
+    expect(await story(one, 'Reports.often')).toContain('02:59:00 cron 1 done');
+  });
+
+  it('of a run that began before have its end later', async () => {
+    const one = await apps.start(Reports);
+    const two = await apps.start(Reports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    await apps.fire('long', one);
+    apps.cut(one, 'records');
+    await apps.pass(5_000);
+    gate.open();
+    await apps.pass(20_000);
+    expect(await story(two, 'Reports.long')).toEqual(['03:00:00 cron 1 died']);
+    apps.heal(one);
+    await apps.pass(5_000);
+    expect(await story(two, 'Reports.long')).toEqual(['03:00:00 cron 1 done']);
+  });
+});
+
+describe('a replica', () => {
+  it('is one start of a process: the next one of that name does not vouch for the runs of the first', async () => {
+    const one = await apps.start(Reports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    await apps.fire('long', one);
+    const [before] = await jobsOf(one).runs('Reports.long');
+    apps.cut(one);
+    const next = await apps.startAs('replica-1', Reports);
+    await apps.pass(20_000);
+    const [run] = await jobsOf(next).runs('Reports.long');
+    expect(run).toMatchObject({ id: before?.id, replica: before?.replica, outcome: 'died' });
+    const { replicas } = (await jobsOf(next).list())[0] ?? {};
+    expect(replicas).toEqual([expect.stringMatching(/^replica-1~/)]);
+    expect(replicas).not.toEqual([before?.replica]);
+    gate.open();
+  });
+});
+
+describe('what is kept of a job', () => {
+  it('has a limit for long errors, and says where they were cut', async () => {
+    const one = await apps.start(Reports);
+    await apps.passUntil('2026-06-01T03:00:00Z');
+    await apps.fire('wordy', one);
+    const [run] = await jobsOf(one).runs('Reports.wordy');
+    expect(run?.error).toMatch(/^(é\n){250}… \(2000 characters\)$/);
+  });
+
+  it('takes no more room after 3,000 runs than after 300, and has the last failure still', async () => {
+    class Pulse {
+      @Cron('*/5 * * * * *', { name: 'beat' })
+      @OncePerTick()
+      async beat(): Promise<void> {
+        if (ran++ === 0) throw new Error('the first one fails');
+      }
+    }
+    const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
+    const one = await apps.start(Pulse);
+    const journal = exchange.mock.contexts[0] as MemoryJournal;
+    exchange.mockRestore();
+    /** Of all that is stored, which is the most that any query reads. */
+    const lengths: number[] = [];
+    for (let nth = 0; nth < 3_000; nth++) {
+      await apps.pass(5_000);
+      await apps.fire('beat', one);
+      lengths.push(JSON.stringify(await journal.exchange(undefined, 'all')).length);
+    }
+    expect(ran).toBe(3_000);
+    // counters gain a digit
+    expect(Math.max(...lengths)).toBeLessThan(1.02 * Math.max(...lengths.slice(0, 300)));
+    const runs = await jobsOf(one).runs('Pulse.beat', { limit: 100 });
+    expect(runs.map(({ outcome }) => outcome)).toEqual([
+      ...Array.from({ length: 20 }, () => 'done'),
+      'failed',
+    ]);
+  });
+});

@@ -1,0 +1,195 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
+import { mysql } from 'nestjs-interlock/mysql';
+import { postgres } from 'nestjs-interlock/postgres';
+import { redis } from 'nestjs-interlock/redis';
+import { JOURNAL_KINDS } from '../../lib/jobs/journal-kinds.js';
+import { journalAt } from '../../lib/jobs/records/journal-at.js';
+import type { Answer, Journal, Mark, Page } from '../../lib/jobs/records/journal.js';
+import { BackendTrial } from '../support/backends/backend-trial.js';
+import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+
+interface Running {
+  readonly connect: () => LockBackend;
+  readonly stop: () => Promise<void>;
+}
+
+interface World {
+  readonly name: string;
+  readonly kind: (typeof JOURNAL_KINDS)[number];
+  readonly start: () => Promise<Running>;
+}
+
+const WORLDS: readonly World[] = [
+  {
+    name: 'memory',
+    kind: 'memory',
+    start: async () => {
+      const server = new MemoryServer();
+      return { connect: () => memory({ server }), stop: async () => undefined };
+    },
+  },
+  {
+    name: 'Redis',
+    kind: 'redis',
+    start: async () => {
+      const server = await RedisServer.start();
+      return { connect: () => redis(server.url), stop: () => server.stop() };
+    },
+  },
+  {
+    name: 'Redis behind Sentinels',
+    kind: 'redis',
+    start: async () => {
+      const world = await RedisSentinelWorld.start();
+      const { sentinels, name } = world;
+      return { connect: () => redis({ sentinels, name }), stop: () => world.stop() };
+    },
+  },
+  {
+    name: 'a Redis cluster',
+    kind: 'redis',
+    start: async () => {
+      const world = await RedisClusterWorld.start();
+      return { connect: () => redis({ cluster: world.nodes }), stop: () => world.stop() };
+    },
+  },
+  {
+    name: 'PostgreSQL',
+    kind: 'postgres',
+    start: async () => {
+      const server = await PostgresServer.start();
+      return { connect: () => postgres(server.url), stop: () => server.stop() };
+    },
+  },
+  ...MYSQL_WORLDS.map(({ name, start }): World => ({
+    name,
+    kind: 'mysql',
+    start: async () => {
+      const server = await start();
+      return { connect: () => mysql(server.url), stop: () => server.stop() };
+    },
+  })),
+];
+
+it('is kept on every server that is offered', () => {
+  expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOURNAL_KINDS));
+  const names = WORLDS.map(({ name }) => name);
+  expect(names).toEqual(
+    expect.arrayContaining([
+      'memory',
+      'Redis',
+      'Redis behind Sentinels',
+      'a Redis cluster',
+      expect.stringMatching(/MariaDB|MySQL/),
+    ]),
+  );
+});
+
+const nothing = (log: string): Mark => ({ log, no: 0, length: 0 });
+const markOf = ({ log, no, tail }: Page): Mark => ({ log, no, length: tail.length });
+const entriesOf = ({ tail }: Page): string[] => tail.split('\n').map((line) => line.replace(/^\d+ /, ''));
+
+function only({ pages }: Answer): Page {
+  expect(pages).toHaveLength(1);
+  return pages[0] as Page;
+}
+
+describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
+  const trial = new BackendTrial();
+  let running: Running;
+  let prefixes = 0;
+
+  beforeAll(async () => {
+    running = await start();
+  });
+  afterAll(async () => {
+    await trial.stopAll();
+    await running.stop();
+  });
+
+  async function open(prefix = `trial-${++prefixes}`): Promise<Journal> {
+    const { backend } = await trial.start(running.connect());
+    const link = backend.link?.();
+    if (!link) throw new Error('the backend has no link');
+    return journalAt(link, prefix);
+  }
+
+  it('answers what was added, with the time of the server', async () => {
+    const journal = await open();
+    const before = await journal.exchange(undefined, [nothing('a')]);
+    expect(before.pages).toEqual([]);
+    const answer = await journal.exchange({ log: 'a', entry: '["x"]', known: nothing('a') }, []);
+    const page = only(answer);
+    expect(page).toMatchObject({ log: 'a', no: 0, base: undefined });
+    expect(page.tail).toMatch(/^\d{13} \["x"\]\n$/);
+    expect(Math.abs(answer.nowMs - Date.now())).toBeLessThan(60_000);
+    expect(Number(page.tail.slice(0, 13))).toBeGreaterThanOrEqual(before.nowMs);
+  });
+
+  it('answers the logs that have changed, and no others', async () => {
+    const journal = await open();
+    const other = await open(`trial-${prefixes}`);
+    const a = only(await journal.exchange({ log: 'a', entry: '1', known: nothing('a') }, []));
+    const b = only(await other.exchange({ log: 'a.b', entry: '1', known: nothing('a.b') }, []));
+    expect((await journal.exchange(undefined, [markOf(a), markOf(b)])).pages).toEqual([]);
+    await other.exchange({ log: 'a', entry: '2', known: nothing('a') }, []);
+    const { pages } = await journal.exchange({ log: 'a.b', entry: '2', known: markOf(b) }, [markOf(a)]);
+    expect(new Map(pages.map((page) => [page.log, entriesOf(page)]))).toEqual(
+      new Map([
+        ['a', ['1', '2', '']],
+        ['a.b', ['1', '2', '']],
+      ]),
+    );
+    const all = await other.exchange(undefined, 'all');
+    expect(new Map(all.pages.map(({ log, base }) => [log, base]))).toEqual(
+      new Map([
+        ['a', undefined],
+        ['a.b', undefined],
+      ]),
+    );
+    expect((await (await open()).exchange(undefined, 'all')).pages).toEqual([]);
+  });
+
+  it('leaves auxiliary logs out of a full read, and finds one change among 2,000 marks', async () => {
+    const journal = await open();
+    const log = '~~output:a';
+    const page = only(await journal.exchange({ log, entry: '1', known: nothing(log) }, []));
+    const others = Array.from({ length: 2_000 }, (_, index) => nothing(`tenant:${index}`));
+    expect((await journal.exchange(undefined, 'all')).pages).toEqual([]);
+    expect(only(await journal.exchange(undefined, [...others, nothing(log)]))).toEqual(page);
+    expect((await journal.exchange(undefined, [...others, markOf(page)])).pages).toEqual([]);
+  });
+
+  it('puts a base in the place of what its author knew, once, and keeps what others have added since', async () => {
+    const journal = await open();
+    const other = await open(`trial-${prefixes}`);
+    const first = only(await journal.exchange({ log: 'a', entry: '1', known: nothing('a') }, []));
+    await other.exchange({ log: 'a', entry: '2', known: nothing('a') }, []);
+    const known = markOf(first);
+    const folded = only(await journal.exchange({ log: 'a', entry: '3', known, base: '{"sum":1}' }, []));
+    expect([folded.no, entriesOf(folded)]).toEqual([1, ['2', '3', '']]);
+    // whoever was slower changes nothing but by its entry
+    const late = only(await other.exchange({ log: 'a', entry: '4', known, base: '{"sum":9}' }, []));
+    expect([late.no, late.base, entriesOf(late)]).toEqual([1, '{"sum":1}', ['2', '3', '4', '']]);
+    const again = await other.exchange(undefined, [{ log: 'a', no: 1, length: 0 }]);
+    expect(only(again).base).toBeUndefined();
+  });
+
+  it('keeps every entry of many who add at once, in one order for all', async () => {
+    const journals = await Promise.all([open('crowd'), open('crowd'), open('crowd')]);
+    const entries = Array.from({ length: 30 }, (_, nth) => String(nth));
+    const add = async (entry: string, nth: number): Promise<unknown> =>
+      journals[nth % 3]?.exchange({ log: 'a', entry, known: nothing('a') }, []);
+    await Promise.all(entries.map(add));
+    const seen = await Promise.all(journals.map((journal) => journal.exchange(undefined, 'all')));
+    const orders = seen.map((answer) => entriesOf(only(answer)));
+    expect([...(orders[0] ?? [])].sort()).toEqual([...entries, ''].sort());
+    expect(orders[1]).toEqual(orders[0]);
+    expect(orders[2]).toEqual(orders[0]);
+  });
+});

@@ -1,0 +1,140 @@
+import type { INestApplication, Provider } from '@nestjs/common';
+import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { BackendError, JobService, LockService, type JobRecord, type LockBackend } from 'nestjs-interlock';
+import type { MemoryLink } from '../../../lib/spi/server-link.js';
+import { turns } from '../../support/apps/guarded-app.js';
+import { LeaderApps, type LeaderApp } from '../../support/apps/leader-app.js';
+import { WallClock } from '../../support/wall-clock.js';
+
+/** The longest step in which both clocks go on: a run that is due in between begins that much late. */
+const STEP_MS = 1_000;
+
+/** Replicas with jobs and their records, on clocks that a test moves. */
+export class JobApps implements AsyncDisposable {
+  private readonly apps = new LeaderApps();
+  readonly wall: WallClock;
+  private readonly offsetMs: number;
+  /** Whether those that are started from here on keep records. */
+  records = true;
+  private readonly roads = new Map<LeaderApp, { isCut: boolean }>();
+
+  constructor(date: string) {
+    this.wall = new WallClock(Date.parse(date));
+    this.offsetMs = this.wall.nowMs - this.apps.clock.now();
+  }
+
+  start(...providers: Provider[]): Promise<LeaderApp> {
+    return this.startAs(undefined, ...providers);
+  }
+
+  /** @param identity that of another one, as a container has it after a restart */
+  async startAs(identity: string | undefined, ...providers: Provider[]): Promise<LeaderApp> {
+    const road = { isCut: false };
+    const prepare = (nest: INestApplication): void => {
+      const backend = Reflect.get(nest.get(LockService), 'backend') as LockBackend;
+      const { link } = backend;
+      Object.assign(backend, { link: () => linkBy(link?.call(backend) as MemoryLink, road) });
+    };
+    const module = { imports: [ScheduleModule.forRoot()], providers };
+    const app = await this.apps.start(module, {}, prepare, {
+      records: this.records,
+      ...(identity && { identity }),
+    });
+    this.roads.set(app, road);
+    this.holdTimers(app);
+    await turns(10);
+    return app;
+  }
+
+  /** Clears the real timers of a replica's jobs, which still count as active. The test fires them. */
+  holdTimers({ app }: LeaderApp): void {
+    for (const job of app.get(SchedulerRegistry).getCronJobs().values())
+      clearTimeout(Reflect.get(job, '_timeout') as NodeJS.Timeout);
+  }
+
+  /** Its server is away: for the records alone, or for the locks as well. */
+  cut(replica: LeaderApp, what: 'records' | 'all' = 'all'): void {
+    Object.assign(this.roads.get(replica) ?? {}, { isCut: true });
+    if (what === 'all') replica.backend.plan = () => 'hang';
+  }
+
+  heal(replica: LeaderApp): void {
+    Object.assign(this.roads.get(replica) ?? {}, { isCut: false });
+    replica.backend.plan = [];
+  }
+
+  /** All of them end well, as in a deployment. */
+  async stop(...replicas: readonly LeaderApp[]): Promise<void> {
+    for (const replica of replicas) await this.apps.stop(replica);
+  }
+
+  /** Fires a job on some replicas, as `cron` does when its time has come; what they throw is theirs. */
+  async fire(name: string, ...replicas: readonly LeaderApp[]): Promise<void> {
+    for (const { app } of replicas) {
+      void app.get(SchedulerRegistry).getCronJob(name).fireOnTick();
+      await turns(10);
+    }
+  }
+
+  /** Lets time pass on the walls and in the timers. */
+  async pass(ms: number): Promise<void> {
+    for (let leftMs = ms; leftMs > 0; leftMs -= STEP_MS) {
+      const stepMs = Math.min(leftMs, STEP_MS);
+      this.wall.nowMs += stepMs;
+      await this.apps.clock.advance(stepMs);
+    }
+    await turns(10);
+  }
+
+  /** Advances to a time with a wall clock that follows the timers exactly. Do not mix it with `pass` or `leapTo`. */
+  async passInStep(untilMs: number): Promise<void> {
+    const { clock } = this.apps;
+    Object.defineProperty(this.wall, 'nowMs', { get: () => Math.floor(this.offsetMs + clock.now()) });
+    await clock.jumpTo(untilMs - this.offsetMs);
+  }
+
+  async passUntil(date: string): Promise<void> {
+    await this.pass(Date.parse(date) - this.wall.nowMs);
+  }
+
+  /** Time in which nobody lives, or everybody stands still. */
+  async leapTo(date: string): Promise<void> {
+    const ms = Date.parse(date) - this.wall.nowMs;
+    this.wall.nowMs += ms;
+    this.apps.clock.skip(ms);
+    await this.apps.clock.advance(0);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const replica of this.roads.keys()) this.heal(replica);
+    await this.apps.close();
+    this.wall[Symbol.dispose]();
+  }
+}
+
+export function jobsOf({ app }: LeaderApp): JobService {
+  return app.get(JobService);
+}
+
+/** What tests compare of a run, newest last: `03:00:00 cron 1 done`. */
+export async function story(replica: LeaderApp, job: string): Promise<string[]> {
+  const runs = await jobsOf(replica).runs(job, { limit: 100 });
+  return runs.map(lineOf).reverse();
+}
+
+function lineOf({ tick, cause, attempt, outcome }: JobRecord): string {
+  return `${tick.toISOString().slice(11, 19)} ${cause} ${attempt} ${outcome}`;
+}
+
+/** The way to what is kept in memory, which may be cut. */
+function linkBy(link: MemoryLink, road: { readonly isCut: boolean }): MemoryLink {
+  const part: MemoryLink['part'] = (name, make) =>
+    new Proxy(link.part(name, make), {
+      get: (target, property) => {
+        if (road.isCut) throw new BackendError('the road is cut', 'unknown');
+        const value: unknown = Reflect.get(target, property);
+        return typeof value === 'function' ? (value.bind(target) as unknown) : value;
+      },
+    });
+  return { ...link, part };
+}

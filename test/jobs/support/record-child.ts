@@ -1,0 +1,81 @@
+/**
+ * One replica of an application with recorded jobs:
+ *
+ *     node --import ./scripts/ts.mjs test/jobs/support/record-child.ts <url> <prefix>
+ *
+ * Writes a line of JSON when a body begins and ends, and closes at the end of its input.
+ */
+import 'reflect-metadata';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Inject, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { postgres } from '../../../lib/backends/postgres/index.js';
+import { redis } from '../../../lib/backends/redis/index.js';
+import { JobService, LockModule, OncePerTick } from '../../../lib/index.js';
+
+/** What a replica tells. */
+export interface RecordLine {
+  readonly what: 'ready' | 'began' | 'ended';
+  readonly job?: string;
+  readonly tick?: string;
+  readonly attempt?: number;
+}
+
+const [url = '', prefix = ''] = process.argv.slice(2);
+const tell = (line: RecordLine): void => void process.stdout.write(`${JSON.stringify(line)}\n`);
+
+class Jobs {
+  constructor(@Inject(JobService) private readonly jobs: JobService) {}
+
+  /** Whatever happens, each of its ticks has a run. */
+  @Cron('*/5 * * * * *')
+  @OncePerTick({ misfire: 'all' })
+  each(): Promise<void> {
+    return this.work(10);
+  }
+
+  /** Of what was missed, the latest. */
+  @Cron('*/5 * * * * *')
+  @OncePerTick({ misfire: 'last' })
+  last(): Promise<void> {
+    return this.work(10);
+  }
+
+  /** By hand; only its second attempt comes to an end by itself. */
+  @Cron('0 0 1 1 *')
+  @OncePerTick({ retry: { times: 1, backoff: '1s' }, ttl: '2s' })
+  long(): Promise<void> {
+    return this.work(this.jobs.current?.attempt === 1 ? 20_000 : 10);
+  }
+
+  private async work(ms: number): Promise<void> {
+    const { job, tick, attempt } = this.jobs.current ?? {};
+    const about = {
+      ...(job && { job }),
+      ...(tick && { tick: tick.toISOString() }),
+      ...(attempt && { attempt }),
+    };
+    tell({ what: 'began', ...about });
+    await sleep(ms);
+    tell({ what: 'ended', ...about });
+  }
+}
+
+const backend = url.startsWith('redis') ? redis(url) : postgres(url);
+
+@Module({
+  imports: [LockModule.forRoot({ backend, prefix, callTimeout: '2s' }), ScheduleModule.forRoot()],
+  providers: [Jobs],
+})
+class AppModule {}
+
+const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'], abortOnError: false });
+tell({ what: 'ready' });
+createInterface(process.stdin).on('close', () => {
+  app.close().then(
+    () => process.exit(0),
+    () => process.exit(1),
+  );
+});

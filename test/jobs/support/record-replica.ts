@@ -1,0 +1,64 @@
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import type { CompiledLibrary } from '../../support/processes/compiled-library.js';
+import type { RecordLine } from './record-child.js';
+import { until } from '../../support/until.js';
+
+/** What a replica runs, as a `CompiledLibrary` takes it. */
+export const RECORD_CHILD = 'test/jobs/support/record-child';
+const START_LIMIT_MS = 120_000;
+
+/** A replica with recorded jobs, as a process of its own, and what its bodies have done. */
+export class RecordReplica {
+  readonly lines: RecordLine[] = [];
+
+  private constructor(private readonly child: ChildProcess) {
+    if (!child.stdout) throw new Error('a replica has no output');
+    createInterface(child.stdout).on('line', (text) => void this.lines.push(JSON.parse(text) as RecordLine));
+  }
+
+  /** @param library one that has `RECORD_CHILD` */
+  static spawn(library: CompiledLibrary, url: string, prefix: string): RecordReplica {
+    const env = { ...process.env, NODE_OPTIONS: '' };
+    const args = [library.pathOf(RECORD_CHILD), url, prefix];
+    return new RecordReplica(spawn(process.execPath, args, { env, stdio: ['pipe', 'pipe', 'inherit'] }));
+  }
+
+  async isReady(): Promise<void> {
+    const { child, lines } = this;
+    const hasEnded = (): boolean => child.exitCode !== null || child.signalCode !== null;
+    await until(() => lines.length > 0 || hasEnded(), 'a replica is ready', START_LIMIT_MS);
+    if (lines.length === 0) throw new Error('a replica has not come up');
+  }
+
+  /** How often a body was begun, by the time that it was for. */
+  began(job: string): readonly string[] {
+    return this.lines
+      .filter((line) => line.what === 'began' && line.job === job)
+      .map(({ tick = '' }) => tick);
+  }
+
+  freeze(): void {
+    this.child.kill('SIGSTOP');
+  }
+
+  thaw(): void {
+    this.child.kill('SIGCONT');
+  }
+
+  async kill(): Promise<void> {
+    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
+    const exit = once(this.child, 'exit');
+    this.child.kill('SIGKILL');
+    await exit;
+  }
+
+  /** As a deployment does it. */
+  async stop(): Promise<void> {
+    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
+    const exit = once(this.child, 'exit');
+    this.child.stdin?.end();
+    await exit;
+  }
+}

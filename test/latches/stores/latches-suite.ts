@@ -1,0 +1,501 @@
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { LockService, type LockBackend, type LockSettings } from 'nestjs-interlock';
+import { BarrierService, CounterService, LatchService } from 'nestjs-interlock/latches';
+import type { ManualClock } from 'nestjs-interlock/testing';
+import { deskOf } from '../../../lib/latches/desk.js';
+import type { CompiledLibrary } from '../../support/processes/compiled-library.js';
+import { failure } from '../../support/failure.js';
+import { HOSTILE_KEYS } from '../../support/backends/hostile-keys.js';
+import { LatchProcesses } from '../support/latch-processes.js';
+
+export interface LatchesSuiteOptions {
+  /** Once, before all. */
+  open?(): Promise<void>;
+  /** Once, after all. */
+  close?(): Promise<void>;
+  /** Another client of the same server. */
+  create(): LockBackend;
+  /** Where the server's time is this one, so that nobody has to wait for it. */
+  readonly clock?: ManualClock;
+  /** How a process of its own reaches the server, by the first arguments of `latch-child.ts`; or why none can. */
+  readonly processes: (() => readonly [kind: string, target: string]) | { readonly absent: string };
+}
+
+/** One replica of an application. */
+interface Replica {
+  readonly locks: LockService;
+  readonly latches: LatchService;
+  readonly barriers: BarrierService;
+  readonly counters: CounterService;
+}
+
+/** The replicas of one test. */
+class Stage {
+  readonly prefix = `latches-${randomBytes(6).toString('hex')}`;
+  private readonly replicas: Replica[] = [];
+
+  constructor(private readonly options: LatchesSuiteOptions) {}
+
+  async replica(settings: LockSettings = {}): Promise<Replica> {
+    const { clock } = this.options;
+    const locks = new LockService(this.options.create(), {
+      prefix: this.prefix,
+      callTimeout: '5s',
+      ...(clock && { clock }),
+      ...settings,
+    });
+    await locks.start();
+    const latches = new LatchService(locks);
+    await latches.onModuleInit();
+    const replica = {
+      locks,
+      latches,
+      barriers: new BarrierService(locks),
+      counters: new CounterService(locks),
+    };
+    this.replicas.push(replica);
+    return replica;
+  }
+
+  async all(count: number): Promise<Replica[]> {
+    return Promise.all(Array.from({ length: count }, () => this.replica()));
+  }
+
+  /** Lets time go by on the server, and everybody act. */
+  async pass(ms: number): Promise<void> {
+    await (this.options.clock?.advance(ms) ?? sleep(ms));
+  }
+
+  /** Everybody has begun to wait by then. */
+  settled(): Promise<void> {
+    return this.pass(50);
+  }
+
+  async close(): Promise<void> {
+    for (const { latches } of this.replicas) latches.onApplicationShutdown();
+    await Promise.all(this.replicas.map(({ locks }) => locks.stop()));
+  }
+}
+
+/** What latches, barriers and counters promise, on every server that they are offered on. */
+export function describeLatches(name: string, options: LatchesSuiteOptions): void {
+  describe(`on ${name},`, () => {
+    let stage = new Stage(options);
+    const scene: Scene = (title, body) =>
+      it(title, async () => {
+        stage = new Stage(options);
+        await body(stage);
+      });
+    beforeAll(async () => {
+      Logger.overrideLogger(false);
+      await options.open?.();
+    });
+    afterEach(() => stage.close());
+    afterAll(() => options.close?.());
+
+    latches(scene);
+    barriers(scene);
+    counters(scene);
+    const { processes } = options;
+    if (typeof processes === 'function') acrossProcesses(scene, processes);
+  });
+}
+
+type Scene = (title: string, body: (stage: Stage) => Promise<void>) => void;
+
+function latches(scene: Scene): void {
+  scene('the last count lets everybody pass who waits, in one process and in several', async (stage) => {
+    const replicas = await stage.all(3);
+    const [{ latches: first }] = replicas as [Replica];
+    expect(await first.open('import', { count: 3 })).toBe(true);
+    let passed = 0;
+    const waits = replicas.flatMap((replica) =>
+      Array.from({ length: 5 }, async () => {
+        await replica.latches.wait('import', { timeout: '20s' });
+        passed++;
+      }),
+    );
+    await stage.settled();
+    const left: number[] = [];
+    for (const replica of replicas) {
+      expect(passed).toBe(0);
+      left.push(await replica.latches.countDown('import'));
+    }
+    await Promise.all(waits);
+    expect(left).toEqual([2, 1, 0]);
+    expect(await first.inspect('import')).toEqual({ count: 3, left: 0 });
+  });
+
+  scene('who comes late passes at once, until the ttl of the latch is over', async (stage) => {
+    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+    await one.latches.open('import', { count: 1, ttl: '1s' });
+    await one.latches.countDown('import');
+    await two.latches.wait('import', { timeout: 0 });
+    await stage.pass(1_100);
+    expect(await two.latches.inspect('import')).toBeNull();
+    expect(await one.latches.open('import', { count: 2 })).toBe(true);
+    expect(await two.latches.inspect('import')).toEqual({ count: 2, left: 2 });
+  });
+
+  scene(
+    'one with nothing to wait for is open from the beginning, also to those who came before',
+    async (stage) => {
+      const { latches: one } = await stage.replica();
+      const early = one.wait('import', { timeout: Infinity });
+      await stage.settled();
+      expect(await one.open('import', { count: 0 })).toBe(true);
+      await one.wait('import', { timeout: 0 });
+      expect(await one.countDown('import')).toBe(0);
+      await stage.pass(1_100);
+      await early;
+    },
+  );
+
+  scene('one that nobody has opened lets nobody pass, and counts nothing', async (stage) => {
+    const { latches: one } = await stage.replica();
+    const early = one.wait('import', { timeout: '20s' });
+    expect(await failure(one.wait('import', { timeout: 0 }))).toMatchObject({
+      name: 'LockTimeoutError',
+      key: 'import',
+      message: expect.stringContaining('it was never opened'),
+    });
+    expect(await failure(one.countDown('import'))).toMatchObject({
+      name: 'LatchNotOpenError',
+      key: 'import',
+    });
+    await one.open('import', { count: 1 });
+    await one.countDown('import');
+    // nobody is told that a latch was opened, but it is seen before long
+    await stage.pass(1_100);
+    await early;
+  });
+
+  scene('several may open it: what was counted stays, and another count is refused', async (stage) => {
+    const replicas = await stage.all(3);
+    const opened = await Promise.all(replicas.map((replica) => replica.latches.open('import', { count: 2 })));
+    expect(opened.filter((isNew) => isNew)).toHaveLength(1);
+    const [one, two] = replicas as [Replica, Replica];
+    await one.latches.countDown('import');
+    expect(await two.latches.open('import', { count: 2 })).toBe(false);
+    expect(await two.latches.inspect('import')).toEqual({ count: 2, left: 1 });
+    expect(await failure(two.latches.open('import', { count: 3 }))).toMatchObject({
+      name: 'LockConfigurationError',
+      message: expect.stringContaining('count of 2'),
+    });
+  });
+
+  scene('what is done twice counts once, whatever it is called', async (stage) => {
+    const { latches: one } = await stage.replica();
+    const parts = [...HOSTILE_KEYS.filter((key) => key !== ''), 'page-7'];
+    await one.open('import', { count: parts.length });
+    for (const id of parts) await one.countDown('import', { id });
+    expect(await one.inspect('import')).toMatchObject({ left: 0 });
+    await one.open('pages', { count: 3 });
+    expect(await one.countDown('pages', { id: 'a' })).toBe(2);
+    expect(await one.countDown('pages', { id: 'a' })).toBe(2);
+    expect(await one.countDown('pages', { id: 'b' })).toBe(1);
+  });
+
+  scene('a hundred count at once: each is counted, and what is too much does no harm', async (stage) => {
+    const replicas = await stage.all(4);
+    await replicas[0]?.latches.open('import', { count: 90 });
+    const counts = replicas.flatMap(({ latches: all }) =>
+      Array.from({ length: 25 }, () => all.countDown('import')),
+    );
+    const left = await Promise.all(counts);
+    const expected = [...Array.from({ length: 90 }, (_, nth) => nth), ...Array.from({ length: 10 }, () => 0)];
+    expect(left.sort((a, b) => a - b)).toEqual(expected.sort((a, b) => a - b));
+  });
+
+  scene('a wait lasts as long as its timeout, and says how many are missing', async (stage) => {
+    const { latches: one } = await stage.replica();
+    await one.open('import', { count: 3 });
+    await one.countDown('import');
+    let isOver = false;
+    const wait = failure(one.wait('import', { timeout: 500 })).finally(() => (isOver = true));
+    await stage.pass(300);
+    expect(isOver).toBe(false);
+    await stage.pass(300);
+    const error = await wait;
+    expect(error).toMatchObject({ name: 'LockTimeoutError', message: expect.stringContaining('2 of 3') });
+    expect((error as { waitedMs: number }).waitedMs).toBeGreaterThanOrEqual(499);
+  });
+
+  scene('an abort ends a wait at once, with its reason', async (stage) => {
+    const { latches: one, barriers: other } = await stage.replica();
+    for (const wait of [
+      (signal: AbortSignal) => one.wait('import', { timeout: '20s', signal }),
+      (signal: AbortSignal) => other.wait('phase', { parties: 2, timeout: '20s', signal }),
+    ]) {
+      const controller = new AbortController();
+      const waiting = failure(wait(controller.signal));
+      await stage.settled();
+      const reason = new Error('enough');
+      controller.abort(reason);
+      expect(await waiting).toBe(reason);
+      expect(await failure(wait(controller.signal))).toBe(reason);
+    }
+  });
+
+  scene('names are distinct whatever they are made of, and other prefixes have others', async (stage) => {
+    const one = await stage.replica();
+    const stranger = await stage.replica({ prefix: `${stage.prefix}-other` });
+    const names = HOSTILE_KEYS.filter((key) => key !== '');
+    await Promise.all(names.map((name) => one.latches.open(name, { count: 1 })));
+    await one.latches.countDown(names[0] ?? '');
+    const left = await Promise.all(names.map(async (name) => (await one.latches.inspect(name))?.left));
+    expect(left).toEqual(names.map((_, nth) => (nth === 0 ? 0 : 1)));
+    expect(await stranger.latches.inspect(names[0] ?? '')).toBeNull();
+  });
+
+  scene('whoever waits is told when the application closes', async (stage) => {
+    const { latches: one, barriers: other } = await stage.replica();
+    const waits = [
+      failure(one.wait('import', { timeout: '20s' })),
+      failure(other.wait('phase', { parties: 2, timeout: '20s' })),
+    ];
+    await stage.settled();
+    one.onApplicationShutdown();
+    for (const error of await Promise.all(waits))
+      expect(error).toMatchObject({
+        name: 'LockUnavailableError',
+        message: expect.stringContaining('shutting down'),
+      });
+  });
+
+  scene('what makes no sense is refused, in a sentence', async (stage) => {
+    const { latches: one, barriers: two, counters: three } = await stage.replica();
+    const wrong: [() => Promise<unknown>, RegExp][] = [
+      [() => one.open('', { count: 1 }), /^The name of a latch is ""/],
+      [() => one.open(undefined as never, { count: 1 }), /^The name of a latch is undefined/],
+      [() => one.open('a', {} as never), /^count is undefined; expected an integer from 0/],
+      [() => one.open('a', { count: -1 }), /^count is -1/],
+      [() => one.open('a', { count: 1.5 }), /^count is 1.5/],
+      [() => one.open('a', { count: 1, ttl: 1 }), /^ttl is 1; it must be between 1000 ms/],
+      [() => one.open('a', { count: 1, size: 2 } as never), /^There is no option "size" of open/],
+      [() => one.countDown('a', { id: '' }), /^id is ""/],
+      [() => one.wait('a', { timeout: -1 }), /^timeout is -1/],
+      [() => one.wait('a', { signal: 'stop' as never }), /^signal is "stop"/],
+      [() => two.wait('a', {} as never), /^parties is undefined/],
+      [() => two.wait('a', { parties: 2, ttl: '1 week' }), /^ttl is "1 week"/],
+      [() => two.reset('a', 0), /^round is 0/],
+      [() => three.reserve('a', 10_001), /^count is 10001; expected an integer from 1 to 10000/],
+      [() => three.add('a', 0.5), /^by is 0.5/],
+      [() => three.add('a', 1, { fence: undefined as never }), /^fence is undefined/],
+      [() => three.add('a', 1, { fence: 7 as never }), /^fence is 7; .* a bigint/],
+    ];
+    for (const [call, message] of wrong)
+      expect(await failure(call())).toMatchObject({ message: expect.stringMatching(message) });
+  });
+}
+
+function barriers(scene: Scene): void {
+  scene('nobody passes before all are there, and rounds have numbers', async (stage) => {
+    const replicas = await stage.all(3);
+    let inRound = 0;
+    const work = replicas.map(async ({ barriers: barrier }) => {
+      const rounds: number[] = [];
+      for (let round = 0; round < 10; round++) {
+        inRound++;
+        const passed = await barrier.wait('phase', { parties: 3, timeout: '20s' });
+        expect(inRound).toBeGreaterThanOrEqual(3 * (round + 1));
+        rounds.push(passed.round);
+      }
+      return rounds;
+    });
+    const expected = Array.from({ length: 10 }, (_, nth) => nth + 1);
+    expect(await Promise.all(work)).toEqual([expected, expected, expected]);
+  });
+
+  scene('a fourth comer at a barrier of three is the first of the next round', async (stage) => {
+    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+    const rounds: number[] = [];
+    const come = async ({ barriers: barrier }: Replica): Promise<void> => {
+      rounds.push((await barrier.wait('phase', { parties: 3, timeout: '20s' })).round);
+    };
+    const comers = [one, two, one, two].map(come);
+    await stage.pass(1_500);
+    expect(rounds).toEqual([1, 1, 1]);
+    await Promise.all([...comers, come(one), come(two)]);
+    expect(rounds).toEqual([1, 1, 1, 2, 2, 2]);
+  });
+
+  scene(
+    'who died is taken off by its lease; nobody passes, and all hear how many are missing',
+    async (stage) => {
+      const [dead, one, two] = (await stage.all(3)) as [Replica, Replica, Replica];
+      const desk = deskOf(dead.locks);
+      // it arrives, and is never heard of again
+      const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, over: 0 };
+      await desk.once('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
+      const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
+      await stage.pass(1_200);
+      const second = failure(two.barriers.wait('phase', { parties: 3, timeout: '20s' }));
+      await stage.pass(1_000);
+      expect(await first).toMatchObject({
+        name: 'LockTimeoutError',
+        message: expect.stringContaining('1 of 3 were missing in round 1'),
+      });
+      expect(await second).toMatchObject({ name: 'BarrierBrokenError', round: 1, missing: 1 });
+    },
+  );
+
+  scene(
+    'a broken barrier tells those who come later, until it is reset or the time is over',
+    async (stage) => {
+      const [one, two] = (await stage.all(2)) as [Replica, Replica];
+      const late = failure(one.barriers.wait('phase', { parties: 2, timeout: 1_000 }));
+      await stage.pass(1_100);
+      expect(await late).toMatchObject({ name: 'LockTimeoutError' });
+      const broken = { name: 'BarrierBrokenError', round: 1, missing: 1 };
+      expect(await failure(two.barriers.wait('phase', { parties: 2 }))).toMatchObject(broken);
+      expect(await one.barriers.reset('phase', 2)).toBe(false);
+      expect(await one.barriers.reset('phase', 1)).toBe(true);
+      expect(await one.barriers.reset('phase', 1)).toBe(false);
+      const meet = (): Promise<unknown> =>
+        Promise.all([one, two].map(({ barriers: all }) => all.wait('phase', { parties: 2, timeout: '20s' })));
+      expect(await meet()).toEqual([{ round: 2 }, { round: 2 }]);
+      const again = failure(two.barriers.wait('phase', { parties: 2, timeout: 300 }));
+      await stage.pass(400);
+      expect(await again).toMatchObject({ name: 'LockTimeoutError' });
+      await stage.pass(400);
+      expect(await meet()).toEqual([{ round: 4 }, { round: 4 }]);
+    },
+  );
+
+  scene('who gives up is taken off at once, and another one may come in its place', async (stage) => {
+    const [one, two, three] = (await stage.all(3)) as [Replica, Replica, Replica];
+    const controller = new AbortController();
+    const { signal } = controller;
+    const gone = failure(one.barriers.wait('phase', { parties: 2, timeout: '20s', signal }));
+    await stage.settled();
+    controller.abort(new Error('enough'));
+    await gone;
+    await stage.settled();
+    let passed = 0;
+    const wait = async ({ barriers: barrier }: Replica): Promise<void> => {
+      await barrier.wait('phase', { parties: 2, timeout: '20s' });
+      passed++;
+    };
+    const second = wait(two);
+    await stage.pass(200);
+    expect(passed).toBe(0);
+    await Promise.all([second, wait(three)]);
+  });
+
+  scene('who names another number of parties is refused, and the others go on', async (stage) => {
+    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+    const first = one.barriers.wait('phase', { parties: 2, timeout: '20s' });
+    await stage.settled();
+    expect(await failure(two.barriers.wait('phase', { parties: 3 }))).toMatchObject({
+      name: 'LockConfigurationError',
+      message: expect.stringMatching(/^parties is 3, but the callers already waiting .* passed 2/),
+    });
+    expect(await two.barriers.wait('phase', { parties: 2 })).toEqual({ round: 1 });
+    expect(await first).toEqual({ round: 1 });
+  });
+}
+
+function counters(scene: Scene): void {
+  scene('no id is given twice, one by one or in blocks', async (stage) => {
+    const replicas = await stage.all(3);
+    // the first one may have to wait for the time
+    await replicas[0]?.counters.next('invoice');
+    const taken = replicas.flatMap(({ counters: ids }) => [
+      ...Array.from({ length: 10 }, async () => ids.reserve('invoice', 1_000)),
+      ...Array.from({ length: 30 }, async () => {
+        const id = await ids.next('invoice');
+        return { first: id, last: id };
+      }),
+    ]);
+    const blocks = (await Promise.all(taken)).sort((a, b) => (a.first < b.first ? -1 : 1));
+    blocks.forEach(({ first, last }, nth) => {
+      expect([0n, 999n]).toContain(last - first);
+      if (nth > 0) expect(first).toBeGreaterThan(blocks[nth - 1]?.last ?? 0n);
+    });
+    const next = await replicas[2]?.counters.next('invoice');
+    expect(next).toBeGreaterThan(blocks.at(-1)?.last ?? 0n);
+    expect(Number.isSafeInteger(Number(next))).toBe(true);
+  });
+
+  scene('a counter adds up what all replicas add, and can be removed', async (stage) => {
+    const replicas = await stage.all(3);
+    const [{ counters: one }] = replicas as [Replica];
+    expect(await one.get('sold')).toBe(0n);
+    const sums = await Promise.all(
+      replicas.flatMap(({ counters: all }) => Array.from({ length: 20 }, () => all.add('sold'))),
+    );
+    expect(new Set(sums).size).toBe(60);
+    expect(await one.get('sold')).toBe(60n);
+    expect(await one.add('sold', -61)).toBe(-1n);
+    expect(await one.add('sold', 2n ** 60n)).toBe(2n ** 60n - 1n);
+    expect(await one.remove('sold')).toBe(true);
+    expect(await one.remove('sold')).toBe(false);
+    expect(await one.get('sold')).toBe(0n);
+  });
+
+  scene('whoever has lost its lock adds nothing any more', async (stage) => {
+    const { counters: one, locks } = await stage.replica();
+    const before = await locks.acquire('shop');
+    await before.release();
+    const after = await locks.acquire('shop');
+    await one.add('sold', 1, { fence: before.fence });
+    await one.add('sold', 1, { fence: after.fence });
+    expect(await failure(one.add('sold', 1, { fence: before.fence }))).toMatchObject({
+      name: 'StaleFenceError',
+      fence: before.fence,
+      newestFence: after.fence,
+    });
+    // whoever holds no lock is none of those who have lost it
+    expect(await one.add('sold')).toBe(3n);
+    expect(await one.add('sold', 1, { fence: 2n ** 62n })).toBe(4n);
+    expect(await failure(one.add('sold', 1, { fence: after.fence }))).toMatchObject({
+      newestFence: 2n ** 62n,
+    });
+    await after.release();
+  });
+}
+
+function acrossProcesses(scene: Scene, reach: () => readonly [kind: string, target: string]): void {
+  let library: CompiledLibrary;
+  beforeAll(async () => {
+    library = await LatchProcesses.compile();
+  });
+  afterAll(() => library[Symbol.asyncDispose]());
+
+  scene('processes count down one latch, with ids that are all different', async (stage) => {
+    await using processes = new LatchProcesses(library, [...reach(), stage.prefix]);
+    const { latches: one } = await stage.replica();
+    await one.open('work', { count: 20 });
+    const workers = Array.from({ length: 4 }, () => processes.start('work', '5'));
+    await one.wait('work', { timeout: '60s' });
+    const blocks = (await Promise.all(workers.map((worker) => worker.end()))).flat();
+    expect(blocks).toHaveLength(20);
+    const firsts = blocks.map(BigInt).sort((a, b) => (a < b ? -1 : 1));
+    firsts.forEach(
+      (first, nth) => nth > 0 && expect(first - (firsts[nth - 1] ?? 0n)).toBeGreaterThanOrEqual(1_000n),
+    );
+  });
+
+  scene('a process that is killed at a barrier counts no longer, and its successor does', async (stage) => {
+    await using processes = new LatchProcesses(library, [...reach(), stage.prefix]);
+    const { barriers: one } = await stage.replica();
+    const killed = processes.start('meet', '3');
+    await killed.line();
+    const others = [one.wait('phase', { parties: 3, timeout: '60s' })];
+    await killed.kill();
+    // longer than the lease that it has there
+    await stage.pass(1_500);
+    let passed = 0;
+    for (const other of others) void other.then(() => passed++);
+    others.push(one.wait('phase', { parties: 3, timeout: '60s' }));
+    await stage.pass(300);
+    expect(passed).toBe(0);
+    const successor = processes.start('meet', '3');
+    expect(await Promise.all(others)).toEqual([{ round: 1 }, { round: 1 }]);
+    expect(await successor.end()).toEqual(['there', '1']);
+  });
+}

@@ -1,0 +1,30 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from '@jest/globals';
+import { KINDS } from '../../../lib/latches/open-steps.js';
+
+/** What a suite is called, and the world that it has to start. */
+type Suite = readonly [file: string, title: string, world: string];
+
+const SUITES = {
+  memory: [['latches-memory', "'memory'", 'new MemoryServer(']],
+  redis: [
+    ['latches-redis', "'one Redis server'", 'await RedisServer.start()'],
+    ['latches-redis', "'one Redis server with a client of node-redis'", 'createClient('],
+    ['latches-redis-sentinel', "'the Redis server that Sentinels name'", 'await RedisSentinelWorld.start()'],
+    ['latches-redis-cluster', "'a Redis cluster'", 'await RedisClusterWorld.start()'],
+    ['latches-redis-cluster', "'a Redis cluster with a client of node-redis'", 'createCluster('],
+  ],
+  postgres: [['latches-postgres', "'PostgreSQL'", 'await PostgresServer.start()']],
+  mysql: [['latches-mysql', 'world.name', 'of MYSQL_WORLDS)']],
+} satisfies Record<(typeof KINDS)[number], readonly Suite[]>;
+
+it('every server that keeps latches has its suites', () => {
+  expect(Object.keys(SUITES).sort()).toEqual([...KINDS].sort());
+});
+
+it.each<Suite>(Object.values(SUITES).flat())('%s.spec.ts plays the suite on %s', (file, title, world) => {
+  const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
+  expect(code).toMatch(new RegExp(`^ *describeLatches\\(${title}, {$`, 'm'));
+  expect(code).toContain(world);
+});

@@ -1,0 +1,33 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from '@jest/globals';
+import { KINDS } from '../../../lib/signals/open-server.js';
+
+/** The file and the title of a suite, and how its server begins. */
+type Combination = readonly [file: string, title: string, server: string];
+
+const COMBINATIONS: Readonly<Record<(typeof KINDS)[number], readonly Combination[]>> = {
+  memory: [['memory', "'memory'", 'new MemoryServer(']],
+  redis: [
+    ['redis', "'one Redis server'", 'RedisServer.start()'],
+    ['redis', "'one Redis server, with a client of node-redis'", 'createClient('],
+    ['redis-sentinel', "'the Redis primary that Sentinels name'", 'RedisSentinelWorld.start()'],
+    ['redis-cluster', "'a Redis cluster'", 'RedisClusterWorld.start()'],
+    ['redis-cluster', "'a Redis cluster, with a client of node-redis'", 'createCluster('],
+  ],
+  postgres: [
+    ['postgres', "'PostgreSQL'", 'PostgresServer.start()'],
+    ['postgres', "'PostgreSQL behind a pooler of transactions'", 'Pgbouncer.start('],
+  ],
+  mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
+};
+
+it('signals are tried on every kind of server that has them', () => {
+  expect(Object.keys(COMBINATIONS).sort()).toEqual([...KINDS].sort());
+});
+
+it.each(Object.values(COMBINATIONS).flat())('signals-%s.spec.ts tries them on %s', (file, title, server) => {
+  const code = readFileSync(join(import.meta.dirname, `signals-${file}.spec.ts`), 'utf8');
+  expect(code).toMatch(new RegExp(`^ *describeSignals\\(${title}, {$`, 'm'));
+  expect(code).toContain(server);
+});

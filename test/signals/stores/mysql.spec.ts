@@ -1,0 +1,22 @@
+import { mysql } from 'nestjs-interlock/mysql';
+import { MYSQL_WORLDS, type MysqlWorld } from '../../support/servers/mysql-by-url.js';
+import { sqlEntries } from '../support/signal-entries.js';
+import { describeSignals } from './signals-suite.js';
+
+/** On a busy machine a hundred statements at once take their time. */
+const settings = { ttl: '15s', callTimeout: '5s' } as const;
+
+for (const world of MYSQL_WORLDS) {
+  let server: Awaited<ReturnType<MysqlWorld['start']>>;
+
+  describeSignals(world.name, {
+    open: async () => {
+      server = await world.start();
+    },
+    close: () => server.stop(),
+    create: () => mysql(server.url, { connectionLimit: 3 }),
+    entries: (prefix) => sqlEntries((text) => server.query(text), prefix),
+    settings,
+    processes: () => ({ url: server.url }),
+  });
+}

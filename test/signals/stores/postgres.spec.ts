@@ -1,0 +1,40 @@
+import { postgres } from 'nestjs-interlock/postgres';
+import { Pgbouncer } from '../../support/servers/pgbouncer.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { sqlEntries } from '../support/signal-entries.js';
+import { describeSignals } from './signals-suite.js';
+
+/** On a busy machine a hundred statements at once take their time. */
+const settings = { ttl: '15s', callTimeout: '5s' } as const;
+
+let server: PostgresServer;
+let bouncer: Pgbouncer;
+
+const entries = (prefix: string): Promise<string[]> => sqlEntries((text) => server.query(text), prefix);
+
+describeSignals('PostgreSQL', {
+  open: async () => {
+    server = await PostgresServer.start();
+  },
+  close: () => server.stop(),
+  create: () => postgres(server.url, { max: 3 }),
+  entries,
+  settings,
+  processes: () => ({ url: server.url }),
+});
+
+// nobody can listen there, so all of them ask
+describeSignals('PostgreSQL behind a pooler of transactions', {
+  open: async () => {
+    server = await PostgresServer.start();
+    bouncer = await Pgbouncer.start(server, 10);
+  },
+  close: async () => {
+    await bouncer.stop();
+    await server.stop();
+  },
+  create: () => postgres(bouncer.url, { max: 3 }),
+  entries,
+  settings,
+  processes: () => ({ url: bouncer.url }),
+});

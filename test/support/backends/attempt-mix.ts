@@ -1,0 +1,55 @@
+import fc from 'fast-check';
+import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
+import type { BackendTrial } from './backend-trial.js';
+import { until } from '../until.js';
+
+interface AttemptMix {
+  readonly seed: number;
+  readonly backends: readonly LockBackend[];
+  readonly ttlsMs: readonly number[];
+  /** Drops connections. */
+  cut(): void;
+}
+
+const ATTEMPTS = 160;
+const WORKERS = 4;
+
+/**
+ * Runs a seeded mix of concurrent attempts on `mix:` keys, and ends each as the core does.
+ *
+ * @returns the kinds of outcome that occurred
+ */
+export async function runAttemptMix(trial: BackendTrial, mix: AttemptMix): Promise<string[]> {
+  const attempt = fc.record({
+    backend: fc.constantFrom(...mix.backends),
+    key: fc.oneof(fc.constant(0), fc.nat(30)).map((n) => `mix:${n}`),
+    mode: fc.constantFrom(...mix.backends[0]!.traits.modes),
+    ttlMs: fc.constantFrom(...mix.ttlsMs),
+    queue: fc.boolean(),
+    action: fc.constantFrom('release', 'linger', 'renew', 'abandon', 'resend'),
+  });
+  const attempts = fc.sample(attempt, { seed: mix.seed, numRuns: ATTEMPTS }).entries();
+  const outcomes = new Set<string>();
+  const work = async (): Promise<void> => {
+    for (const [nth, { backend, action, ...terms }] of attempts) {
+      const claim = trial.claim({ ...terms, ...(terms.mode === 'permits' && { of: 2 }) });
+      const abandon = (): Promise<void> => untilDone(() => backend.abandon(claim));
+      if (action === 'resend') backend.claim(claim).catch(() => undefined);
+      const sent = backend.claim(claim).catch(() => undefined);
+      if (nth === ATTEMPTS / 2) mix.cut();
+      const result = action === 'abandon' ? undefined : await sent;
+      outcomes.add(!result ? 'abandoned' : isGrant(result) ? 'granted' : 'busy');
+      if (result && isGrant(result)) {
+        if (action === 'renew') await untilDone(() => backend.renew([result]));
+        await untilDone(() => backend.release(result, action === 'linger' ? 20 : 0));
+      } else if (!result || claim.queue || action === 'resend') await abandon();
+      await sent;
+    }
+  };
+  await Promise.all(Array.from({ length: WORKERS }, work));
+  return [...outcomes].sort();
+}
+
+function untilDone(request: () => Promise<unknown>): Promise<void> {
+  return until(async () => (await Promise.allSettled([request()]))[0].status === 'fulfilled', 'a response');
+}

@@ -1,0 +1,328 @@
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { findEtcd } from '../../../scripts/servers.mjs';
+import { DatabaseServer, run, scratchFolder } from './database-server.js';
+import { freePort } from '../network/ports.js';
+import { PeerRoad } from '../network/peer-road.js';
+import { until } from '../until.js';
+
+/** It does not mind. */
+const USER = 'root';
+/** It waits for the disk at each write, and cannot be told not to. What a killed process has written the memory still has. */
+const PARENT = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
+const MOST_OUTPUT_BYTES = 2 ** 26;
+
+/** Where a member of a cluster is found by the others. */
+interface Member {
+  readonly name: string;
+  readonly port: number;
+  readonly peerPort: number;
+  /** Where the others do not come straight to its port. */
+  readonly road?: PeerRoad;
+}
+
+/** A real etcd server on a free port and in a scratch folder. */
+export class EtcdServer extends DatabaseServer {
+  /** What `etcdctl` needs to be let in. */
+  private access: readonly string[] = [];
+  private login: readonly string[] = [];
+
+  private constructor(
+    private readonly member: Member,
+    folder: string,
+    private readonly cluster: readonly Member[],
+    private readonly settings: readonly string[],
+  ) {
+    super(member.port, folder, USER);
+  }
+
+  /** @param settings as in `--quota-backend-bytes=100000`, on top of those that all have */
+  static async start(...settings: string[]): Promise<EtcdServer> {
+    const member = await newMember('one');
+    const server = await EtcdServer.make(member, [member], settings);
+    await server.boot();
+    return server;
+  }
+
+  /** One that clients reach by TLS alone, with a certificate that was issued by the same. */
+  static async startSecure(certFile: string, keyFile: string): Promise<EtcdServer> {
+    const member = await newMember('one');
+    const url = `https://127.0.0.1:${member.port}`;
+    const server = await EtcdServer.make(
+      member,
+      [member],
+      [
+        `--listen-client-urls=${url}`,
+        `--advertise-client-urls=${url}`,
+        `--cert-file=${certFile}`,
+        `--key-file=${keyFile}`,
+        `--trusted-ca-file=${certFile}`,
+        '--client-cert-auth',
+      ],
+    );
+    server.access = ['--cacert', certFile, '--cert', certFile, '--key', keyFile];
+    await server.boot();
+    return server;
+  }
+
+  /** @internal */
+  static async make(
+    member: Member,
+    cluster: readonly Member[],
+    settings: readonly string[],
+  ): Promise<EtcdServer> {
+    return new EtcdServer(member, await scratchFolder('etcd', USER, PARENT), cluster, settings);
+  }
+
+  /** As `etcd()` takes it. */
+  get url(): string {
+    return `${this.access.length > 0 ? 'https' : 'http'}://${this.address}`;
+  }
+
+  get processIds(): readonly number[] {
+    return this.processId === undefined ? [] : [this.processId];
+  }
+
+  /** What `etcdctl` prints. */
+  ctl(...args: string[]): Promise<string> {
+    return this.tell('', args);
+  }
+
+  /** A value may be longer than an argument. */
+  async put(key: string, value: string): Promise<void> {
+    await this.tell(value, ['put', key]);
+  }
+
+  private async tell(input: string, args: readonly string[]): Promise<string> {
+    const found = programs();
+    const env = { ...process.env, ETCDCTL_API: '3' };
+    const options = { env, maxBuffer: MOST_OUTPUT_BYTES };
+    const told = run(
+      found.etcdctl,
+      ['--endpoints', this.url, ...this.access, ...this.login, ...args],
+      options,
+    );
+    // it may have ended without reading; how it did is told by its exit
+    told.child.stdin?.on('error', () => undefined).end(input);
+    return (await told).stdout;
+  }
+
+  /** The names of all keys that begin with this. */
+  async keys(prefix: string): Promise<string[]> {
+    return (await this.ctl('get', '--prefix', '--keys-only', prefix)).split('\n').filter(Boolean);
+  }
+
+  /** Forgets all revisions before now. */
+  async compact(): Promise<void> {
+    // a deletion passes where there is no space left
+    const text = await this.ctl('del', 'nothing', '-w', 'json');
+    await this.ctl('compact', /"revision":(\d+)/.exec(text)?.[1] ?? '');
+  }
+
+  /** Enables authentication, and returns a user with only the documented privileges. */
+  async enableAuth(): Promise<{ username: string; password: string }> {
+    await this.ctl('user', 'add', 'root:root');
+    await this.ctl('user', 'add', 'locks:secret');
+    await this.ctl('role', 'add', 'locks');
+    await this.ctl('role', 'grant-permission', 'locks', 'readwrite', '--prefix=true', 'interlock/');
+    await this.ctl('user', 'grant-role', 'locks', 'locks');
+    await this.ctl('auth', 'enable');
+    this.login = ['--user', 'root:root'];
+    return { username: 'locks', password: 'secret' };
+  }
+
+  /** Saves a snapshot for `restoreSnapshot`. */
+  async saveSnapshot(): Promise<void> {
+    await this.ctl('snapshot', 'save', join(this.folder, 'snapshot'));
+  }
+
+  /** Restarts a single member from its saved snapshot. */
+  async restoreSnapshot(): Promise<void> {
+    await this.removeData();
+    const identity = this.command().filter((flag) => /^--(name|data-dir|initial-)/.test(flag));
+    const { etcdctl } = programs();
+    // etcd 3.6 restores only with etcdutl, which 3.4 lacks.
+    const etcdutl = etcdctl.replace(/ctl$/, 'utl');
+    const args = ['snapshot', 'restore', join(this.folder, 'snapshot'), ...identity];
+    await run(existsSync(etcdutl) ? etcdutl : etcdctl, args);
+    await this.boot();
+  }
+
+  /** Restarts a single member without its data. */
+  async restartEmpty(): Promise<void> {
+    await this.removeData();
+    this.login = [];
+    await this.boot();
+  }
+
+  private async removeData(): Promise<void> {
+    await this.kill();
+    await rm(join(this.folder, 'data'), { recursive: true });
+  }
+
+  /** Starts a non-voting member of the same cluster. The caller stops it. */
+  async addLearner(): Promise<EtcdServer> {
+    const member = await newMember('learner');
+    await this.ctl('member', 'add', member.name, '--learner', `--peer-urls=${peerUrlOf(member)}`);
+    const learner = await EtcdServer.make(
+      member,
+      [...this.cluster, member],
+      ['--initial-cluster-state=existing'],
+    );
+    await learner.begin();
+    await until(async () => (await learner.isLeader()) === false, 'the learner serves');
+    return learner;
+  }
+
+  /** Undefined while it does not answer. */
+  async isLeader(): Promise<boolean | undefined> {
+    const status = await this.status();
+    return status && status.leader === status.id;
+  }
+
+  async version(): Promise<string | undefined> {
+    const text = await this.ctl('endpoint', 'status', '-w', 'json');
+    return /"version":"([^"]+)"/.exec(text)?.[1];
+  }
+
+  /** As `etcdctl` calls it. */
+  async id(): Promise<string> {
+    const status = await this.status();
+    if (!status) throw new Error('the member does not answer');
+    return status.id.toString(16);
+  }
+
+  private async status(): Promise<{ readonly id: bigint; readonly leader: bigint } | undefined> {
+    const text = await this.ctl('endpoint', 'status', '-w', 'json', '--command-timeout', '1s').catch(
+      () => '',
+    );
+    // too long for numbers
+    const found = (name: string): bigint => BigInt(new RegExp(`"${name}":(\\d+)`).exec(text)?.[1] ?? 0);
+    return text.includes('member_id') ? { id: found('member_id'), leader: found('leader') } : undefined;
+  }
+
+  /** @internal */
+  begin(): Promise<void> {
+    return this.launch();
+  }
+
+  /** Resolves when it serves, which takes a majority. */
+  untilUp(): Promise<void> {
+    return this.waitUntilUp();
+  }
+
+  protected command(): [string, ...string[]] {
+    const { name, port, peerPort } = this.member;
+    const client = `http://127.0.0.1:${port}`;
+    const peer = `http://127.0.0.1:${peerPort}`;
+    const own = new Map(
+      [
+        `--name=${name}`,
+        `--data-dir=${join(this.folder, 'data')}`,
+        `--listen-client-urls=${client}`,
+        `--advertise-client-urls=${client}`,
+        `--listen-peer-urls=${peer}`,
+        `--initial-advertise-peer-urls=${peerUrlOf(this.member)}`,
+        `--initial-cluster=${this.cluster.map((one) => `${one.name}=${peerUrlOf(one)}`).join(',')}`,
+        // the shortest leases are a second long then
+        '--heartbeat-interval=50',
+        '--election-timeout=500',
+        '--logger=zap',
+        '--log-level=error',
+        ...this.settings,
+      ].map((setting): [string, string] => [setting.split('=', 1)[0] ?? '', setting]),
+    );
+    return [programs().etcd, ...own.values()];
+  }
+
+  protected async greet(): Promise<void> {
+    await this.ctl('get', 'nothing', '--command-timeout', '1s', '--dial-timeout', '500ms');
+  }
+}
+
+/** Three servers that agree among themselves. */
+export class EtcdCluster implements AsyncDisposable {
+  private constructor(
+    readonly servers: readonly EtcdServer[],
+    private readonly roads: readonly PeerRoad[],
+  ) {}
+
+  static async start(...settings: string[]): Promise<EtcdCluster> {
+    return EtcdCluster.of(await threeMembers(), settings);
+  }
+
+  /** One that knows `cutOff`. */
+  static async startDivisible(): Promise<EtcdCluster> {
+    const withRoad = async (one: Member): Promise<Member> => ({
+      ...one,
+      road: await PeerRoad.to(one.peerPort),
+    });
+    return EtcdCluster.of(await Promise.all((await threeMembers()).map(withRoad)), []);
+  }
+
+  private static async of(members: readonly Member[], settings: readonly string[]): Promise<EtcdCluster> {
+    const servers = await Promise.all(members.map((member) => EtcdServer.make(member, members, settings)));
+    const cluster = new EtcdCluster(
+      servers,
+      members.flatMap(({ road }) => road ?? []),
+    );
+    // none of them serves before there are two
+    await Promise.all(servers.map((server) => server.begin()));
+    await cluster.untilUp();
+    return cluster;
+  }
+
+  get url(): string {
+    return this.servers.map(({ url }) => url).join(',');
+  }
+
+  /** The one that leads; rejects while there is none. */
+  async leader(): Promise<EtcdServer> {
+    for (const server of this.servers) if (await server.isLeader()) return server;
+    throw new Error('the cluster has no leader');
+  }
+
+  async followers(): Promise<EtcdServer[]> {
+    const leader = await this.leader();
+    return this.servers.filter((server) => server !== leader);
+  }
+
+  /** It and the others hear nothing of each other any more; clients reach all of them still. */
+  async cutOff(server: EtcdServer): Promise<void> {
+    const id = await server.id();
+    this.roads.forEach((road, nth) => road.bar((from) => from === id || this.servers[nth] === server));
+  }
+
+  async untilUp(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.untilUp()));
+  }
+
+  async stop(): Promise<void> {
+    for (const road of this.roads) road.stop();
+    await Promise.all(this.servers.map((server) => server.stop()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+}
+
+async function newMember(name: string): Promise<Member> {
+  return { name, port: await freePort(), peerPort: await freePort() };
+}
+
+async function threeMembers(): Promise<Member[]> {
+  return [await newMember('one'), await newMember('two'), await newMember('three')];
+}
+
+function peerUrlOf({ road, peerPort }: Member): string {
+  return `http://127.0.0.1:${road?.port ?? peerPort}`;
+}
+
+function programs(): { etcd: string; etcdctl: string } {
+  const found = findEtcd();
+  if (!found) throw new Error('etcd is missing: run `node scripts/prerequisites.mjs`.');
+  return found;
+}

@@ -1,0 +1,112 @@
+import { readFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import pg from 'pg';
+import { scratchPostgres } from '../../../scripts/servers.mjs';
+import { DatabaseServer, run, scratchFolder } from './database-server.js';
+import { asUser, UNPRIVILEGED } from '../processes/guarded-process.js';
+import { freePort } from '../network/ports.js';
+
+const CALL_LIMIT_MS = 15_000;
+const USER = 'postgres';
+/** The name of the connections of `query`. */
+export const ASKING = 'asking';
+
+/** A real PostgreSQL server on a free port and in a scratch folder. */
+export class PostgresServer extends DatabaseServer {
+  private constructor(
+    port: number,
+    folder: string,
+    private readonly settings: readonly string[],
+  ) {
+    super(port, folder, UNPRIVILEGED);
+  }
+
+  /** @param settings as in `max_connections=20` */
+  static async start(...settings: string[]): Promise<PostgresServer> {
+    const folder = await scratchFolder('postgres', UNPRIVILEGED);
+    const [initdb, ...given] = plan().make;
+    await run(...asUser(UNPRIVILEGED, initdb, given), { cwd: folder });
+    const server = new PostgresServer(await freePort(), folder, settings);
+    await server.boot();
+    return server;
+  }
+
+  get url(): string {
+    return this.urlOf(USER);
+  }
+
+  /** Of the server, and of what it made for each connection. */
+  get processIds(): readonly number[] {
+    const { processId } = this;
+    if (processId === undefined) return [];
+    try {
+      const children = readFileSync(`/proc/${processId}/task/${processId}/children`, 'utf8');
+      return [processId, ...children.trim().split(' ').map(Number)];
+    } catch {
+      return [processId];
+    }
+  }
+
+  urlOf(user: string, database = 'postgres'): string {
+    return `postgres://${user}@127.0.0.1:${this.port}/${database}`;
+  }
+
+  /** One statement, over a connection of its own; rejects when no answer comes. */
+  async query(text: string, values: unknown[] = []): Promise<Record<string, unknown>[]> {
+    const client = new pg.Client({
+      connectionString: this.url,
+      application_name: ASKING,
+      connectionTimeoutMillis: CALL_LIMIT_MS,
+      query_timeout: CALL_LIMIT_MS,
+    });
+    client.on('error', () => undefined);
+    try {
+      await client.connect();
+      const { rows } = await client.query<Record<string, unknown>>(text, values);
+      return rows;
+    } finally {
+      await client.end();
+    }
+  }
+
+  /** Ends all connections but our own, or those whose last statement is like that. */
+  async terminate(like = '%'): Promise<number> {
+    const rows = await this.query(
+      `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+        WHERE pid <> pg_backend_pid() AND backend_type = 'client backend' AND query LIKE $1`,
+      [like],
+    );
+    return rows.length;
+  }
+
+  /** Comes back as from a backup, and turns everybody away until `haveLoaded`. */
+  async restartLoading(): Promise<void> {
+    await this.kill();
+    await writeFile(join(this.folder, 'data', 'recovery.signal'), '');
+    // a shell that outlives a killed server sees to its own end
+    await this.load(
+      `restore_command=while [ -e '${this.loading}' ] && kill -0 $PPID; do sleep 0.05; done; false`,
+    );
+  }
+
+  /** Removes all rows of the locks, as a person might. */
+  async wipe(name = 'interlock'): Promise<void> {
+    await this.query(`TRUNCATE ${name}_lock, ${name}_holder, ${name}_waiter, ${name}_gone`);
+  }
+
+  protected command(more: readonly string[]): [string, ...string[]] {
+    const settings = [...this.settings, ...more].flatMap((setting) => ['-c', setting]);
+    return [...plan().serve(this.port), ...settings];
+  }
+
+  protected greet(): Promise<unknown> {
+    return this.query('SELECT 1');
+  }
+}
+
+function plan() {
+  const found = scratchPostgres();
+  if (!found) throw new Error('PostgreSQL is missing: run `node scripts/prerequisites.mjs`.');
+  return found;
+}

@@ -1,0 +1,225 @@
+import { once } from 'node:events';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { createConnection } from 'node:net';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { findZookeeper } from '../../../scripts/servers.mjs';
+import { DatabaseServer, scratchFolder } from './database-server.js';
+import { freePort } from '../network/ports.js';
+import { until } from '../until.js';
+import { ZookeeperVisitor } from '../backends/zookeeper-visitor.js';
+
+/** It does not mind. */
+const USER = 'root';
+const CALL_LIMIT_MS = 5_000;
+/** Three servers on a busy machine were seen to need ten seconds. */
+const AGREEMENT_LIMIT_MS = 15_000;
+const MOST_TRIES = 3;
+
+/** Where a member of an ensemble is found by the others. */
+interface Member {
+  readonly id: number;
+  readonly port: number;
+  readonly peerPort: number;
+  readonly votePort: number;
+}
+
+/** A small heap and a compiler that is soon done: it starts in a second or two. */
+const FLAGS = ['-Xmx96m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xshare:auto'];
+const PROPERTIES = [
+  // what a killed process has written the system still has
+  'zookeeper.forceSync=no',
+  'zookeeper.preAllocSize=256',
+  'zookeeper.snapCount=100000',
+  'znode.container.checkIntervalMs=500',
+  'org.slf4j.simpleLogger.defaultLogLevel=warn',
+];
+const SETTINGS = [
+  'tickTime=100',
+  'maxSessionTimeout=60000',
+  'maxClientCnxns=0',
+  'initLimit=100',
+  'syncLimit=20',
+  'admin.enableServer=false',
+  '4lw.commands.whitelist=*',
+  'clientPortAddress=127.0.0.1',
+];
+
+/** A real ZooKeeper server on a free port and in a scratch folder. */
+export class ZookeeperServer extends DatabaseServer {
+  private constructor(
+    port: number,
+    folder: string,
+    private readonly properties: readonly string[],
+  ) {
+    super(port, folder, USER);
+  }
+
+  /** @param settings as in `maxClientCnxns=5`, on top of those that all have */
+  static async start(...settings: string[]): Promise<ZookeeperServer> {
+    const server = await ZookeeperServer.make(await freePort(), settings);
+    await server.boot();
+    return server;
+  }
+
+  /** @internal */
+  static async make(
+    port: number,
+    settings: readonly string[],
+    member?: Member,
+    properties: readonly string[] = [],
+  ): Promise<ZookeeperServer> {
+    const folder = await scratchFolder('zookeeper', USER);
+    const data = join(folder, 'data');
+    await mkdir(data);
+    if (member) await writeFile(join(data, 'myid'), String(member.id));
+    const own = new Map([...SETTINGS, `clientPort=${port}`, `dataDir=${data}`, ...settings].map(pairOf));
+    await writeFile(join(folder, 'zoo.cfg'), [...own].map(([name, value]) => `${name}=${value}\n`).join(''));
+    return new ZookeeperServer(port, folder, properties);
+  }
+
+  /** As `zookeeper()` takes it. */
+  get url(): string {
+    return this.address;
+  }
+
+  get processIds(): readonly number[] {
+    return this.processId === undefined ? [] : [this.processId];
+  }
+
+  /** What it answers to one of its four-letter words; rejects when it does not. */
+  async ask(word: string): Promise<string> {
+    const socket = createConnection(this.port, '127.0.0.1');
+    const limit = setTimeout(() => socket.destroy(new Error('no answer')), CALL_LIMIT_MS);
+    try {
+      await once(socket, 'connect');
+      socket.write(word);
+      return await text(socket);
+    } finally {
+      clearTimeout(limit);
+      socket.destroy();
+    }
+  }
+
+  /** A figure out of `mntr`, like `watch_count`. */
+  async figure(name: string): Promise<number> {
+    const found = new RegExp(`^zk_${name}\\s+(\\S+)`, 'm').exec(await this.ask('mntr'));
+    return Number(found?.[1]);
+  }
+
+  /** All nodes below one. */
+  async paths(folder: string): Promise<string[]> {
+    await using visitor = await ZookeeperVisitor.connect(this.port);
+    return await visitor.paths(folder);
+  }
+
+  /** leader, follower or standalone; undefined while it does not serve. */
+  async mode(): Promise<string | undefined> {
+    const answer = await this.ask('srvr').catch(() => '');
+    return /^Mode: (\w+)/m.exec(answer)?.[1];
+  }
+
+  /** @internal */
+  begin(): Promise<void> {
+    return this.launch();
+  }
+
+  /** Resolves when it serves. */
+  untilUp(): Promise<void> {
+    return this.waitUntilUp();
+  }
+
+  protected command(): [string, ...string[]] {
+    const found = findZookeeper();
+    if (!found) throw new Error('ZooKeeper is missing: run `node scripts/prerequisites.mjs`.');
+    const properties = [...PROPERTIES, ...this.properties].map((property) => `-D${property}`);
+    const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
+    return [found.java, ...FLAGS, ...properties, '-cp', found.classPath, main, join(this.folder, 'zoo.cfg')];
+  }
+
+  protected async greet(): Promise<void> {
+    if ((await this.mode()) === undefined) throw new Error('it does not serve yet');
+  }
+}
+
+/** Three servers that agree among themselves. */
+export class ZookeeperEnsemble implements AsyncDisposable {
+  private constructor(readonly servers: readonly ZookeeperServer[]) {}
+
+  static start(...settings: string[]): Promise<ZookeeperEnsemble> {
+    return ZookeeperEnsemble.startWith([], settings);
+  }
+
+  /** @param properties of Java, as in `readonlymode.enabled=true` */
+  static async startWith(
+    properties: readonly string[],
+    settings: readonly string[] = [],
+  ): Promise<ZookeeperEnsemble> {
+    const members: Member[] = [];
+    for (const id of [1, 2, 3])
+      members.push({ id, port: await freePort(), peerPort: await freePort(), votePort: await freePort() });
+    const list = members.map(
+      ({ id, peerPort, votePort }) => `server.${id}=127.0.0.1:${peerPort}:${votePort}`,
+    );
+    const servers = await Promise.all(
+      members.map((member) => ZookeeperServer.make(member.port, [...list, ...settings], member, properties)),
+    );
+    const ensemble = new ZookeeperEnsemble(servers);
+    // none of them serves before there are two
+    await Promise.all(servers.map((server) => server.begin()));
+    await ensemble.untilUp();
+    return ensemble;
+  }
+
+  get url(): string {
+    return this.servers.map(({ address }) => address).join(',');
+  }
+
+  /** The one that leads; rejects while there is none. */
+  async leader(): Promise<ZookeeperServer> {
+    for (const server of this.servers) if ((await server.mode()) === 'leader') return server;
+    throw new Error('the ensemble has no leader');
+  }
+
+  async followers(): Promise<ZookeeperServer[]> {
+    const leader = await this.leader();
+    return this.servers.filter((server) => server !== leader);
+  }
+
+  /** Resolves when each of them serves by the word of a majority: one that was frozen takes itself for what it was before. */
+  async untilUp(): Promise<void> {
+    for (let tries = 1; ; tries++) {
+      await Promise.all(this.servers.map((server) => server.untilUp()));
+      const agreements = this.servers.map(({ port }) =>
+        until(() => servesClients(port), 'an agreement', AGREEMENT_LIMIT_MS),
+      );
+      const [trouble] = (await Promise.allSettled(agreements)).filter(({ status }) => status === 'rejected');
+      if (!trouble) return;
+      if (tries === MOST_TRIES) throw new Error('the servers do not agree', { cause: trouble });
+      // one that all others had left may wait for ever until they confirm what was under way then, as 3.8.0 does
+      const leader = await this.leader().catch(() => undefined);
+      await leader?.kill();
+      await leader?.restart();
+    }
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.stop()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+}
+
+/** No session begins without a majority. */
+async function servesClients(port: number): Promise<boolean> {
+  const visitor = await ZookeeperVisitor.connect(port).catch(() => undefined);
+  await visitor?.[Symbol.asyncDispose]();
+  return visitor !== undefined;
+}
+
+function pairOf(setting: string): [string, string] {
+  const at = setting.indexOf('=');
+  return [setting.slice(0, at), setting.slice(at + 1)];
+}
