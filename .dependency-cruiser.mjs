@@ -11,16 +11,19 @@ const floors = [
   ['leadership'],
   ['signals', 'queues', 'latches'],
   ['locks'],
+  ['nest'],
   ['core'],
   ['backends'],
   ['sql'],
-  ['seam'],
+  ['spi'],
+  ['common'],
 ];
 const spec = '\\.spec\\.ts$';
 /** It is bundled with what it is made with, and runs in a browser. */
 const page = '^lib/console/page/';
 const clients =
   '^(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)(/|$)|node_modules/(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)/';
+const redisFamily = '^lib/backends/(redlock/|redis/index)';
 const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd)/';
 
 /** @returns {import('dependency-cruiser').IForbiddenRuleType[]} */
@@ -94,7 +97,7 @@ export default {
       name: 'core-runs-by-itself',
       comment: 'The core runs without Nest and without any client library.',
       severity: 'error',
-      from: { path: '^lib/(core|seam)/', pathNot: spec },
+      from: { path: '^lib/(core|spi|common)/', pathNot: spec },
       to: { pathNot: ['^lib/', 'node_modules/rxjs/'], dependencyTypesNot: ['core'] },
     },
     {
@@ -105,10 +108,23 @@ export default {
     },
     {
       name: 'backends-do-not-share',
-      comment: 'What two backends need lies beside them, and what databases have in common in sql.',
+      comment:
+        'Code that two backends need belongs in shared/. Redlock runs on the Redis client and entry point.',
       severity: 'error',
-      from: { path: '^lib/backends/([^/]+)/', pathNot: spec },
-      to: { path: '^lib/backends/[^/]+/', pathNot: '^lib/backends/($1|sql)/' },
+      from: { path: '^lib/backends/([^/]+)/', pathNot: [spec, redisFamily] },
+      to: { path: '^lib/backends/[^/]+/', pathNot: '^lib/backends/($1|shared)/' },
+    },
+    {
+      name: 'redlock-uses-redis-only',
+      severity: 'error',
+      from: { path: redisFamily, pathNot: spec },
+      to: { path: '^lib/backends/(?!(redis|redlock|shared)/)' },
+    },
+    {
+      name: 'features-use-no-backend',
+      severity: 'error',
+      from: { path: '^lib/(queues|signals|latches|jobs|leadership|locks|nest|core)/', pathNot: spec },
+      to: { path: '^lib/backends/' },
     },
     {
       name: 'root-reaches-no-client',

@@ -15,7 +15,7 @@ import { root, run, script } from './run.mjs';
 /** Kept apart so that importing a backend loads neither Nest nor rxjs. */
 const backends = {
   name: 'backends',
-  test: /[\\/](seam[\\/]|backends[\\/](?!memory|sql|postgres|mysql))/,
+  test: /[\\/](spi[\\/]|common[\\/](?!safe-stream)|backends[\\/](?!memory|shared[\\/]sql|postgres|mysql))/,
   minShareCount: 2,
   priority: 2,
 };
@@ -23,7 +23,7 @@ const backends = {
 /** Loaded only with a SQL backend. */
 const sql = {
   name: 'sql',
-  test: /[\\/]backends[\\/](sql|postgres|mysql)[\\/]/,
+  test: /[\\/](sql|postgres|mysql)[\\/]/,
   minShareCount: 2,
   priority: 1,
 };

@@ -18,9 +18,10 @@ const FOLDER = join(root, '.tmp/compat');
 /** Test infrastructure that is taken from the working tree, which knows where servers are and how to start them. */
 const CURRENT_SUPPORT = [
   'scripts/servers.mjs',
-  ...['compiled-library', 'mariadb-server', 'postgres-server', 'zookeeper-server'].map(
-    (name) => `test/support/${name}.ts`,
-  ),
+  'test/support/processes/compiled-library.ts',
+  'test/support/servers/mariadb-server.ts',
+  'test/support/servers/postgres-server.ts',
+  'test/support/servers/zookeeper-server.ts',
 ];
 
 /** Modules without a public name. A released test that imports one gets the copy of its own release. */
@@ -73,8 +74,10 @@ function prepareTests(release) {
   for (const name of readdirSync(tests, { recursive: true, encoding: 'utf8' }))
     if (name.endsWith('.ts')) rewireImports(join(tests, name), release);
   for (const path of CURRENT_SUPPORT) {
-    const current = relative(dirname(join(folder, path)), join(root, path)).replace(/\.ts$/, '.js');
-    writeFileSync(join(folder, path), `export * from '${current}';\n`);
+    // the support folder of the releases is flat
+    const released = join(folder, path.replace(/support[/]\w+/, 'support'));
+    const current = relative(dirname(released), join(root, path)).replace(/\.ts$/, '.js');
+    writeFileSync(released, `export * from '${current}';\n`);
   }
   for (const { file, title, why } of excluded) {
     removeTest(join(tests, file), title);

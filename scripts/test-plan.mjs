@@ -14,7 +14,7 @@ const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}.spec.ts`));
 const isQuick = matcher(
   'lib/**/*',
   'test/*',
-  'test/{memory,scheduling,testing}/*',
+  'test/{backends/memory,jobs,testing}/!(stores)',
   'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd}',
   'test/core/!(nth-call|soak)',
   'test/docs/!(snippets)',
@@ -25,17 +25,18 @@ const isQuick = matcher(
 const isExhaustive = matcher(
   // a suite that CI runs, on another topology, driver, backend or setting
   'test/conformance/{mysql,postgres,redlock,zookeeper,etcd}-locks*',
-  'test/conformance/{latches,signals,node}-redis-{cluster,sentinel}',
+  'test/conformance/node-redis-{cluster,sentinel}',
+  'test/{latches,signals}/stores/redis-{cluster,sentinel}',
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
   'test/console/page/for-everybody',
   'test/backends/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
-  'test/{leadership/processes,redlock/any-order,redlock/fences}',
+  'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',
   // scale and duration
-  'test/{console/load,core/soak,redis/scale,redis/line-cost,sql/history,sql/many-holders,postgres/open-snapshot}',
+  'test/{console/load,core/soak,backends/redis/scale,backends/redis/line-cost,backends/sql/history,backends/sql/many-holders,backends/postgres/open-snapshot}',
   // tests of the test tools and benchmarks
-  'test/{faults/matrix/mutants,faults/simulator/simulator,sql/mutants,redis/*-world}',
+  'test/{faults/matrix/mutants,faults/simulator/simulator,backends/sql/mutants,backends/redis/*-world}',
   'test/bench/{against,all-scenarios}',
   // demos that repeat one scenario on each backend
   'test/sample/{ticket-shop,nightly-report}',
@@ -51,7 +52,7 @@ const needsTwoWorkers = matcher('test/{bench,sample,faults/simulator}/*');
 const needsBothCores = matcher(
   'test/faults/matrix/{matrix,mutants}',
   'test/leadership/processes',
-  'test/redis/failover-*',
+  'test/backends/redis/failover-*',
 );
 
 /**
@@ -78,15 +79,15 @@ export function workersFor(file) {
 
 /** @type {readonly [RegExp, ...Prerequisite[]][]} */
 const PREREQUISITES = [
-  [/^test\/support\/redis-server/, 'redis'],
-  [/^test\/support\/valkey-server/, 'valkey'],
-  [/^test\/support\/postgres-server/, 'postgres'],
-  [/^test\/support\/pgbouncer/, 'pgbouncer'],
-  [/^test\/support\/mariadb-server/, 'mariadb'],
-  [/^test\/support\/zookeeper-server/, 'zookeeper'],
-  [/^test\/support\/etcd-server/, 'etcd'],
-  [/^test\/support\/browser/, 'chromium'],
-  [/^test\/support\/clock-shim/, 'compiler'],
+  [/^test\/support\/servers\/redis-server/, 'redis'],
+  [/^test\/support\/servers\/valkey-server/, 'valkey'],
+  [/^test\/support\/servers\/postgres-server/, 'postgres'],
+  [/^test\/support\/servers\/pgbouncer/, 'pgbouncer'],
+  [/^test\/support\/servers\/mariadb-server/, 'mariadb'],
+  [/^test\/support\/servers\/zookeeper-server/, 'zookeeper'],
+  [/^test\/support\/servers\/etcd-server/, 'etcd'],
+  [/^test\/support\/apps\/browser/, 'chromium'],
+  [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/snippets)/, 'companions'],
   [/^test\/bench\//, 'bench'],
   [/connection\/mysql\.spec/, 'mysql'],

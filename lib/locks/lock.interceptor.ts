@@ -12,7 +12,12 @@ import { Observable } from 'rxjs';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { KeyTemplate } from '../core/key-template.js';
 import type { Keys } from '../common/key.js';
-import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from '../nest/invocation/guarded-call.js';
+import {
+  answerBusy,
+  splitOptions,
+  type GuardedCall,
+  type LockedOptions,
+} from '../nest/invocation/guarded-call.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';

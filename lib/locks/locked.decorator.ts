@@ -1,7 +1,12 @@
 import { defer } from 'rxjs';
 import { currentLease } from '../core/context.js';
 import type { GuardOptions } from '../core/options.js';
-import { answerBusy, splitOptions, type GuardedCall, type LockedOptions } from '../nest/invocation/guarded-call.js';
+import {
+  answerBusy,
+  splitOptions,
+  type GuardedCall,
+  type LockedOptions,
+} from '../nest/invocation/guarded-call.js';
 import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
 import { runOrHandOver } from '../nest/invocation/handover.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';

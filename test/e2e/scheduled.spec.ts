@@ -2,7 +2,13 @@ import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type BusyCall } from 'nestjs-interlock';
-import { guardedApp, Room, turns, type GuardedApp, type GuardedAppOptions } from '../support/apps/guarded-app.js';
+import {
+  guardedApp,
+  Room,
+  turns,
+  type GuardedApp,
+  type GuardedAppOptions,
+} from '../support/apps/guarded-app.js';
 
 const NEVER_BY_ITSELF = '0 0 1 1 *';
 

@@ -1,4 +1,8 @@
-import { resolveConnection, type AddressSyntax, type ConnectionConfig } from '../shared/connection/connection-options.js';
+import {
+  resolveConnection,
+  type AddressSyntax,
+  type ConnectionConfig,
+} from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
 import { withValidPoolSize } from '../shared/sql/pool-size.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';

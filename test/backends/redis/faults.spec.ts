@@ -4,7 +4,15 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
 import { patiently } from '../../../lib/testing/contract/strain.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until, waitFor } from '../../support/backends/redis-trial.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  RedisTrial,
+  until,
+  waitFor,
+} from '../../support/backends/redis-trial.js';
 import { Wire } from '../../support/network/wire.js';
 
 const NAME = '{trial:key}';

@@ -1,6 +1,14 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { busy, granted, listenTo, RedisTrial, until, waitFor, type Client } from '../../support/backends/redis-trial.js';
+import {
+  busy,
+  granted,
+  listenTo,
+  RedisTrial,
+  until,
+  waitFor,
+  type Client,
+} from '../../support/backends/redis-trial.js';
 
 describe('the line on a Redis server', () => {
   let trial: RedisTrial;

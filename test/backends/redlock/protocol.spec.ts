@@ -8,7 +8,11 @@ import {
   type Place,
 } from '../../../lib/spi/lock-backend.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { NODE_TIMEOUT_MS, SimulatedQuorum, type SimulatedClient } from '../../support/backends/simulated-quorum.js';
+import {
+  NODE_TIMEOUT_MS,
+  SimulatedQuorum,
+  type SimulatedClient,
+} from '../../support/backends/simulated-quorum.js';
 
 const KEY = 'app:seat';
 const TTL_MS = 10_000;

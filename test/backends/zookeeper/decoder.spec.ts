@@ -15,7 +15,10 @@ import {
   setData,
   type Request,
 } from '../../../lib/backends/zookeeper/client/requests.js';
-import { ZookeeperRefusal, ZookeeperSilence } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
+import {
+  ZookeeperRefusal,
+  ZookeeperSilence,
+} from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import { healthOf } from '../../../lib/backends/zookeeper/server-words.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { IS_SAMPLED } from '../../support/variants.js';

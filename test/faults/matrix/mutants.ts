@@ -198,7 +198,11 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'health ignores failing requests',
     cells: ['14R', '14P'],
     patches: [
-      { file: 'core/health/request-monitor.ts', find: 'MIN_FAILURES = 3', replace: 'MIN_FAILURES = Infinity' },
+      {
+        file: 'core/health/request-monitor.ts',
+        find: 'MIN_FAILURES = 3',
+        replace: 'MIN_FAILURES = Infinity',
+      },
     ],
   },
   {

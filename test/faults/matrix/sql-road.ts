@@ -1,4 +1,10 @@
-import { nth, Wire, type CommandFilter, type LineKind, type StoppedReply } from '../../support/network/wire.js';
+import {
+  nth,
+  Wire,
+  type CommandFilter,
+  type LineKind,
+  type StoppedReply,
+} from '../../support/network/wire.js';
 import type { Road, Verb } from './road.js';
 
 /** What carries a verb out; a release and the claim of the next one may go together. */

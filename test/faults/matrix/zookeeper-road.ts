@@ -1,6 +1,12 @@
 import { endSession } from '../../support/backends/zookeeper-visitor.js';
 import { nth, Wire, type StoppedReply } from '../../support/network/wire.js';
-import { isClaim, isRelease, isRenewal, ticketsOn, ZookeeperLine } from '../../support/network/zookeeper-line.js';
+import {
+  isClaim,
+  isRelease,
+  isRenewal,
+  ticketsOn,
+  ZookeeperLine,
+} from '../../support/network/zookeeper-line.js';
 import type { Road, Verb } from './road.js';
 
 const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;

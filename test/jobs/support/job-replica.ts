@@ -6,7 +6,7 @@ import { until } from '../../support/backends/redis-trial.js';
 import { Tunnel } from '../../support/network/tunnel.js';
 import type { ChildLine } from './job-child.js';
 
-const ROOT = join(import.meta.dirname, '..', '..');
+const ROOT = join(import.meta.dirname, '../../..');
 
 /** What happened at a replica, and when, in ms of the one clock of this machine. */
 export interface Happening extends Omit<ChildLine, 'atNs'> {

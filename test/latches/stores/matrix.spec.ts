@@ -7,16 +7,16 @@ import { KINDS } from '../../../lib/latches/open-steps.js';
 type Suite = readonly [file: string, title: string, world: string];
 
 const SUITES = {
-  memory: [['latches-memory', "'memory'", 'new MemoryServer(']],
+  memory: [['memory', "'memory'", 'new MemoryServer(']],
   redis: [
-    ['latches-redis', "'one Redis server'", 'await RedisServer.start()'],
-    ['latches-redis', "'one Redis server with a client of node-redis'", 'createClient('],
-    ['latches-redis-sentinel', "'the Redis server that Sentinels name'", 'await RedisSentinelWorld.start()'],
-    ['latches-redis-cluster', "'a Redis cluster'", 'await RedisClusterWorld.start()'],
-    ['latches-redis-cluster', "'a Redis cluster with a client of node-redis'", 'createCluster('],
+    ['redis', "'one Redis server'", 'await RedisServer.start()'],
+    ['redis', "'one Redis server with a client of node-redis'", 'createClient('],
+    ['redis-sentinel', "'the Redis server that Sentinels name'", 'await RedisSentinelWorld.start()'],
+    ['redis-cluster', "'a Redis cluster'", 'await RedisClusterWorld.start()'],
+    ['redis-cluster', "'a Redis cluster with a client of node-redis'", 'createCluster('],
   ],
-  postgres: [['latches-postgres', "'PostgreSQL'", 'await PostgresServer.start()']],
-  mysql: [['latches-mysql', 'world.name', 'of MYSQL_WORLDS)']],
+  postgres: [['postgres', "'PostgreSQL'", 'await PostgresServer.start()']],
+  mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
 } satisfies Record<(typeof KINDS)[number], readonly Suite[]>;
 
 it('every server that keeps latches has its suites', () => {

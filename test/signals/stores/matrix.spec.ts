@@ -27,7 +27,7 @@ it('signals are tried on every kind of server that has them', () => {
 });
 
 it.each(Object.values(COMBINATIONS).flat())('signals-%s.spec.ts tries them on %s', (file, title, server) => {
-  const code = readFileSync(join(import.meta.dirname, `signals-${file}.spec.ts`), 'utf8');
+  const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
   expect(code).toMatch(new RegExp(`^ *describeSignals\\(${title}, {$`, 'm'));
   expect(code).toContain(server);
 });

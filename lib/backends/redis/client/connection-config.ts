@@ -9,7 +9,12 @@ import {
   type ConnectionConfig,
   type DriverOptions,
 } from '../../shared/connection/connection-options.js';
-import { isUrlObject, parametersOf, splitUrl, withoutParameters } from '../../shared/connection/connection-string.js';
+import {
+  isUrlObject,
+  parametersOf,
+  splitUrl,
+  withoutParameters,
+} from '../../shared/connection/connection-string.js';
 import { wholeOptions, wholeUrl } from './given-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 

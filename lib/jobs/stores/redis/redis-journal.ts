@@ -1,5 +1,12 @@
 import type { RedisLink } from '../../../spi/server-link.js';
-import { KEPT_MS, type Answer, type Journal, type Mark, type Page, type Post } from '../../records/journal.js';
+import {
+  KEPT_MS,
+  type Answer,
+  type Journal,
+  type Mark,
+  type Page,
+  type Post,
+} from '../../records/journal.js';
 import { scripts } from './scripts.generated.js';
 
 /** Records on one Redis, on the primary that Sentinels name, or in one slot of a cluster. */

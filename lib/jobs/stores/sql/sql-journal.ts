@@ -2,7 +2,14 @@ import { tableText } from '../../../sql/schema/feature-table.js';
 import { JOBS } from '../../../sql/schema/job-table.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { UNLISTED, type Answer, type Journal, type Mark, type Page, type Post } from '../../records/journal.js';
+import {
+  UNLISTED,
+  type Answer,
+  type Journal,
+  type Mark,
+  type Page,
+  type Post,
+} from '../../records/journal.js';
 
 /** What databases say differently. */
 interface Dialect {

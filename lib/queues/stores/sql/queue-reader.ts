@@ -1,6 +1,12 @@
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../../queue-store.js';
-import { deadLetterPage, decodeCursor, decodeDeath, decodePayload, withinBytes } from '../../stored-format.js';
+import {
+  deadLetterPage,
+  decodeCursor,
+  decodeDeath,
+  decodePayload,
+  withinBytes,
+} from '../../stored-format.js';
 import { queueNames } from '../../../sql/schema/queues/definitions.js';
 import { DIALECTS, placeholders, type Dialect } from '../../../sql/schema/queues/routine.js';
 import { FIRST, PRIORITY, type QueueNames } from '../../../sql/schema/queues/state.js';
