@@ -50,6 +50,7 @@ export default {
   // for tests that hang, not for those that a busy machine keeps waiting
   testTimeout: 300_000,
   workerGracefulExitTimeout: 10_000,
+  globalSetup: './scripts/embed-lua.mjs',
   testSequencer: './scripts/test-sequencer.cjs',
   reporters: ['default', '<rootDir>/scripts/tally-reporter.mjs'],
   projects: [

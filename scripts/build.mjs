@@ -10,6 +10,7 @@ import { rolldown } from 'rolldown';
 import { dts } from 'rolldown-plugin-dts';
 import { entries } from './entries.mjs';
 import { buildPage, embedPage } from './page.mjs';
+import embedLua from './embed-lua.mjs';
 import { root, run, script } from './run.mjs';
 
 /** Kept apart so that importing a backend loads neither Nest nor rxjs. */
@@ -78,6 +79,7 @@ async function bundle(compiled, files, from, to, output) {
 }
 
 await script(async () => {
+  await embedLua();
   const compiled = await mkdtemp(join(tmpdir(), 'nestjs-interlock-build-'));
   try {
     await run('tsc', ['-p', 'tsconfig.build.json', '--outDir', compiled]);

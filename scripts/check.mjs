@@ -1,4 +1,5 @@
 /** `npm run check`: everything a machine can say without running the code. `--update` repairs what can be repaired. */
+import embedLua from './embed-lua.mjs';
 import { run, script } from './run.mjs';
 
 const update = process.argv.includes('--update');
@@ -6,7 +7,6 @@ const update = process.argv.includes('--update');
 /** @type {readonly [title: string, command: string, ...args: string[]][]} */
 const steps = [
   ['format', 'prettier', update ? '--write' : '--check', '--log-level', 'warn', '.'],
-  ['embedded Lua', 'node', 'scripts/embed-lua.mjs', ...(update ? [] : ['--check'])],
   ['lint', 'oxlint', '--type-aware', '--deny-warnings'],
   ['types', 'tsc', '-p', 'tsconfig.json'],
   ['types of the page', 'tsc', '-p', 'lib/console/page'],
@@ -33,6 +33,7 @@ async function runRemainingSteps() {
 }
 
 await script(async () => {
+  await embedLua();
   // with --update, a step may rewrite files that the next one reads
   await Promise.all(Array.from({ length: update ? 1 : 2 }, runRemainingSteps));
   if (failed.length > 0) throw new Error(`failed: ${failed.join(', ')}`);
