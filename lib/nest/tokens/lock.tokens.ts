@@ -10,8 +10,12 @@ const DEFAULT = 'nestjs-interlock.locks';
  * { provide: Billing, inject: [lockServiceToken('billing')], useFactory: (locks: LockService) => new Billing(locks) }
  */
 export function lockServiceToken(name?: string): symbol {
-  // Symbol.for: this package may be loaded twice, as ES module and as CommonJS
-  return Symbol.for(name === undefined ? DEFAULT : `${DEFAULT}:${checkName(name)}`);
+  return serviceToken('locks', name);
+}
+
+/** The token of a service that belongs to the lock service `name`. Equal in every loaded copy of this package. */
+export function serviceToken(service: string, name: string | undefined): symbol {
+  return Symbol.for(`nestjs-interlock.${service}${name === undefined ? '' : `:${checkName(name)}`}`);
 }
 
 /** Whether it is one that {@link lockServiceToken} makes. */
