@@ -118,7 +118,7 @@ const [header = [], ...rows] = tableOf('README.md', 'Backends');
 test('the feature table has a column for every backend', () => {
   expect(header.slice(1)).toEqual(Object.keys(BACKENDS));
   const folders = readdirSync(join(root, 'lib/backends'), { withFileTypes: true }).filter(
-    (entry) => entry.isDirectory() && entry.name !== 'sql',
+    (entry) => entry.isDirectory() && entry.name !== 'shared',
   );
   for (const { name } of folders) expect(header.join().toLowerCase()).toContain(name);
 });
