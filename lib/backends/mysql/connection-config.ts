@@ -8,7 +8,6 @@ import { withValidPoolSize } from '../shared/sql/pool-size.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
 import { ANSWER_LIMIT_MS } from './mysql-request.js';
-import { openSocket } from './mysql-socket.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
 
@@ -54,7 +53,6 @@ export async function createOwnPool(
     keepAliveInitialDelay: 10_000,
     // Capturing a stack for each call is slow, and our errors name the operation.
     trace: false,
-    stream: openSocket,
     ...withoutLockSettings(options),
     ...(connectionLimit !== undefined && { connectionLimit }),
   });
