@@ -67,8 +67,8 @@ interface Care {
   differenceAt(url: string, tables: Tables): Promise<string>;
 }
 
-const postgresCare = (): Promise<Care> => import('../backends/postgres/care.js');
-const mysqlCare = (): Promise<Care> => import('../backends/mysql/care.js');
+const postgresCare = (): Promise<Care> => import('../backends/postgres/diagnostics.js');
+const mysqlCare = (): Promise<Care> => import('../backends/mysql/diagnostics.js');
 const CARE: Readonly<Record<string, () => Promise<Care>>> = {
   postgres: postgresCare,
   postgresql: postgresCare,

@@ -1,3 +1,4 @@
+/** Turns the arguments of `mysql()` into mysql2 options and creates the backend's own pool. */
 import {
   resolveConnection,
   type AddressSyntax,
@@ -7,7 +8,7 @@ import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/
 import { withValidPoolSize } from '../shared/sql/pool-size.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
-import { ANSWER_LIMIT_MS } from './mysql-request.js';
+import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
 
@@ -47,7 +48,7 @@ export async function createOwnPool(
   const { createPool } = await loadMysql2();
   const pool = createPool({
     ...(url !== undefined && { uri: url }),
-    connectTimeout: ANSWER_LIMIT_MS,
+    connectTimeout: RESPONSE_TIMEOUT_MS,
     enableKeepAlive: true,
     // Firewalls drop idle connections long before the system's default of two hours.
     keepAliveInitialDelay: 10_000,

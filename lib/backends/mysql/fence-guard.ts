@@ -1,3 +1,4 @@
+/** Builds the MySQL condition that rejects writes from a stale lock holder. */
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { mysqlNames } from './mysql-names.js';
 
@@ -31,7 +32,7 @@ export function fenceGuard(lease: GuardedLease, settings: MysqlGuardSettings = {
   const key = serverKeyOf(lease, settings);
   const literal = `CONVERT(x'${Buffer.from(key, 'ascii').toString('hex')}' USING 'ascii') COLLATE 'ascii_bin'`;
   const now = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-  // A row that is read by its whole key stays locked, also where the rest does not hold, as for readers and permits.
+  // A range, because an equality lookup keeps the row locked even if the rest fails, as it does for shared leases.
   const inRange = `${column('key')} >= ${literal} AND ${column('key')} <= ${literal}`;
   const mine = `${column('fence')} = ${BigInt(lease.fence)} AND ${column('lingers')} = 0 AND ${column('lease_until')} > ${now}`;
   return (

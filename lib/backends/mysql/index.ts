@@ -6,8 +6,8 @@ import {
   coreOf,
   isPool,
   optionsOf,
-  promising,
-  strangerOf,
+  toPromisePool,
+  describeUnsupported,
   type KnownMysqlOptions,
   type MysqlCallbackPool,
   type MysqlOptions,
@@ -57,9 +57,9 @@ export function mysql(
 ): LockBackend {
   checkTarget('mysql', 'mysql://app@localhost/shop', given);
   const [target, more] = given;
-  const strange = strangerOf(target);
+  const strange = describeUnsupported(target);
   if (strange !== undefined) refuseTarget('mysql', strange);
-  if (isPool(target)) return backendOf({ pool: promising(target) }, more);
+  if (isPool(target)) return backendOf({ pool: toPromisePool(target) }, more);
   const settings = typeof target === 'string' || isUrlObject(target) ? more : target;
   return backendOf(mysqlConfig(target, more), settings);
 }

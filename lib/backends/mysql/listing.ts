@@ -1,33 +1,34 @@
+/** Queries that list and inspect locks on MySQL, and the conversion of their rows to the common JSON format. */
 import type { MysqlNames } from './mysql-names.js';
 import { NOW } from '../../sql/mysql/fragments.js';
-import { SILENCE_US } from './procedures/procedure.js';
+import { WAITER_TTL_US } from './procedures/procedure.js';
 
-const SILENT = `${NOW} - ${SILENCE_US}`;
+const HEARTBEAT_CUTOFF = `${NOW} - ${WAITER_TTL_US}`;
 
-/** Whether somebody waits for it; whether somebody holds it beside others. */
-function crowdOf({ holder, waiter }: MysqlNames): readonly [waits: string, holds: string] {
+/** Returns the conditions that the lock `l` has waiters, and that it has shared or semaphore holders. */
+function usageConditions({ holder, waiter }: MysqlNames): readonly [waits: string, holds: string] {
   return [
-    `EXISTS (SELECT 1 FROM ${waiter} AS w WHERE w.\`key\` = l.\`key\` AND w.seen_at > ${SILENT})`,
+    `EXISTS (SELECT 1 FROM ${waiter} AS w WHERE w.\`key\` = l.\`key\` AND w.seen_at > ${HEARTBEAT_CUTOFF})`,
     `EXISTS (SELECT 1 FROM ${holder} AS h WHERE h.\`key\` = l.\`key\` AND h.closed_until > ${NOW})`,
   ];
 }
 
-/** The keys from one to another that are held or waited for, and which of the two. */
+/** Selects the held or awaited keys in a range, each with a flag for waiters. */
 export function keysStatement(names: MysqlNames): string {
-  const [waits, holds] = crowdOf(names);
+  const [waits, holds] = usageConditions(names);
   return `SELECT CONCAT(l.\`key\`, IF(l.crowded = 1 AND ${waits}, ' 1', ' 0')) FROM ${names.lock} AS l
     WHERE l.\`key\` >= ? AND l.\`key\` <= ? AND (l.closed_until > ${NOW} OR l.crowded = 1 AND (${waits} OR ${holds}))
     ORDER BY l.\`key\` LIMIT ?`;
 }
 
 /**
- * The locks from one key to another, or those with the given keys, that are held or waited for: a row for each holder and each waiter. It is a plain
- * statement, because MariaDB 10.11 ends with a segmentation fault when a procedure gathers them as JSON again and again. The
- * cause is not known: small procedures of that shape do not repeat it.
+ * Selects one row per holder and waiter of the locks in a key range or list. Not a procedure, because MariaDB 10.11
+ * segfaults when one repeatedly aggregates these rows as JSON. The cause is unknown: small procedures of the same shape
+ * do not reproduce it.
  */
 export function listStatement(names: MysqlNames, verb: 'list' | 'look'): string {
   const { lock, holder, waiter } = names;
-  const [waits, holds] = crowdOf(names);
+  const [waits, holds] = usageConditions(names);
   const which = verb === 'list' ? 'l.`key` >= ? AND l.`key` <= ?' : 'l.`key` IN (?)';
   const page = `(SELECT l.\`key\` FROM ${lock} AS l WHERE ${which}
       AND (l.closed_until > ${NOW} OR l.crowded = 1 AND (${waits} OR ${holds}))
@@ -40,10 +41,10 @@ export function listStatement(names: MysqlNames, verb: 'list' | 'look'): string 
   UNION ALL ${holders(holder, "CONCAT_WS(' ', t.mode, t.take, t.permits)")}
   UNION ALL
     SELECT page.\`key\`, 0, CONCAT_WS(' ', t.mode, t.take, t.permits), t.owner, CAST(t.ticket AS CHAR), 0, 0, 0
-      FROM ${page} JOIN ${waiter} AS t ON t.\`key\` = page.\`key\` AND t.seen_at > ${SILENT}`;
+      FROM ${page} JOIN ${waiter} AS t ON t.\`key\` = page.\`key\` AND t.seen_at > ${HEARTBEAT_CUTOFF}`;
 }
 
-/** Of a holder, or of a waiter with its ticket. */
+/** A holder with its fencing token, or a waiter with its ticket. */
 export type Row = readonly [
   key: string,
   holds: unknown,
@@ -55,7 +56,7 @@ export type Row = readonly [
   lingers: unknown,
 ];
 
-/** As other databases answer: a JSON text for each lock, in the order of their keys. */
+/** Returns one JSON string per lock in key order, as PostgreSQL does. */
 export function listOf(rows: readonly Row[]): readonly string[] {
   const byKey = new Map<string, Row[]>();
   for (const row of rows) {

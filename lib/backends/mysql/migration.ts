@@ -1,14 +1,20 @@
 import { featureObjects, type SchemaObject } from '../../sql/schema/registry.js';
 import { namedIn, type MysqlNames } from './mysql-names.js';
-import { claiming } from './procedures/claiming.js';
-import { handingOff } from './procedures/handing-off.js';
-import { leaving } from './procedures/leaving.js';
-import { staying } from './procedures/staying.js';
+import { acquireProcedures } from './procedures/acquire.js';
+import { handoffProcedures } from './procedures/handoff.js';
+import { releaseProcedures } from './procedures/release.js';
+import { maintenanceProcedures } from './procedures/maintenance.js';
 import { tables } from './tables.js';
 
-/** Everything that the locks need in a database, statement by statement; harmless where it is there already. */
+/** Returns the idempotent statements that create the lock tables and procedures. */
 export function migrationOf(names: MysqlNames): readonly string[] {
-  return [...tables(names), ...leaving(names), ...claiming(names), ...handingOff(names), ...staying(names)];
+  return [
+    ...tables(names),
+    ...releaseProcedures(names),
+    ...acquireProcedures(names),
+    ...handoffProcedures(names),
+    ...maintenanceProcedures(names),
+  ];
 }
 
 /** The tables and procedures of the other features. */
@@ -16,7 +22,7 @@ export function featuresOf(names: MysqlNames): readonly SchemaObject[] {
   return featureObjects({ kind: 'mysql', nameOf: (part) => namedIn(names, part) });
 }
 
-/** A script for the command line client, which has to be told where a procedure ends. */
+/** Formats statements for the command-line client, which needs a delimiter to find the end of a procedure. */
 export function scriptOf(statements: readonly string[]): string {
   return `DELIMITER //\n\n${statements.map((statement) => `${statement} //`).join('\n\n')}\n\nDELIMITER ;\n`;
 }

@@ -1,5 +1,6 @@
+/** Structural types for mysql2, and helpers to load and call it. */
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../shared/sql/pool-end.js';
+import type { Stream } from '../shared/sql/close-pool.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
@@ -30,7 +31,7 @@ interface Send {
   (sql: string, values: unknown[], callback: Callback): unknown;
 }
 
-/** A connection below its promises: the same object whoever has it on loan. */
+/** The callback connection beneath a promise wrapper. Its identity is stable across checkouts. */
 export interface CoreConnection {
   readonly stream?: Stream;
   query: Send;
@@ -39,7 +40,7 @@ export interface CoreConnection {
   destroy(): void;
 }
 
-/** A pool below its promises. */
+/** The callback pool beneath a promise wrapper. */
 export interface CorePool {
   getConnection(callback: (error: unknown, connection: CoreConnection | undefined) => void): void;
   readonly config?: KnownMysqlOptions & { readonly connectionConfig?: object };
@@ -78,18 +79,18 @@ export interface MysqlOptions extends MysqlLockSettings {
   readonly [option: string]: unknown;
 }
 
-/** Where a pool connects to. */
+/** The pool options that the backend reads. */
 export interface KnownMysqlOptions {
   readonly host?: string;
   readonly port?: number;
   readonly socketPath?: string;
   readonly ssl?: unknown;
   readonly connectionLimit?: number;
-  /** Whether a connection forgets its session when it is given back. */
+  /** Whether a connection's session is reset when it returns to the pool. */
   readonly resetOnRelease?: boolean;
-  /** What makes other values of those that a server sends. */
+  /** Custom conversion of result values. */
   readonly typeCast?: unknown;
-  /** Whether rows come apart by their tables. */
+  /** Whether result columns are grouped by table. */
   readonly nestTables?: unknown;
 }
 
@@ -101,8 +102,8 @@ export function isPool(target: unknown): target is MysqlPool | MysqlCallbackPool
   return typeof target === 'object' && target !== null && 'getConnection' in target;
 }
 
-/** What else mysql2 makes, by its name for people; undefined for a pool, options or a URL. */
-export function strangerOf(target: unknown): string | undefined {
+/** Names an unsupported mysql2 object for error messages; undefined for a pool, options or a URL. */
+export function describeUnsupported(target: unknown): string | undefined {
   if (typeof target !== 'object' || target === null) return undefined;
   if ('of' in target && 'add' in target) return 'a PoolCluster';
   if ('getConnection' in target && '_acquiringConnections' in target && !('promise' in target))
@@ -112,12 +113,10 @@ export function strangerOf(target: unknown): string | undefined {
   return 'query' in target && !('getConnection' in target) ? 'a single connection' : undefined;
 }
 
-/** The promise side of whichever pool was handed in. */
-export function promising(pool: MysqlPool | MysqlCallbackPool): MysqlPool {
+export function toPromisePool(pool: MysqlPool | MysqlCallbackPool): MysqlPool {
   return 'promise' in pool && typeof pool.promise === 'function' ? pool.promise() : (pool as MysqlPool);
 }
 
-/** What is below the promises of a pool. */
 export function coreOf(pool: MysqlPool): CorePool {
   return (pool as unknown as { readonly pool: CorePool }).pool;
 }
@@ -127,24 +126,27 @@ export function isOldDriver({ config }: CorePool): boolean {
   return config !== undefined && !('maxIdle' in config);
 }
 
-/** What is known of where it connects to. */
+/** Returns the pool's effective options. */
 export function optionsOf({ config }: CorePool): KnownMysqlOptions {
   const { connectionConfig, ...ofPool } = config ?? {};
   return { ...connectionConfig, ...ofPool };
 }
 
-/** As they are, where a pool was told to make other values of some, or other rows. */
-export function readingOf({ typeCast, nestTables }: KnownMysqlOptions): MysqlReading | undefined {
+/** Returns per-query options that restore default decoding, if the pool customizes it. */
+export function defaultDecoding({ typeCast, nestTables }: KnownMysqlOptions): MysqlReading | undefined {
   if (typeof typeCast !== 'function' && typeCast !== false && !nestTables) return undefined;
   return {
-    // a function gives way to another one alone
+    // Only a function overrides a function.
     ...(typeof typeCast === 'function' && { typeCast: (_, asUsual) => asUsual() }),
     ...(typeCast === false && { typeCast: true }),
     ...(nestTables !== undefined && { nestTables: false }),
   };
 }
 
-/** By arguments where that will do: mysql2 is slow to read them out of an object. Rows are then lists or not, as the pool says. */
+/**
+ * Sends a query, positionally where possible because mysql2 is slow to read an options object. The pool's setting then
+ * decides whether rows are arrays.
+ */
 export function send(
   connection: CoreConnection,
   how: 'query' | 'execute',
@@ -156,31 +158,31 @@ export function send(
   else connection[how](sql, values, callback);
 }
 
-/** The one value that a procedure has answered, if any, whatever form its row has. */
-export function replyIn(sets: unknown): string | undefined {
+/** Extracts a procedure's single result value from an array or object row. */
+export function procedureReply(sets: unknown): string | undefined {
   const row = (sets as Record<string, string>[][] | undefined)?.[0]?.[0];
   return row && Object.values(row)[0];
 }
 
-/** MariaDB 12 has words for what was 0 and 1, and more than two of them. */
+/** MariaDB 12 reports `read_only` as one of several words instead of 0 or 1. */
 export function isReadOnly(value: unknown): boolean {
   return !/^(0|OFF)$/i.test(String(value));
 }
 
-/** Ends a connection at once. By itself it would wait for a server that may be silent to hang up as well. */
-export function hangUp(connection: CoreConnection | MysqlConnection): void {
+/** Closes a connection immediately. `destroy()` alone waits for the server, which may be unresponsive. */
+export function destroyConnection(connection: CoreConnection | MysqlConnection): void {
   const core = 'connection' in connection ? (connection.connection as CoreConnection) : connection;
   connection.destroy();
   if ('stream' in core) core.stream?.destroy();
 }
 
-/** What its connections go over, those that are being made too. */
+/** Returns the pool's sockets, including those still connecting. */
 export function streamsOf({ _allConnections: all }: CorePool): readonly Stream[] {
   const streams = Array.from({ length: all?.length ?? 0 }, (_, nth) => all?.get(nth)?.stream);
   return streams.filter((stream) => stream !== undefined);
 }
 
-/** Only now: who hands a pool in, or uses no such database, needs no mysql2 of ours. */
+/** Imports mysql2 lazily: it is not needed with a user-supplied pool or another backend. */
 export async function loadMysql2(): Promise<MysqlModule> {
   try {
     const client: object = await import('mysql2/promise');

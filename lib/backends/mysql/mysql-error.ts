@@ -1,8 +1,9 @@
+/** Classifies MySQL errors by cause, and by whether the statement may have taken effect. */
 import { NotSent, type Refusal } from '../shared/sql/sql-error.js';
 
-/** By the server's own number. */
+/** Keyed by server error number. */
 const REASONS = new Map<number, Refusal>([
-  // MariaDB: a row was changed after the transaction had begun to read
+  // MariaDB: a row changed after the transaction's first read.
   [1020, 'conflict'],
   [1021, 'full'],
   [1040, 'connections'],
@@ -27,14 +28,16 @@ const REASONS = new Map<number, Refusal>([
   [1836, 'readOnly'],
 ]);
 
-/** By which the server ends a statement or a connection, or a commit fails; it may have been done right before. */
-const ENDS: ReadonlySet<number> = new Set([1053, 1077, 1079, 1080, 1152, 1180, 1317, 1927, 1969, 3169, 4031]);
+/** Killed statements, closed connections and failed commits, after which the outcome is unknown. */
+const OUTCOME_UNKNOWN: ReadonlySet<number> = new Set([
+  1053, 1077, 1079, 1080, 1152, 1180, 1317, 1927, 1969, 3169, 4031,
+]);
 
-/** Too many of them, one that is not known, one that cannot be prepared at all, and one that has to be prepared anew. */
+/** A prepared statement is unknown, unsupported, over the limit, or must be prepared again. */
 const CANNOT_PREPARE: ReadonlySet<number> = new Set([1243, 1295, 1461, 1615]);
 
 const TRANSACTION_OPEN = 1568;
-export const ENDED = 1317;
+export const QUERY_INTERRUPTED = 1317;
 const DUPLICATE_COLUMN = 1060;
 
 interface MysqlFailure {
@@ -42,7 +45,7 @@ interface MysqlFailure {
   readonly sqlState?: unknown;
 }
 
-/** The server's number, when it was the server that spoke. */
+/** Returns the error number if the error came from the server. */
 function numberOf(reason: unknown): number | undefined {
   const cause = reason instanceof NotSent ? reason.cause : reason;
   if (typeof cause !== 'object' || cause === null) return undefined;
@@ -51,35 +54,34 @@ function numberOf(reason: unknown): number | undefined {
 }
 
 /**
- * What the server said: nothing was done, and why. Undefined when it may have been done: there was no answer, or the
- * server was about to end the connection.
+ * Returns why the server rejected a statement without effect. Undefined if the outcome is unknown: there was no
+ * response, or the server was closing the connection.
  */
 export function refusalOf(reason: unknown): Refusal | 'other' | undefined {
   const number = numberOf(reason);
   if (number === undefined) return undefined;
-  if (ENDS.has(number) && !(reason instanceof NotSent)) return undefined;
+  if (OUTCOME_UNKNOWN.has(number) && !(reason instanceof NotSent)) return undefined;
   return REASONS.get(number) ?? 'other';
 }
 
 /**
- * It may be sent again at once: nothing was done, and whatever was in the way is gone. A transaction that somebody left
- * open on the connection is, because the procedure has ended it.
+ * Whether the statement had no effect and can be retried at once. This includes a transaction left open on the
+ * connection, which the procedure has now rolled back.
  */
 export function isConflict(reason: unknown): boolean {
   return refusalOf(reason) === 'conflict' || numberOf(reason) === TRANSACTION_OPEN;
 }
 
-/** The server, or what is in between, takes no (more) prepared statements; nothing was done. */
+/** Whether the server or a proxy rejected a prepared statement without running it. */
 export function cannotPrepare(reason: unknown): boolean {
   return CANNOT_PREPARE.has(numberOf(reason) ?? 0);
 }
 
-/** Somebody has ended the statement, and not the server by itself. */
-export function isEnded(reason: unknown): boolean {
-  return numberOf(reason) === ENDED;
+/** Whether the statement was interrupted by `KILL QUERY`. */
+export function isInterrupted(reason: unknown): boolean {
+  return numberOf(reason) === QUERY_INTERRUPTED;
 }
 
-/** Somebody has added it meanwhile. */
-export function isColumnThere(reason: unknown): boolean {
+export function isDuplicateColumn(reason: unknown): boolean {
   return numberOf(reason) === DUPLICATE_COLUMN;
 }

@@ -1,6 +1,7 @@
+/** The names of the lock tables and procedures on MySQL. */
 import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
-/** A change of the procedures gets a number of its own, so that two releases of the package can share one database. */
+/** Incremented when a procedure changes, so that two releases can share one database. */
 const VERSION = 'v7';
 
 export const TABLES = ['lock', 'holder', 'waiter', 'gone', 'floor'] as const;
@@ -33,19 +34,19 @@ export const PROCEDURES = [
 
 type Names = Readonly<Record<(typeof TABLES)[number] | (typeof PROCEDURES)[number], string>>;
 
-/** The tables and procedures, each by its full and quoted name. */
+/** The qualified, quoted names of the tables and procedures. */
 export interface MysqlNames extends Names {
-  /** Undefined: that of the connection. */
+  /** Undefined for the connection's database. */
   readonly schema: string | undefined;
   readonly name: string;
 }
 
-/** @throws LockConfigurationError that says which name is wrong, and how */
+/** @throws LockConfigurationError if a name is invalid */
 export function mysqlNames(schema?: unknown, name: unknown = DEFAULT_NAME): MysqlNames {
   return namesIn(schema === undefined ? undefined : checkSchema(schema), checkName(name));
 }
 
-/** @param schema may be called whatever a server allows */
+/** @param schema any name that the server allows; not validated */
 export function namesIn(schema: string | undefined, name: string): MysqlNames {
   const names = { schema, name };
   const full = (suffix: string): string => namedIn(names, suffix);
@@ -56,7 +57,7 @@ export function namesIn(schema: string | undefined, name: string): MysqlNames {
   return { ...names, ...(Object.fromEntries(all) as Names) };
 }
 
-/** The full and quoted name of a table or routine. */
+/** Returns the qualified, quoted name of a table or routine. */
 export function namedIn({ schema, name }: Pick<MysqlNames, 'schema' | 'name'>, suffix: string): string {
   const database = schema === undefined ? '' : `\`${schema.replaceAll('`', '``')}\`.`;
   return `${database}\`${name}_${suffix}\``;

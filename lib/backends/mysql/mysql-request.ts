@@ -1,7 +1,8 @@
+/** Runs one statement on a pooled MySQL connection, with a timeout. */
 import type { Clock, Timer } from '../../common/clock.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import {
-  hangUp,
+  destroyConnection,
   send,
   type CoreConnection,
   type CorePool,
@@ -11,36 +12,35 @@ import {
 import { refusalOf } from './mysql-error.js';
 import { COMMIT, ROLLBACK } from '../../sql/mysql/fragments.js';
 
-/** A server that has not answered by then is said to be down, and a connection that has not is closed. */
-export const ANSWER_LIMIT_MS = 5_000;
+/** After this long without a response, the request fails and its connection is closed. */
+export const RESPONSE_TIMEOUT_MS = 5_000;
 
 /** A statement, and how it is sent. */
-export interface MysqlAsk extends MysqlQuery {
-  /** By its number, prepared once for each connection. */
+export interface MysqlStatement extends MysqlQuery {
+  /** Prepares the statement once per connection. */
   readonly prepared?: boolean;
   /**
-   * A transaction of its own, though the session is without autocommit: it sees all that is committed by now, and is committed
-   * when it is answered.
+   * Runs the statement in its own transaction even without autocommit: it sees all earlier commits, and is committed
+   * before it resolves.
    */
   readonly fresh?: boolean;
 }
 
-/** Where statements go, and what each new connection is told first. */
-export interface MysqlDesk {
+/** The pool, and the initialization of its new connections. */
+export interface RequestContext {
   readonly pool: CorePool;
   readonly clock: Clock;
   readonly reading: MysqlReading | undefined;
-  /** Undefined for connections that somebody else has, which stay as they are. */
+  /** Undefined for a user-supplied pool, whose sessions must not be changed. */
   readonly setUp: { readonly sql: string; readonly done: WeakSet<CoreConnection> } | undefined;
 }
 
 /**
- * One statement over a connection on loan, by callbacks: promises for each part of it, and a timer for each, cost this
- * process as much as all that is left. The connection goes back when the server has answered, in whatever way, and else
- * is closed.
+ * One statement on a pooled connection. The connection returns to the pool once the server has responded, and is closed
+ * otherwise. Uses callbacks and one timer, because a promise and timer per stage doubles the client's CPU cost.
  */
 export class MysqlRequest {
-  readonly answer: Promise<unknown>;
+  readonly result: Promise<unknown>;
   private resolve!: (rows: unknown) => void;
   private reject!: (reason: unknown) => void;
   private readonly timer: Timer;
@@ -49,23 +49,23 @@ export class MysqlRequest {
   private isSettled = false;
 
   constructor(
-    private readonly desk: MysqlDesk,
-    private readonly ask: MysqlAsk,
+    private readonly context: RequestContext,
+    private readonly statement: MysqlStatement,
   ) {
-    this.answer = new Promise((resolve, reject) => {
+    this.result = new Promise((resolve, reject) => {
       this.resolve = resolve;
       this.reject = reject;
     });
-    this.timer = desk.clock.setTimer(this.onSilence, ANSWER_LIMIT_MS);
-    desk.pool.getConnection(this.onConnection);
+    this.timer = context.clock.setTimer(this.onTimeout, RESPONSE_TIMEOUT_MS);
+    context.pool.getConnection(this.onConnection);
   }
 
   private readonly onConnection = (error: unknown, connection: CoreConnection | undefined): void => {
-    // it came after all, when it is of no use to anybody here
+    // The connection arrived after the timeout.
     if (this.isSettled) return connection?.release();
     if (!connection) return this.fail(new NotSent(error));
     this.connection = connection;
-    const { setUp } = this.desk;
+    const { setUp } = this.context;
     if (!setUp || setUp.done.has(connection)) return this.send(connection);
     connection.query({ sql: setUp.sql }, (failure) => {
       if (this.isSettled) return;
@@ -76,29 +76,36 @@ export class MysqlRequest {
   };
 
   private send(connection: CoreConnection): void {
-    const { ask } = this;
+    const { statement } = this;
     this.isSent = true;
     try {
-      if (ask.fresh) this.sendAlone(connection);
-      else send(connection, ask.prepared ? 'execute' : 'query', ask, this.desk.reading, this.onAnswer);
+      if (statement.fresh) this.sendInOwnTransaction(connection);
+      else
+        send(
+          connection,
+          statement.prepared ? 'execute' : 'query',
+          statement,
+          this.context.reading,
+          this.onResponse,
+        );
     } catch (error) {
-      // what mysql2 will not send it throws, and here nobody else would catch it
+      // mysql2 throws synchronously for a query that it cannot send, and this runs in a callback.
       this.fail(new NotSent(error));
     }
   }
 
-  /** Statements go one after another, also those of whoever has the connection next. */
-  private sendAlone(connection: CoreConnection): void {
-    let answer: unknown;
+  /** mysql2 runs a connection's statements in order, so these also precede those of its next user. */
+  private sendInOwnTransaction(connection: CoreConnection): void {
+    let result: unknown;
     connection.query({ sql: ROLLBACK }, () => undefined);
-    connection.query({ ...this.ask, ...this.desk.reading }, (error, rows) => {
-      answer = rows;
-      if (error) this.onAnswer(error, rows);
+    connection.query({ ...this.statement, ...this.context.reading }, (error, rows) => {
+      result = rows;
+      if (error) this.onResponse(error, rows);
     });
-    connection.query({ sql: COMMIT }, (error) => this.onAnswer(error, answer));
+    connection.query({ sql: COMMIT }, (error) => this.onResponse(error, result));
   }
 
-  private readonly onAnswer = (error: unknown, rows: unknown): void => {
+  private readonly onResponse = (error: unknown, rows: unknown): void => {
     if (this.isSettled) return;
     if (error) return this.fail(error);
     this.settle();
@@ -106,18 +113,18 @@ export class MysqlRequest {
     this.resolve(rows);
   };
 
-  private readonly onSilence = (): void => {
+  private readonly onTimeout = (): void => {
     if (this.isSettled) return;
-    const silence = new Error(`no response within ${ANSWER_LIMIT_MS} ms`);
-    this.fail(this.isSent ? silence : new NotSent(silence));
+    const timeout = new Error(`no response within ${RESPONSE_TIMEOUT_MS} ms`);
+    this.fail(this.isSent ? timeout : new NotSent(timeout));
   };
 
   private fail(reason: unknown): void {
     this.settle();
     const { connection } = this;
     const refusal = refusalOf(reason);
-    // after a fail-over the address may lead to another server, and the connection to this one would stay
-    if (connection && (refusal === undefined || refusal === 'readOnly')) hangUp(connection);
+    // After a failover, a pooled connection would stay attached to the demoted server.
+    if (connection && (refusal === undefined || refusal === 'readOnly')) destroyConnection(connection);
     else connection?.release();
     this.reject(reason);
   }

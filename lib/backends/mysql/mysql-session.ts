@@ -1,11 +1,12 @@
+/** Executes lock requests on MySQL or MariaDB and owns the connections. */
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../shared/hints.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
-import { poolEnd } from '../shared/sql/pool-end.js';
+import { closePool } from '../shared/sql/close-pool.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
-import { QuickSteps, type QuickStep } from '../shared/sql/quick-steps.js';
+import { FastPath, type FastUpdate } from '../shared/sql/fast-path.js';
 import {
   VERB_LABELS,
   type SqlRoutine,
@@ -21,12 +22,12 @@ import { createOwnPool } from './connection-config.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {
   coreOf,
-  hangUp,
+  destroyConnection,
   isReadOnly,
   isOldDriver,
   optionsOf,
-  readingOf,
-  replyIn,
+  defaultDecoding,
+  procedureReply,
   streamsOf,
   type CorePool,
   type MysqlConnection,
@@ -34,58 +35,58 @@ import {
 } from './mysql-client.js';
 import { cannotPrepare, isConflict, refusalOf } from './mysql-error.js';
 import { namedIn, namesIn, type MysqlNames } from './mysql-names.js';
-import { MysqlRequest, type MysqlAsk, type MysqlDesk } from './mysql-request.js';
+import { MysqlRequest, type MysqlStatement, type RequestContext } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
-import { MysqlSleep } from './mysql-sleep.js';
+import { WakeupConnection } from './wakeup-connection.js';
 import { cachedLoginWarning } from './public-key.js';
-import { quickTexts, reserveText } from './quick-texts.js';
-import { NAMED, wakeText } from './sleep-texts.js';
+import { fastPathSql, reserveSql } from './fast-path-sql.js';
+import { TRY_NAMED_LOCK, wakeSql } from './wakeup-sql.js';
 import { checkDatabase } from './start-check.js';
 
-/** What `mysql()` was given. */
+/** The normalized arguments of `mysql()`. */
 export type MysqlTarget = { readonly pool: MysqlPool } | ConnectionConfig;
 
-/** What is known of a statement that changed rows. */
-interface Change {
+/** The result of an UPDATE. */
+interface UpdateResult {
   /** Rows that matched, whether they were changed or not. */
   readonly affectedRows: number;
-  /** What the statement made of `LAST_INSERT_ID(…)`: the fence. */
+  /** The argument of `LAST_INSERT_ID(…)`: the fencing token. */
   readonly insertId: number | string;
 }
 
 type Routine = SqlRoutine | 'enter' | 'leave' | 'rejoin';
 
-/** For one step; whoever runs into another transaction has done nothing. */
-const TRIES = 4;
+/** Attempts per request. A statement that conflicts with another transaction has no effect. */
+const MAX_ATTEMPTS = 4;
 const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
-/** Once for each connection of ours; the procedures do it for themselves. */
+/** Runs once per owned connection. On other connections, the procedures set the timeout themselves. */
 const SET_UP =
   'SET SESSION autocommit = 1, innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, 1) AS SIGNED)';
 
-/** The connections to one database. */
+/** The MySQL implementation of {@link SqlSession}. Never changes the session state of a user-supplied pool. */
 export class MysqlSession implements SqlSession {
   readonly channel = '';
-  /** Any name: it only tells the procedures that a key may be handed to that claim. */
-  readonly handOverChannel = 'heir';
+  /** Any non-empty string tells the procedures that the claim accepts a direct handoff. */
+  readonly handoffChannel = 'heir';
   readonly hints: Hints;
   private readonly server: string;
   readonly address: string;
-  /** Only where connections are ours: others may have to wait for a row for longer than a step may take. */
-  private readonly quick: QuickSteps | undefined;
-  /** Only there as well. */
-  readonly sleep: MysqlSleep | undefined;
+  /** Only on an owned pool: other connections may wait for a row lock beyond the request's timeout. */
+  private readonly fastPath: FastPath | undefined;
+  /** Only on an owned pool. */
+  readonly wakeups: WakeupConnection | undefined;
   private readonly core: CorePool;
-  private readonly desk: MysqlDesk;
+  private readonly requestContext: RequestContext;
   private names: MysqlNames;
   private readonly calls: Partial<Record<Routine, string>> = {};
   private prepares = true;
-  /** Somebody waited for the key that was given back last, and so somebody probably does for the next one. */
+  /** The last released key had waiters, so the next one probably does too. */
   private expectsWaiters = false;
 
   private constructor(
     private readonly pool: MysqlPool,
-    /** Undefined for a pool of somebody else's. */
+    /** Undefined for a user-supplied pool. */
     private readonly connect: ((connectionLimit?: number) => Promise<MysqlPool>) | undefined,
     private readonly context: BackendContext,
     private readonly settings: ResolvedMysqlSettings,
@@ -94,20 +95,20 @@ export class MysqlSession implements SqlSession {
     this.names = settings.names;
     const options = optionsOf(this.core);
     const { host = 'localhost', port = 3306, socketPath, resetOnRelease = false } = options;
-    const reading = readingOf(options);
-    const isLasting = connect !== undefined && !resetOnRelease;
-    if (isLasting) {
-      this.quick = this.quickSteps();
-      this.sleep = new MysqlSleep(
+    const reading = defaultDecoding(options);
+    const keepsSessionState = connect !== undefined && !resetOnRelease;
+    if (keepsSessionState) {
+      this.fastPath = this.createFastPath();
+      this.wakeups = new WakeupConnection(
         context.clock,
         `CALL ${settings.names.sleep}(?, ?)`,
         reading,
         () => connect(1),
-        (name) => this.ask({ sql: NAMED, values: [name] }),
+        (name) => this.query({ sql: TRY_NAMED_LOCK, values: [name] }),
       );
     }
-    const setUp = isLasting ? { sql: SET_UP, done: new WeakSet() } : undefined;
-    this.desk = { pool: this.core, clock: context.clock, reading, setUp };
+    const setUp = keepsSessionState ? { sql: SET_UP, done: new WeakSet() } : undefined;
+    this.requestContext = { pool: this.core, clock: context.clock, reading, setUp };
     this.address = socketPath || `${host}:${port}`;
     this.server = `MySQL at ${this.address}`;
     this.hints = new Hints(context);
@@ -154,35 +155,38 @@ export class MysqlSession implements SqlSession {
       listen: (mail) => this.hints.openMail('', mail),
       nameOf: (part) => namedIn(this.names, part),
       ask: ({ what, text, values }) =>
-        this.persist(what, async () => {
-          const fresh = this.desk.setUp === undefined;
-          const answer = await this.ask({ sql: text, values: [...values], rowsAsArray: true, fresh });
-          return firstColumn(answer, text.startsWith('CALL '));
+        this.withRetries(what, async () => {
+          const fresh = this.requestContext.setUp === undefined;
+          const result = await this.query({ sql: text, values: [...values], rowsAsArray: true, fresh });
+          return firstColumn(result, text.startsWith('CALL '));
         }),
     };
   }
 
-  step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
-    const values = inOneDocument(given);
-    return this.persist(`${VERB_LABELS[verb]} ${what}`, () => {
+  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+    const values = zipArrays(given);
+    return this.withRetries(`${VERB_LABELS[verb]} ${what}`, () => {
       if (verb === 'list' || verb === 'look') return this.list(verb, given);
       if (verb === 'keys') return this.keys(given);
       if (verb === 'reserve') return this.reserve(given as readonly (string | number)[]);
       const call = (): Promise<readonly string[]> => {
-        if (verb === 'pass') this.sleep?.expect(String(given[1]));
+        if (verb === 'pass') this.wakeups?.expect(String(given[1]));
         return this.call(this.routineOf(verb, given), values);
       };
-      return this.quick?.take(verb, given, call) ?? call();
+      return this.fastPath?.take(verb, given, call) ?? call();
     });
   }
 
-  /** Whoever ran into another transaction has done nothing, and tries again. */
-  private async persist(what: string, call: () => Promise<readonly string[]>): Promise<readonly string[]> {
+  /** Retries transaction conflicts, which leave no effect. */
+  private async withRetries(
+    what: string,
+    call: () => Promise<readonly string[]>,
+  ): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await call();
       } catch (error) {
-        if (attempt < TRIES && isConflict(error)) continue;
+        if (attempt < MAX_ATTEMPTS && isConflict(error)) continue;
         throw sqlError(this.server, what, error, refusalOf(error));
       }
     }
@@ -192,7 +196,7 @@ export class MysqlSession implements SqlSession {
     const node = this.address;
     const startedAtMs = this.clock.now();
     try {
-      const asked = this.ask({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
+      const asked = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
       const rows = await within(this.clock, limitMs, asked);
       const [version = '', readOnly] = (rows as [string, unknown][])[0] ?? [];
       if (isReadOnly(readOnly))
@@ -207,52 +211,56 @@ export class MysqlSession implements SqlSession {
   async close(): Promise<void> {
     this.hints.forgetAll();
     if (!this.connect) return;
-    await this.sleep?.close(CLOSE_LIMIT_MS / 2, (name) => this.ask({ sql: wakeText('?'), values: [name] }));
+    await this.wakeups?.close(CLOSE_LIMIT_MS / 2, (name) =>
+      this.query({ sql: wakeSql('?'), values: [name] }),
+    );
     const streams = streamsOf(this.core);
-    await poolEnd(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
+    await closePool(this.clock, CLOSE_LIMIT_MS / 2, this.pool.end(), streams);
   }
 
-  /** Never prepared: ProxySQL does not pass on what a prepared call answers. */
+  /** Never prepared: ProxySQL drops the result of a prepared CALL. */
   private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
-    const sql = (this.calls[verb] ??= `CALL ${this.names[verb]}(${values.map(placeOf).join(', ')})`);
-    return [replyIn(await this.ask({ sql, values })) ?? ''];
+    const sql = (this.calls[verb] ??= `CALL ${this.names[verb]}(${values.map(placeholderOf).join(', ')})`);
+    return [procedureReply(await this.query({ sql, values })) ?? ''];
   }
 
-  /** The procedure that is probably the quickest for that step. */
+  /** Selects the procedure that is likely to be fastest for the request. */
   private routineOf(verb: SqlRoutine, given: readonly SqlValue[]): Routine {
-    if (verb === 'pass' && this.quick) return 'rejoin';
-    return verb === 'claim' && this.quick?.isInLine(given) ? 'enter' : verb;
+    if (verb === 'pass' && this.fastPath) return 'rejoin';
+    return verb === 'claim' && this.fastPath?.isInLine(given) ? 'enter' : verb;
   }
 
-  /** And wakes whoever is the first to wait for it; should that fail, he asks. */
-  private async giveBack(sql: string, { key, values }: QuickStep): Promise<string | undefined> {
+  /** Releases on the fast path and wakes the first waiter, which falls back to polling if that fails. */
+  private async releaseFast(sql: string, { key, values }: FastUpdate): Promise<string | undefined> {
     const inOneCall = this.expectsWaiters;
-    const crowded = inOneCall ? (await this.call('leave', [...values]))[0] : await this.tryQuick(sql, values);
+    const crowded = inOneCall
+      ? (await this.call('leave', [...values]))[0]
+      : await this.tryUpdate(sql, values);
     this.expectsWaiters = crowded === '1';
     if (crowded !== '1') return crowded || undefined;
-    this.quick?.sawOthers(key);
-    if (!inOneCall) this.ask({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
+    this.fastPath?.markContended(key);
+    if (!inOneCall) this.query({ sql: `CALL ${this.names.wake}(?)`, values: [key] }).catch(() => undefined);
     return crowded;
   }
 
-  private quickSteps(): QuickSteps {
-    const texts = quickTexts(this.settings.names);
-    return new QuickSteps(this.clock, {
-      // who would not wait has to look first, as the procedure does: an UPDATE locks the row before it looks
+  private createFastPath(): FastPath {
+    const texts = fastPathSql(this.settings.names);
+    return new FastPath(this.clock, {
+      // An UPDATE locks the row before it evaluates the condition, so a non-waiting claim needs the procedure.
       tries: false,
       longestHoldMs: Infinity,
       freesCrowded: true,
       send: (step) =>
         step.verb === 'release'
-          ? this.giveBack(texts.release, step)
-          : this.tryQuick(texts[step.verb], step.values),
+          ? this.releaseFast(texts.release, step)
+          : this.tryUpdate(texts[step.verb], step.values),
     });
   }
 
-  private async tryQuick(sql: string, values: QuickStep['values']): Promise<string | undefined> {
+  private async tryUpdate(sql: string, values: FastUpdate['values']): Promise<string | undefined> {
     try {
-      const ask = { sql, values: [...values], prepared: this.prepares };
-      const { affectedRows, insertId } = (await this.ask(ask)) as Change;
+      const query = { sql, values: [...values], prepared: this.prepares };
+      const { affectedRows, insertId } = (await this.query(query)) as UpdateResult;
       if (affectedRows === 1) return String(insertId);
     } catch (error) {
       if (!this.prepares || !cannotPrepare(error)) throw error;
@@ -264,7 +272,7 @@ export class MysqlSession implements SqlSession {
   private async reserve([key = '', owner = '', count = 0]: readonly (string | number)[]): Promise<
     readonly string[]
   > {
-    const first = await this.tryQuick(reserveText(this.names), [count, key, owner]);
+    const first = await this.tryUpdate(reserveSql(this.names), [count, key, owner]);
     return first === undefined ? [] : [first];
   }
 
@@ -277,57 +285,57 @@ export class MysqlSession implements SqlSession {
   }
 
   private read(sql: string, values: readonly SqlValue[]): Promise<unknown> {
-    const fresh = this.desk.setUp === undefined;
-    return this.ask({ sql, values: [...values], rowsAsArray: true, fresh });
+    const fresh = this.requestContext.setUp === undefined;
+    return this.query({ sql, values: [...values], rowsAsArray: true, fresh });
   }
 
-  private ask(ask: MysqlAsk): Promise<unknown> {
-    return new MysqlRequest(this.desk, ask).answer;
+  private query(query: MysqlStatement): Promise<unknown> {
+    return new MysqlRequest(this.requestContext, query).result;
   }
 
-  /** All of it over one connection. */
   async checkSchema(create: boolean): Promise<void> {
-    const coming = this.pool.getConnection();
-    const connection = await within(this.clock, START_LIMIT_MS, coming).catch((error: unknown) => {
-      // it may come after all, when it is of no use to anybody here
-      coming.then(
+    const connecting = this.pool.getConnection();
+    const connection = await within(this.clock, START_LIMIT_MS, connecting).catch((error: unknown) => {
+      // The connection may arrive after the timeout.
+      connecting.then(
         (late) => late.release(),
         () => undefined,
       );
       throw error;
     });
     try {
-      const query: MysqlConnection['query'] = (given) => connection.query({ ...given, ...this.desk.reading });
+      const query: MysqlConnection['query'] = (given) =>
+        connection.query({ ...given, ...this.requestContext.reading });
       const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
       const database = await within(this.clock, START_LIMIT_MS, check);
-      // others who have such a connection on loan may leave it in another database
+      // Other users of a shared connection may change its default database.
       if (!this.connect) this.names = namesIn(database, this.settings.names.name);
       const warning = await within(this.clock, START_LIMIT_MS, cachedLoginWarning(this.core, query));
       if (warning) reportWarning(this.context, warning);
       connection.release();
     } catch (error) {
-      if (refusalOf(error) === undefined && !(error instanceof BackendError)) hangUp(connection);
+      if (refusalOf(error) === undefined && !(error instanceof BackendError)) destroyConnection(connection);
       else connection.release();
       throw error;
     }
   }
 }
 
-/** What was selected, or how many rows were changed; a call has behind its answer what there is to say of the call itself. */
-function firstColumn(answer: unknown, isCall: boolean): readonly string[] {
-  const rows: unknown = isCall ? (answer as unknown[])[0] : answer;
+/** Returns the first column, or the number of affected rows. A CALL returns its rows followed by a status. */
+function firstColumn(result: unknown, isCall: boolean): readonly string[] {
+  const rows: unknown = isCall ? (result as unknown[])[0] : result;
   return Array.isArray(rows)
     ? (rows as [string][]).map(([first]) => first)
-    : [String((rows as Change).affectedRows)];
+    : [String((rows as UpdateResult).affectedRows)];
 }
 
-/** A document goes as digits, because mysql2 would write `\"`, which means another thing under NO_BACKSLASH_ESCAPES. */
-function placeOf(value: unknown): string {
+/** JSON is sent as hex, because mysql2's `\"` escape has another meaning under NO_BACKSLASH_ESCAPES. */
+function placeholderOf(value: unknown): string {
   return value instanceof Buffer ? 'CONVERT(? USING utf8mb4)' : '?';
 }
 
-/** Lists side by side, which come first, become one document of rows; anything else stays as it is. */
-function inOneDocument(given: readonly SqlValue[]): unknown[] {
+/** Zips the leading array arguments into one JSON document of rows; other arguments are unchanged. */
+function zipArrays(given: readonly SqlValue[]): unknown[] {
   const lists = given.filter((value) => typeof value === 'object');
   const [first] = lists;
   if (!first) return [...given];

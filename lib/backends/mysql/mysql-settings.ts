@@ -14,7 +14,7 @@ export interface ResolvedMysqlSettings {
   readonly lockDelayMs: number;
 }
 
-/** @throws LockConfigurationError that says which setting is wrong, and how */
+/** @throws LockConfigurationError if a setting is invalid */
 export function lockSettingsOf(given: MysqlLockSettings = {}): ResolvedMysqlSettings {
   return {
     names: mysqlNames(given.schema, given.name),

@@ -1,3 +1,4 @@
+/** Verifies a MySQL server's version, settings, schema and privileges at startup. */
 import { BackendError } from '../../spi/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { migrationOf } from './migration.js';
@@ -5,21 +6,21 @@ import { isReadOnly, type MysqlConnection } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { PROCEDURES, TABLES } from './mysql-names.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
-import { bare, changeTables, dueChanges } from './table-changes.js';
+import { unqualified, changeTables, pendingChanges } from './table-changes.js';
 
-const OLDEST = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
-/** For the one who makes the tables, while the others wait. */
-const MAKING_LIMIT_S = 10;
+const MIN_VERSIONS = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
+/** How long to wait for another process that is creating the schema. */
+const MIGRATION_LOCK_TIMEOUT_S = 10;
 
-type Asked = Pick<MysqlConnection, 'query'>;
+type Queryable = Pick<MysqlConnection, 'query'>;
 
 /**
- * Rejects, in a sentence, a database that cannot keep locks; makes the tables that are missing.
+ * Throws a descriptive error if the database cannot store locks, and creates missing tables.
  *
- * @returns the database that they are in
+ * @returns the database that contains the tables
  */
 export async function checkDatabase(
-  connection: Asked,
+  connection: Queryable,
   server: string,
   { names, create }: ResolvedMysqlSettings,
 ): Promise<string> {
@@ -31,9 +32,11 @@ export async function checkDatabase(
     'SELECT VERSION(), @@read_only, DATABASE()',
   );
   const kind = /mariadb/i.test(String(version)) ? 'MariaDB' : 'MySQL';
-  if (isOlder(String(version), OLDEST[kind]))
-    refuse(`its version is ${String(version)}, but ${kind} ${OLDEST[kind].join('.')} or newer is required`);
-  // in a fail-over it may become the primary in a moment
+  if (isOlder(String(version), MIN_VERSIONS[kind]))
+    refuse(
+      `its version is ${String(version)}, but ${kind} ${MIN_VERSIONS[kind].join('.')} or newer is required`,
+    );
+  // Retryable: a failover may be about to promote it.
   if (isReadOnly(readOnly)) refuse('it is read-only, possibly a replica: connect to the primary', 'unknown');
   const where = names.schema ?? (schema as string | null);
   if (where === null) throw noSchema(server);
@@ -41,29 +44,29 @@ export async function checkDatabase(
     refuse(
       'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
     );
-  const isMade = await isComplete(connection, names, where);
-  if (!isMade && !create)
+  const exists = await isComplete(connection, names, where);
+  if (!exists && !create)
     refuse(
       `the lock tables are missing in the database "${where}": ${REMEDIES.SQL_TABLES_MISSING}`,
       'denied',
       'SQL_TABLES_MISSING',
     );
-  if (!isMade) await make(connection, migrationOf(names), `${where}.${names.name}`);
-  const due = await dueChanges(connection, names, where);
-  const asked = `its tables are from an older release and lack a column: ${due.join('; ')}`;
-  if (due.length > 0 && !create) refuse(asked);
+  if (!exists) await createSchema(connection, migrationOf(names), `${where}.${names.name}`);
+  const due = await pendingChanges(connection, names, where);
+  const problem = `its tables are from an older release and lack a column: ${due.join('; ')}`;
+  if (due.length > 0 && !create) refuse(problem);
   await changeTables(connection, due).catch((error: unknown) => {
     const refusal = refusalOf(error);
-    if (refusal === 'busyRow') refuse(`${asked} (a long-running transaction is using them)`, 'unknown');
-    if (refusal === 'permission') refuse(`${asked} (this user lacks the privilege to alter them)`);
+    if (refusal === 'busyRow') refuse(`${problem} (a long-running transaction is using them)`, 'unknown');
+    if (refusal === 'permission') refuse(`${problem} (this user lacks the privilege to alter them)`);
     throw error;
   });
-  await tryRights(connection, names);
+  await checkPrivileges(connection, names);
   return where;
 }
 
-/** Asked for in a way that finds nothing where there are no such variables. */
-async function isStatementLogged(connection: Asked): Promise<boolean> {
+/** Uses SHOW, which does not fail on servers without these variables. */
+async function isStatementLogged(connection: Queryable): Promise<boolean> {
   const [rows] = await connection.query({
     sql: `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format')`,
     rowsAsArray: true,
@@ -80,14 +83,14 @@ function noSchema(server: string): BackendError {
   );
 }
 
-/** Somebody may have dropped the tables and left the procedures, or the other way round. */
+/** Checks both tables and procedures, since either can be dropped without the other. */
 async function isComplete(
-  connection: Asked,
+  connection: Queryable,
   names: ResolvedMysqlSettings['names'],
   schema: string,
 ): Promise<boolean> {
-  const tables = TABLES.map((table) => bare(names[table]));
-  const procedures = PROCEDURES.map((verb) => bare(names[verb]));
+  const tables = TABLES.map((table) => unqualified(names[table]));
+  const procedures = PROCEDURES.map((verb) => unqualified(names[verb]));
   const [count] = await rowOf(
     connection,
     `SELECT (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = ? AND table_name IN (?))
@@ -97,16 +100,20 @@ async function isComplete(
   return Number(count) === tables.length + procedures.length;
 }
 
-/** Any number of processes may be here at once; the first one makes them, and the others find them made. */
-async function make(connection: Asked, statements: readonly string[], where: string): Promise<void> {
+/** Safe to run concurrently: a named lock serializes the processes. */
+async function createSchema(
+  connection: Queryable,
+  statements: readonly string[],
+  where: string,
+): Promise<void> {
   const lock = `nestjs-interlock ${where}`.slice(0, 64);
   const [mode] = await rowOf(connection, 'SELECT @@SESSION.sql_mode');
-  // a strict Galera cluster refuses such locks; then all make what is missing, and each finds what another one made
+  // Strict Galera rejects named locks. The statements are idempotent, so all processes then run them.
   await connection
-    .query({ sql: 'SELECT GET_LOCK(?, ?)', values: [lock, MAKING_LIMIT_S] })
+    .query({ sql: 'SELECT GET_LOCK(?, ?)', values: [lock, MIGRATION_LOCK_TIMEOUT_S] })
     .catch(() => undefined);
   try {
-    // routines keep the mode of their making, and under that of Oracle they are written in another way
+    // Routines keep the SQL mode of their creation, and Oracle mode has another syntax.
     await connection.query({ sql: `SET SESSION sql_mode = 'STRICT_TRANS_TABLES'` });
     for (const sql of statements) await connection.query({ sql });
   } finally {
@@ -115,12 +122,12 @@ async function make(connection: Asked, statements: readonly string[], where: str
   }
 }
 
-/** By statements that change no row: else a lock would be had, and could not be given back. */
-async function tryRights(connection: Asked, names: ResolvedMysqlSettings['names']): Promise<void> {
+/** Checks privileges with no-op statements, so that a lock is never acquired that cannot be released. */
+async function checkPrivileges(connection: Queryable, names: ResolvedMysqlSettings['names']): Promise<void> {
   const tables = TABLES.map((name) => names[name]);
   const { lock, holder, waiter, gone, floor } = names;
   const columns = [`${lock}.fence`, `${holder}.fence`, `${waiter}.ticket`, `${gone}.until`, `${floor}.fence`];
-  // each is a way to the server and back
+  // Combined where possible, since each is a round trip.
   for (const sql of [
     ...tables.map((table) => `INSERT INTO ${table} SELECT * FROM ${table} WHERE FALSE`),
     `UPDATE ${tables.join(', ')} SET ${columns.map((column) => `${column} = ${column}`).join(', ')} WHERE FALSE`,
@@ -129,7 +136,7 @@ async function tryRights(connection: Asked, names: ResolvedMysqlSettings['names'
     await connection.query({ sql });
 }
 
-async function rowOf(connection: Asked, sql: string, values: unknown[] = []): Promise<unknown[]> {
+async function rowOf(connection: Queryable, sql: string, values: unknown[] = []): Promise<unknown[]> {
   const [rows] = await connection.query({ sql, values, rowsAsArray: true });
   return (rows as unknown[][])[0] ?? [];
 }

@@ -1,14 +1,15 @@
+/** The definitions of the MySQL lock tables. */
 import type { MysqlNames } from './mysql-names.js';
 
-/** Keys and owners are of few characters, and are compared byte by byte. */
+/** Keys and owners are ASCII and compared bytewise. */
 export const TEXT = (length: number): string => `VARCHAR(${length}) CHARACTER SET ascii COLLATE ascii_bin`;
 
-/** A table as it is made, and as an older one is brought to it. */
+/** A table definition, used to create a table and to upgrade an older one. */
 export interface Table {
   readonly name: string;
   /**
-   * The type of each column by its name. More may be added, each with a default that older releases can leave to it; none
-   * is ever changed or dropped.
+   * Column types by name. New columns need a default that suits older releases; existing ones are never changed or
+   * dropped.
    */
   readonly columns: Readonly<Record<string, string>>;
   readonly keys?: readonly string[];
@@ -21,16 +22,16 @@ const MODE = 'CHAR(1) CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
 const FLAG = 'TINYINT NOT NULL DEFAULT 0';
 
 /**
- * The tables, as on PostgreSQL. Times are µs since 1970 in UTC, so that no session's time zone matters.
+ * Times are microseconds since 1970 UTC, independent of the session's time zone.
  *
- * - `lock`: one row a key, and who holds it exclusively. Every step on a key locks its row first.
- * - `holder`: who holds a key shared or by permits. What they add up to is in the row of the lock, in place of an owner.
- * - `waiter`: who stands in the line.
- * - `gone`: owners who gave up; a claim of theirs that arrives late is refused.
+ * - `lock`: one row per key, with its exclusive holder. Every operation on a key locks this row first.
+ * - `holder`: shared and semaphore holders. Their summary replaces the owner in the lock row.
+ * - `waiter`: the wait queue.
+ * - `gone`: tombstones of abandoned owners, whose late claims are rejected.
+ * - `floor`: the highest fencing token of any swept row.
  *
- * As long as a key has rows in the other tables, those of owners who gave up lately included, its lock is `crowded`: who
- * finds that it is not need not look at them. The quick statements could not: a subquery of an UPDATE reads before the row
- * is locked.
+ * A lock is `crowded` while its key has holders, waiters or recent tombstones; otherwise those tables need not be read.
+ * The fast path could not read them: an UPDATE's subquery runs before the row is locked.
  */
 export function tablesOf({ lock, holder, waiter, gone, floor }: MysqlNames): readonly Table[] {
   const withLock = `FOREIGN KEY (\`key\`) REFERENCES ${lock} (\`key\`) ON DELETE CASCADE`;
@@ -85,19 +86,22 @@ export function tablesOf({ lock, holder, waiter, gone, floor }: MysqlNames): rea
   ];
 }
 
-/** Makes those that are missing. */
+/** Returns the statements that create missing tables. */
 export function tables(names: MysqlNames): readonly string[] {
-  return [...tablesOf(names).map(made), `INSERT IGNORE INTO ${names.floor} (one, fence) VALUES (1, 0)`];
+  return [
+    ...tablesOf(names).map(createTable),
+    `INSERT IGNORE INTO ${names.floor} (one, fence) VALUES (1, 0)`,
+  ];
 }
 
-function made({ name, columns, keys = [] }: Table): string {
+function createTable({ name, columns, keys = [] }: Table): string {
   const parts = [...Object.entries(columns).map(([column, type]) => columnOf(column, type)), ...keys];
   return `CREATE TABLE IF NOT EXISTS ${name} (
   ${parts.join(',\n  ')}
 ) ENGINE = InnoDB`;
 }
 
-/** As it stands in a statement. */
+/** Returns a column definition. */
 export function columnOf(name: string, type: string): string {
   return `${name === 'key' ? '`key`' : name} ${type}`;
 }

@@ -1,3 +1,4 @@
+/** Translates other drivers' TLS URL parameters into mysql2's `ssl` option. */
 import { readFileSync } from 'node:fs';
 import { isSet, type ConnectionConfig } from '../shared/connection/connection-options.js';
 import { parametersOf, withoutParameters } from '../shared/connection/connection-string.js';

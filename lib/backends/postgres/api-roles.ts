@@ -1,3 +1,4 @@
+/** Keeps the package's tables and routines inaccessible to the roles of HTTP APIs such as Supabase's. */
 import type { PostgresConnection } from './postgres-client.js';
 import { TABLES, type PostgresNames } from './postgres-names.js';
 

@@ -1,3 +1,4 @@
+/** Merges the URL and options of `postgres()` into options for pg. */
 import {
   isSet,
   resolveConnection,

@@ -1,17 +1,18 @@
+/** Checks PostgreSQL connections out of an owned or user-supplied pool. */
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { poolEnd } from '../shared/sql/pool-end.js';
+import { closePool } from '../shared/sql/close-pool.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import { redact } from '../../common/redact.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
 import {
   clientLike,
-  hangUp,
+  destroyClient,
   idleCountOf,
   isInTransaction,
   loadPg,
-  noted,
+  trackedClientClass,
   type KnownPoolOptions,
   type PostgresClient,
   type PostgresPool,
@@ -23,46 +24,46 @@ import { SharedPool } from './shared-pool.js';
 /** A user-supplied pool, or the options for a new one. */
 export type PoolSource = { readonly pool: PostgresPool } | { readonly options: DriverOptions };
 
-/** A server that has not answered by then is said to be down, and a connection that has not is closed. */
-export const ANSWER_LIMIT_MS = 5_000;
+/** After this long without a response, the request fails and its connection is closed. */
+export const RESPONSE_TIMEOUT_MS = 5_000;
 const CLOSE_LIMIT_MS = 1_000;
-/** For so long one connection of our own stays when nobody needs it, and any more of them. */
+/** The idle timeouts of the first owned connection, and of any others. */
 const IDLE_MS = 60_000;
-const MORE_IDLE_MS = 10_000;
-/** Who calls gives up after a second, and is to hear before that it was the application's pool that had nothing free. */
-const PATIENCE_MS = 800;
+const SURPLUS_IDLE_MS = 10_000;
+/** Shorter than the caller's one-second timeout, so that the error can name the exhausted application pool. */
+const CHECKOUT_TIMEOUT_MS = 800;
 
 const COMMON = {
   application_name: 'nestjs-interlock',
   keepAlive: true,
-  // whatever lies in between may forget a connection that is silent, long before the system's two hours
+  // Firewalls drop idle connections long before the system's default of two hours.
   keepAliveInitialDelayMillis: 10_000,
-  connectionTimeoutMillis: ANSWER_LIMIT_MS,
+  connectionTimeoutMillis: RESPONSE_TIMEOUT_MS,
 };
 
-/** The connections to one database, from a pool of our own or the application's: lent, and closed when they are spoilt. */
+/** Lends connections to one database. A connection in an unknown state is closed instead of being reused. */
 export class PostgresConnections {
-  /** Set once the locks are in use; a start has more time. */
+  /** Set after startup, which has a longer timeout. */
   isStarted = false;
-  /** Only where the pool was handed in. */
+  /** Only for a user-supplied pool. */
   private readonly shared: SharedPool | undefined;
-  /** A pool tells of idle connections that break; without a listener that would end the process. */
+  /** A pool emits the errors of idle connections; without a listener they would crash the process. */
   private readonly onIdleError = (): void => undefined;
 
   private constructor(
     private readonly pool: PostgresPool,
     readonly own: boolean,
-    /** One that is not open yet; undefined where the pool does not say how. */
-    readonly makeClient: () => PostgresClient | undefined,
+    /** Creates an unconnected client; undefined if the pool does not expose its client class. */
+    readonly createClient: () => PostgresClient | undefined,
     private readonly clock: Clock,
-    /** Of a pool of our own: those that are there or are being made. */
+    /** The open and connecting clients of an owned pool. */
     private readonly clients: ReadonlySet<PostgresClient> = new Set(),
   ) {
-    this.shared = own ? undefined : new SharedPool(pool, clock, ANSWER_LIMIT_MS);
+    this.shared = own ? undefined : new SharedPool(pool, clock, RESPONSE_TIMEOUT_MS);
     pool.on('error', this.onIdleError);
   }
 
-  /** Connects to nobody yet. */
+  /** Does not connect yet. */
   static async to(target: PoolSource, clock: Clock): Promise<PostgresConnections> {
     if ('pool' in target) {
       const { pool } = target;
@@ -76,12 +77,12 @@ export class PostgresConnections {
       idleTimeoutMillis: IDLE_MS,
       ...options,
     };
-    const pool = new Pool({ Client: noted(Client, clients), ...given });
-    if (options['idleTimeoutMillis'] === undefined) letMoreGoSooner(pool);
+    const pool = new Pool({ Client: trackedClientClass(Client, clients), ...given });
+    if (options['idleTimeoutMillis'] === undefined) closeSurplusEarly(pool);
     return new PostgresConnections(pool, true, () => new Client(given), clock, clients);
   }
 
-  /** Others to another address, none of them open yet. */
+  /** Returns a factory of unconnected clients for another address. */
   static async clientsTo(options: DriverOptions): Promise<() => PostgresClient> {
     const { Client } = await loadPg();
     return () => new Client({ ...COMMON, ...options });
@@ -91,12 +92,12 @@ export class PostgresConnections {
     return this.pool.options;
   }
 
-  /** For people. */
+  /** For messages. */
   get address(): string {
     return addressOf(this.options);
   }
 
-  /** A connection on loan. It goes back when the server has answered and can be asked again, and else is closed. */
+  /** Runs `work` on a pooled connection, which is closed afterwards unless it is known to be reusable. */
   async using<T>(work: (connection: PostgresPoolClient) => Promise<T>): Promise<T> {
     const connection = await this.borrow();
     let broken = false;
@@ -105,12 +106,12 @@ export class PostgresConnections {
     };
     connection.on('error', onError);
     try {
-      const answer = await work(connection);
-      // whoever had it before may undo with it what has been answered here
+      const result = await work(connection);
+      // A transaction left open by the previous user could still roll this result back.
       if (isInTransaction(connection)) throw new NotCommitted();
-      return answer;
+      return result;
     } catch (error) {
-      broken ||= isInTransaction(connection) || isSpoilt(error);
+      broken ||= isInTransaction(connection) || breaksConnection(error);
       throw error;
     } finally {
       connection.off('error', onError);
@@ -118,27 +119,27 @@ export class PostgresConnections {
     }
   }
 
-  /** Has each connection that is made from here on do this first. */
+  /** Runs the query first on every future connection. */
   runOnConnect(query: string): void {
     this.pool.on('connect', (connection) => {
       connection.query(query).catch(() => undefined);
     });
   }
 
-  /** Closes what is ours. */
+  /** Leaves a user-supplied pool open. */
   async close(): Promise<void> {
     if (this.shared) {
       this.pool.off('error', this.onIdleError);
       return this.shared.close(CLOSE_LIMIT_MS);
     }
     const streams = [...this.clients].flatMap(({ connection }) => connection?.stream ?? []);
-    await poolEnd(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streams);
+    await closePool(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streams);
   }
 
   private async borrow(): Promise<PostgresPoolClient> {
     try {
       if (!this.shared) return await this.pool.connect();
-      return await this.shared.connect(this.isStarted ? PATIENCE_MS : ANSWER_LIMIT_MS);
+      return await this.shared.connect(this.isStarted ? CHECKOUT_TIMEOUT_MS : RESPONSE_TIMEOUT_MS);
     } catch (error) {
       throw new NotSent(error);
     }
@@ -168,21 +169,21 @@ export async function withClient<T>(
     });
     return await work(client);
   } finally {
-    hangUp(client);
+    destroyClient(client);
   }
 }
 
 /**
- * A server allows a hundred connections, and there may be many replicas. pg looks at this option whenever a connection comes
- * back, and lends the one that came last.
+ * Closes surplus idle connections early, since many instances share a server's default limit of 100. pg reads this
+ * option on each release and reuses connections in LIFO order.
  */
-function letMoreGoSooner(pool: PostgresPool): void {
-  const idleTimeoutMillis = { get: () => (idleCountOf(pool) === 0 ? IDLE_MS : MORE_IDLE_MS) };
+function closeSurplusEarly(pool: PostgresPool): void {
+  const idleTimeoutMillis = { get: () => (idleCountOf(pool) === 0 ? IDLE_MS : SURPLUS_IDLE_MS) };
   Object.defineProperty(pool.options, 'idleTimeoutMillis', idleTimeoutMillis);
 }
 
-/** Whether the connection that it came over is of no use any more. */
-function isSpoilt(error: unknown): boolean {
+/** Whether the error makes its connection unusable. */
+function breaksConnection(error: unknown): boolean {
   const refusal = refusalOf(error);
   if (refusal === undefined) return !(error instanceof BackendError);
   return refusal === 'transaction' || refusal === 'readOnly' || isLostStatement(error);

@@ -1,3 +1,4 @@
+/** Builds the PostgreSQL condition that rejects writes from a stale lock holder. */
 import { serverKeyOf, type GuardedLease, type GuardSettings } from '../shared/sql/guarded-lease.js';
 import { postgresNames } from './postgres-names.js';
 
@@ -35,7 +36,7 @@ export function fenceGuard(lease: GuardedLease, settings: PostgresGuardSettings 
   );
 }
 
-/** Of a key's few characters. A colon would be taken for the beginning of a parameter by some. */
+/** Quotes a validated key without colons, which some query builders parse as parameters. */
 function literal(key: string): string {
   return key
     .split(':')

@@ -1,10 +1,10 @@
 /**
- * What the row of a lock that nobody holds has. Nothing is left in it that nobody asks for: the smaller its versions are, the
- * more of them fit on a page, and each new page has the server look at all versions that it may not forget yet.
+ * The assignments that free a lock row. They clear all unneeded values: more small row versions fit on a page, and each
+ * move to a new page makes the server visit all retained versions.
  */
 export const FREED = "owner = NULL, lease_until = '-infinity', closed_until = '-infinity', channel = ''";
 
-/** By which who released it last is known again, when its release comes a second time. */
-export function markOf(owner: string): string {
+/** Identifies the last releaser, so that a repeated release is idempotent. */
+export function ownerHash(owner: string): string {
   return `hashtext(${owner})::text`;
 }

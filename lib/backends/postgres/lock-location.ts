@@ -1,3 +1,5 @@
+/** Selects the database and schema of the lock tables. */
+
 // Earlier releases ignored `?schema=` and most options beside a URL. Applying them to a running deployment would
 // give old and new processes different lock tables, so existing tables take precedence.
 import { createHash } from 'node:crypto';
@@ -13,7 +15,7 @@ import {
   type ConnectionParameters,
   type PostgresConfig,
 } from './connection-config.js';
-import { ANSWER_LIMIT_MS, withClient } from './connections.js';
+import { RESPONSE_TIMEOUT_MS, withClient } from './connections.js';
 import type { PostgresConnection } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
@@ -176,7 +178,7 @@ async function probe(options: DriverOptions, { schema, name }: PostgresNames): P
   try {
     const values = [schema, `${name}_lock`];
     const { rows } = await withClient(options, (client) =>
-      client.query({ text: PROBE, values, rowMode: 'array', query_timeout: ANSWER_LIMIT_MS }),
+      client.query({ text: PROBE, values, rowMode: 'array', query_timeout: RESPONSE_TIMEOUT_MS }),
     );
     const [[json = '{}'] = []] = rows as string[][];
     return JSON.parse(json) as Probe;

@@ -1,15 +1,16 @@
+/** Assembles the PostgreSQL migration script. */
 import { featureObjects } from '../../sql/schema/registry.js';
 import { withoutApiGrants } from './api-roles.js';
-import { claim, contend, pass } from './functions/claiming.js';
-import { count } from './functions/counting.js';
-import { abandon, evict, free, leave, purge, release, wake } from './functions/leaving.js';
-import { renew, stay, sweep, turn } from './functions/staying.js';
+import { claim, contend, pass } from './functions/acquire.js';
+import { count } from './functions/holder-count.js';
+import { abandon, evict, free, leave, purge, release, wake } from './functions/release.js';
+import { renew, stay, sweep, turn } from './functions/maintenance.js';
 import { orphan } from './functions/orphan.js';
 import { namedIn, type PostgresNames } from './postgres-names.js';
 import { changeTables } from './table-changes.js';
 import { tables, tablesOf } from './tables.js';
 
-/** The functions, in the order in which they can be made. */
+/** In dependency order. */
 const FUNCTIONS = {
   count,
   purge,
@@ -30,8 +31,8 @@ const FUNCTIONS = {
 };
 
 /**
- * Everything that the locks need in a database, as one text; harmless where it is there already. Those who run it at the
- * same time come one after another, each in one transaction: PostgreSQL fails when two make the same table at once.
+ * Returns an idempotent script that creates the lock tables and functions. Concurrent runs, each in one transaction,
+ * are serialized, because PostgreSQL fails when two sessions create the same table.
  */
 export function migrationOf(names: PostgresNames): string {
   return textOf(names, [tables(names), ...Object.values(FUNCTIONS).map((part) => part(names))]);
@@ -61,16 +62,16 @@ function textOf(
   wrap = (ddl: readonly string[]): readonly string[] => ddl,
 ): string {
   const statements = [
-    `SELECT ${waitForOthers(names)};`,
-    // a function may ask for a column that is added behind it
+    `SELECT ${migrationLock(names)};`,
+    // A function may refer to a column that is added later in the script.
     "SELECT set_config('check_function_bodies', 'off', true);",
-    // table changes come last, because a table that is changed is closed until the end of the transaction
+    // Last, because an altered table stays locked until the transaction ends.
     ...wrap([...parts, changeTables(names)]),
   ];
   return statements.map((statement) => statement.trim()).join('\n\n');
 }
 
-/** Until the end of the transaction. Releases of the package share the tables, so no version is in it. */
-export function waitForOthers({ schema, name }: PostgresNames): string {
+/** A transaction-level lock that serializes migrations. Unversioned, because all releases share the tables. */
+export function migrationLock({ schema, name }: PostgresNames): string {
   return `pg_advisory_xact_lock(hashtextextended('nestjs-interlock ${schema}.${name}', 0))`;
 }

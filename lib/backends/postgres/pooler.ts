@@ -1,20 +1,21 @@
+/** Distinguishes session pooling from transaction pooling. */
 import type { Clock } from '../../common/clock.js';
 import { within } from '../shared/time-limit.js';
-import { hangUp, type PostgresClient, type PostgresConnection } from './postgres-client.js';
+import { destroyClient, type PostgresClient, type PostgresConnection } from './postgres-client.js';
 
-/** A pooler may have no further connection to give. */
+/** The pooler may have no connection to spare. */
 const LIMIT_MS = 2_000;
 /**
- * While many replicas start, a pooler that hands on transactions may give each of ours the same one several times, by chance, and
- * again and again to those who ask in step.
+ * While many instances start, a transaction pooler may assign the same server connection several times by chance, or
+ * always to clients in lockstep. Hence many probes, in random order.
  */
-const QUESTIONS = 20;
+const PROBES = 20;
 
 /**
- * Whether a pooler in between leaves each of its clients one connection of the server for as long as it is there. One that
- * hands on transactions gives both of ours the same, or now this and now that.
+ * Whether a pooler dedicates a server connection to each client. A transaction pooler gives two clients the same one,
+ * or changing ones.
  *
- * @param other a further one that is not open yet; without it nobody can tell
+ * @param other a second, unconnected client; without it the result is false
  */
 export async function keepsSession(
   clock: Clock,
@@ -24,20 +25,20 @@ export async function keepsSession(
   if (!other) return false;
   other.on('error', () => undefined);
   try {
-    return await within(clock, LIMIT_MS, haveTheirOwn(connection, other));
+    return await within(clock, LIMIT_MS, haveStableBackends(connection, other));
   } catch {
     return false;
   } finally {
-    hangUp(other);
+    destroyClient(other);
   }
 }
 
-async function haveTheirOwn(one: PostgresConnection, other: PostgresClient): Promise<boolean> {
+async function haveStableBackends(one: PostgresConnection, other: PostgresClient): Promise<boolean> {
   await other.connect();
   const ones = await processOf(one);
   const others = await processOf(other);
   if (ones === others) return false;
-  for (let asked = 0; asked < QUESTIONS; asked++) {
+  for (let probes = 0; probes < PROBES; probes++) {
     const isOne = Math.random() < 0.5;
     if ((await processOf(isOne ? one : other)) !== (isOne ? ones : others)) return false;
   }

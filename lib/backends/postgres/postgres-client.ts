@@ -1,6 +1,7 @@
+/** Structural types for pg, and helpers to load and inspect it. */
 import type { EventEmitter } from 'node:events';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../shared/sql/pool-end.js';
+import type { Stream } from '../shared/sql/close-pool.js';
 import { unusableDriver } from '../shared/connection/driver-version.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
@@ -28,7 +29,7 @@ export interface PostgresPoolClient extends PostgresConnection {
   release(broken?: boolean): void;
 }
 
-/** A connection of its own. */
+/** A standalone connection. */
 export interface PostgresClient extends PostgresConnection {
   readonly connection?: { readonly stream?: Stream };
   connect(): Promise<unknown>;
@@ -79,7 +80,7 @@ export interface KnownPoolOptions {
   readonly password?: unknown;
 }
 
-/** What a pool of pg tells of its connections, and of those who wait for one. */
+/** A pg pool's counters. */
 interface PoolCounts {
   readonly idleCount?: number;
   readonly totalCount?: number;
@@ -102,24 +103,24 @@ export function isPool(target: unknown): target is PostgresPool {
   );
 }
 
-/** One connection, which pg connects by the same name as a pool. */
+/** Detects a single `Client`, which has a `connect` method like a pool. */
 export function isClient(target: unknown): boolean {
   return (
     typeof target === 'object' && target !== null && 'connect' in target && 'connectionParameters' in target
   );
 }
 
-/** A further connection to where that pool connects to; undefined when it does not say how. */
+/** Creates a client with the pool's options; undefined if the pool does not expose its client class. */
 export function clientLike(pool: PostgresPool): PostgresClient | undefined {
   const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
   return typeof Client === 'function' ? new Client(pool.options) : undefined;
 }
 
 /**
- * Another pool of connections like those of that one, whose 'connect' listeners set them up as well; undefined when it
- * does not say how to make them.
+ * Creates a second pool with the same options and 'connect' listeners; undefined if the pool does not expose its client
+ * class.
  *
- * @param clients where its connections are noted, from their making to their end
+ * @param clients tracks the new pool's connections from creation to close
  */
 export function poolLike(
   pool: PostgresPool,
@@ -129,14 +130,19 @@ export function poolLike(
   const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
   const Pool = poolClassOf(pool);
   if (typeof Client !== 'function' || !Pool) return undefined;
-  // pg hides it from whoever copies the options
+  // The password is not enumerable.
   const { password } = pool.options as KnownPoolOptions;
-  const made = new Pool({ ...pool.options, password, ...options, Client: noted(Client, clients) });
-  made.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
-  return made;
+  const clone = new Pool({
+    ...pool.options,
+    password,
+    ...options,
+    Client: trackedClientClass(Client, clients),
+  });
+  clone.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
+  return clone;
 }
 
-/** That of pg itself: a class of the application's that extends it may take other arguments. */
+/** Finds pg's own class, since an application's subclass may take other arguments. */
 function poolClassOf(pool: PostgresPool): PostgresModule['Pool'] | undefined {
   let found: PostgresModule['Pool'] | undefined;
   let shape = Object.getPrototypeOf(pool) as object | null;
@@ -146,12 +152,12 @@ function poolClassOf(pool: PostgresPool): PostgresModule['Pool'] | undefined {
   return found;
 }
 
-/** The same class of connections, but each is in the set from its making to its end. */
-export function noted(
+/** Returns a subclass whose instances are in `clients` from creation to close. */
+export function trackedClientClass(
   Client: PostgresModule['Client'],
   clients: Set<PostgresClient>,
 ): PostgresModule['Client'] {
-  return class NotedClient extends Client {
+  return class TrackedClient extends Client {
     constructor(options: object) {
       super(options);
       clients.add(this);
@@ -160,34 +166,33 @@ export function noted(
   };
 }
 
-/** How many connections nobody needs at this moment. */
 export function idleCountOf(pool: PostgresPool): number {
   return (pool as PoolCounts).idleCount ?? 0;
 }
 
-/** Whether the next one who asks has to wait until somebody gives a connection back; false where a pool does not tell. */
+/** Whether the next checkout must wait for a release; false if the pool has no counters. */
 export function isExhausted(pool: PostgresPool): boolean {
   const { idleCount = 0, totalCount = 0, waitingCount = 0 } = pool as PoolCounts;
   const { max = Infinity } = pool.options as KnownPoolOptions;
-  // those who were promised an idle one a moment ago are still counted as waiting
+  // Requests just assigned an idle connection still count as waiting.
   return idleCount + max - totalCount <= waitingCount;
 }
 
-/** Whether a transaction is open on it, by the server's last word; false where the release of pg does not keep that. */
+/** Whether the server last reported an open transaction; false in pg versions that do not track this. */
 export function isInTransaction(connection: object): boolean {
   const { getTransactionStatus } = connection as { readonly getTransactionStatus?: () => unknown };
   const status = getTransactionStatus?.call(connection);
   return status === 'T' || status === 'E';
 }
 
-/** Ends a connection at once, whatever state it is in. */
-export function hangUp(client: PostgresClient): void {
-  // it goes on to emit errors, which nobody has to hear
+/** Closes a connection immediately, in any state. */
+export function destroyClient(client: PostgresClient): void {
+  // Errors during the shutdown are irrelevant.
   client.end().catch(() => undefined);
   client.connection?.stream?.destroy();
 }
 
-/** Only now: who hands a pool in, or does not use PostgreSQL, needs no pg of ours. */
+/** Imports pg lazily: it is not needed with a user-supplied pool or another backend. */
 export async function loadPg(): Promise<PostgresModule> {
   const pg = await importPg();
   // Before 8.0.3, pg waits for a socket state that Node.js 14 and later never report.

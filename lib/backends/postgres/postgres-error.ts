@@ -1,3 +1,4 @@
+/** Classifies PostgreSQL errors by cause, and by whether the statement may have taken effect. */
 import { NotSent, type Refusal } from '../shared/sql/sql-error.js';
 
 /** By SQLSTATE, or its class. */
@@ -23,9 +24,9 @@ const REASONS = new Map<string, Refusal>([
   ['57P03', 'starting'],
 ]);
 
-/** By which the server ends a connection, whatever it calls an error in its language. */
+/** States that close the connection, whatever the localized severity is. */
 const ENDS = /^(08|40003|57P)/;
-/** Errors that end it when they are worse than that. */
+/** States that close it if their severity exceeds ERROR. */
 const MAY_END = /^(25P03|25P04|53100|58|XX)/;
 
 interface PostgresFailure {
@@ -33,7 +34,7 @@ interface PostgresFailure {
   readonly severity?: unknown;
 }
 
-/** It was done in a transaction of somebody else, who does not know of it; with the connection it is undone. */
+/** The statement ran inside a transaction left open by another user. Closing the connection rolls it back. */
 export class NotCommitted extends Error {
   constructor() {
     super('it was not committed');
@@ -41,8 +42,8 @@ export class NotCommitted extends Error {
 }
 
 /**
- * The SQLSTATE, when it was the server that spoke. 08P01 is that of a lost statement, and PgBouncer has it for all errors
- * of its own as well: those that are FATAL end the connection.
+ * Returns the SQLSTATE of a server error. 08P01 indicates a lost prepared statement, but PgBouncer also uses it for all
+ * its own errors, of which the FATAL ones close the connection.
  */
 function stateOf(reason: unknown): string | undefined {
   const cause = reason instanceof NotSent ? reason.cause : reason;
@@ -53,8 +54,8 @@ function stateOf(reason: unknown): string | undefined {
 }
 
 /**
- * What the server said: nothing was done, and why. Undefined when it may have been done: there was no answer, or the
- * server was about to end the connection, which it may do right behind the commit.
+ * Returns why the server rejected a statement without effect. Undefined if the outcome is unknown: there was no
+ * response, or the server was closing the connection, possibly just after the commit.
  */
 export function refusalOf(reason: unknown): Refusal | 'other' | undefined {
   if (reason instanceof NotCommitted) return 'transaction';
@@ -69,23 +70,23 @@ function isEndOfConnection(reason: unknown, state: string): boolean {
   if (state === '08P01') return false;
   const { severity } = reason as PostgresFailure;
   if (severity === 'FATAL' || severity === 'PANIC' || ENDS.test(state)) return true;
-  // in another language it is another word, for errors as well
+  // Severities are localized, ERROR included.
   return severity !== 'ERROR' && MAY_END.test(state);
 }
 
-/** It may be sent again at once: nothing was done. */
+/** Whether the statement had no effect and can be retried at once. */
 export function isConflict(reason: unknown): boolean {
   const state = stateOf(reason);
   return state === '40001' || state === '40P01';
 }
 
-/** A pooler hands our statements to connections that do not know what was prepared on another one. */
+/** Whether a pooler routed a prepared statement to a connection that does not have it. */
 export function isLostStatement(reason: unknown): boolean {
   const state = stateOf(reason);
   return state === '26000' || state === '42P05' || state === '08P01';
 }
 
-/** Somebody had locked what it needs for longer than it was to wait. */
+/** Whether `lock_timeout` expired. */
 export function isBusy(reason: unknown): boolean {
   return stateOf(reason) === '55P03';
 }

@@ -1,6 +1,7 @@
+/** The names of the lock tables and functions on PostgreSQL. */
 import { checkName, checkSchema, DEFAULT_NAME } from '../shared/sql/sql-names.js';
 
-/** A change of the functions gets a number of its own, so that two releases of the package can share one schema. */
+/** Incremented when a function changes, so that two releases can share one schema. */
 const VERSION = 'v5';
 
 export const TABLES = ['lock', 'holder', 'waiter', 'line', 'gone', 'floor'] as const;
@@ -25,13 +26,13 @@ const FUNCTIONS = [
 
 type Names = Readonly<Record<(typeof TABLES)[number] | (typeof FUNCTIONS)[number], string>>;
 
-/** The tables and functions, each by its full and quoted name. */
+/** The qualified, quoted names of the tables and functions. */
 export interface PostgresNames extends Names {
   readonly schema: string;
   readonly name: string;
 }
 
-/** @throws LockConfigurationError that says which name is wrong, and how */
+/** @throws LockConfigurationError if a name is invalid */
 export function postgresNames(schema: unknown = 'public', name: unknown = DEFAULT_NAME): PostgresNames {
   const names = { schema: checkSchema(schema), name: checkName(name) };
   const full = (suffix: string): string => `"${names.schema}"."${names.name}_${suffix}"`;

@@ -1,3 +1,4 @@
+/** Executes lock requests on PostgreSQL and owns the connections. */
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
@@ -5,7 +6,7 @@ import { Hints } from '../shared/hints.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
-import { QuickSteps } from '../shared/sql/quick-steps.js';
+import { FastPath } from '../shared/sql/fast-path.js';
 import { VERB_LABELS, type SqlSession, type SqlValue, type SqlVerb } from '../shared/sql/sql-session.js';
 import { within } from '../shared/time-limit.js';
 import { unreadableUrl } from '../shared/connection/unreadable-url.js';
@@ -13,19 +14,19 @@ import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { createPrivately, exposureWarning } from './api-roles.js';
 import { listenOptions, postgresConfig, type PostgresConfig } from './connection-config.js';
 import { locateLocks, pinLocation } from './lock-location.js';
-import { ANSWER_LIMIT_MS, PostgresConnections, type PoolSource } from './connections.js';
+import { RESPONSE_TIMEOUT_MS, PostgresConnections, type PoolSource } from './connections.js';
 import { STEADY_PLANS } from '../../sql/postgres/planner-settings.js';
 import type { PostgresClient, PostgresConnection, PostgresPool } from './postgres-client.js';
-import { handOverOf, PostgresSubscription } from './postgres-subscription.js';
+import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.js';
 import { SET_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
 import { isConflict, isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
 import { namedIn } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { keepsSession } from './pooler.js';
-import { PreparedStep, takesSteps } from './prepared-step.js';
+import { PreparedQuery, acceptsCustomQueries } from './prepared-query.js';
 import { checkDatabase, START_LIMIT_MS } from './start-check.js';
-import { RowWatch } from './row-watch.js';
-import { quickStatementsOf, rowStatementsOf, statementsOf, warmUp, type Statement } from './statements.js';
+import { RowVersionMonitor } from './row-version-monitor.js';
+import { fastPathStatementsOf, rowStatementsOf, statementsOf, warmUp, type Statement } from './statements.js';
 
 /** The normalized arguments of `postgres()`. */
 export type PostgresTarget = { readonly pool: PostgresPool } | PostgresConfig;
@@ -35,20 +36,19 @@ type Source = PoolSource & { readonly url?: string | undefined; readonly pin?: s
 
 /** Feature DDL, to which the link adds the revocation of default grants. */
 const DDL = /^\s*CREATE\s+(?:OR REPLACE\s+|UNLOGGED\s+)?(?:TABLE|SEQUENCE|FUNCTION|PROCEDURE)\b/;
-/** For one step; whoever runs into another transaction has done nothing. */
-const TRIES = 4;
-/** A lock that is held for longer is given back by the function at once: somebody may wait for it by then. */
-const LONGEST_QUICK_HOLD_MS = 1;
+/** Attempts per request. A statement that conflicts with another transaction has no effect. */
+const MAX_ATTEMPTS = 4;
+/** A lock held for longer may have waiters, so its release goes straight to the function. */
+const MAX_FAST_HOLD_MS = 1;
 /**
- * So many connections are made at the start, and have run every function once. Else the first who need them would wait
- * for it, while others go in and out.
+ * Connections that are opened at startup and run every function once. Otherwise the first callers would pay for that
+ * and be overtaken.
  */
 const WARM_CONNECTIONS = 2;
 const WARM_UP_LIMIT_MS = 2_000;
-/** Steps that come again and again on the row of one key, and which of their values that key is. */
 const CHANGED_KEY: Readonly<Partial<Record<SqlVerb, number>>> = { claim: 0, pass: 1, release: 0 };
 
-/** What the locks say to one database, and hear from it. */
+/** The PostgreSQL implementation of {@link SqlSession}. Changes session settings only on its own direct connections. */
 export class PostgresSession implements SqlSession {
   readonly hints: Hints;
   readonly address: string;
@@ -57,9 +57,9 @@ export class PostgresSession implements SqlSession {
   private isClosed = false;
   private statements: Readonly<Record<SqlVerb, Statement>>;
   private prepares = true;
-  private readonly rows: RowWatch;
-  /** Only where each connection limits how long it waits for a row. */
-  private quick: QuickSteps | undefined;
+  private readonly rows: RowVersionMonitor;
+  /** Only if every connection has a row lock timeout. */
+  private fastPath: FastPath | undefined;
   private subscription: PostgresSubscription | undefined;
 
   private constructor(
@@ -72,7 +72,7 @@ export class PostgresSession implements SqlSession {
     this.hints = new Hints(context);
     this.statements = statementsOf(settings.names, false);
     const { page, anchor } = rowStatementsOf(settings.names);
-    this.rows = new RowWatch({
+    this.rows = new RowVersionMonitor({
       pageOf: async (key) => (await this.send(page, [key]))[0],
       anchor: (key) => this.send(anchor, [key]),
     });
@@ -100,8 +100,8 @@ export class PostgresSession implements SqlSession {
     const connections = await PostgresConnections.to(source, context.clock);
     const session = new PostgresSession(connections, context, settings);
     try {
-      // whoever answers is up, and may take longer for the rest
-      await within(context.clock, ANSWER_LIMIT_MS, session.send({ name: '', text: `SELECT ''` }, []));
+      // A server that responds is up, and gets more time for the rest.
+      await within(context.clock, RESPONSE_TIMEOUT_MS, session.send({ name: '', text: `SELECT ''` }, []));
       await within(context.clock, START_LIMIT_MS, session.begin(source));
     } catch (error) {
       await session.close();
@@ -119,8 +119,8 @@ export class PostgresSession implements SqlSession {
     return session;
   }
 
-  get handOverChannel(): string {
-    return this.channel && handOverOf(this.channel);
+  get handoffChannel(): string {
+    return this.channel && handoffChannelOf(this.channel);
   }
 
   get clock(): Clock {
@@ -135,29 +135,32 @@ export class PostgresSession implements SqlSession {
       listen: (mail) => this.hints.openMail(this.channel, mail),
       nameOf: (part) => namedIn(names, part),
       ask: ({ what, text, values, name = '' }) =>
-        this.persist(what, () =>
+        this.withRetries(what, () =>
           this.send({ name, text: DDL.test(text) ? createPrivately(names, text) : text }, values),
         ),
     };
   }
 
-  step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
     const call = (): Promise<readonly string[]> => this.send(this.statements[verb], given);
-    const take = (): Promise<readonly string[]> => this.quick?.take(verb, given, call) ?? call();
+    const take = (): Promise<readonly string[]> => this.fastPath?.take(verb, given, call) ?? call();
     const key = CHANGED_KEY[verb];
-    const look = key === undefined ? undefined : this.rows.step(String(given[key]));
-    return this.persist(`${VERB_LABELS[verb]} ${what}`, look ? () => look.then(take) : take);
+    const look = key === undefined ? undefined : this.rows.beforeWrite(String(given[key]));
+    return this.withRetries(`${VERB_LABELS[verb]} ${what}`, look ? () => look.then(take) : take);
   }
 
-  /** Whoever ran into another transaction has done nothing, and tries again. */
-  private async persist(what: string, call: () => Promise<readonly string[]>): Promise<readonly string[]> {
+  /** Retries transaction conflicts and lost prepared statements, which leave no effect. */
+  private async withRetries(
+    what: string,
+    call: () => Promise<readonly string[]>,
+  ): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await call();
       } catch (error) {
         const isLost = isLostStatement(error);
         if (isLost) this.prepares = false;
-        if (attempt < TRIES && (isLost || isConflict(error))) continue;
+        if (attempt < MAX_ATTEMPTS && (isLost || isConflict(error))) continue;
         throw sqlError(this.server, what, error, refusalOf(error));
       }
     }
@@ -203,21 +206,21 @@ export class PostgresSession implements SqlSession {
           this.context,
           'The options of postgres() override the database in its URL only while that database has no lock tables. Name the intended database in the URL.',
         );
-      const isPooled = relayed && !(await keepsSession(this.clock, connection, connections.makeClient()));
+      const isPooled = relayed && !(await keepsSession(this.clock, connection, connections.createClient()));
       if (!isPooled) await this.setUp(connection);
       return isPooled;
     });
     this.prepares = !pooled;
     const listener = await this.directListener(source);
-    const probe = listener?.make() ?? (pooled ? undefined : connections.makeClient());
-    // a start that took too long was given up, and nobody would close what it opens now
+    const probe = listener?.make() ?? (pooled ? undefined : connections.createClient());
+    // Startup has timed out, so a connection opened now would leak.
     if (this.isClosed) return;
     if (probe)
       await this.listen(
-        listener?.make ?? (() => connections.makeClient() ?? probe),
+        listener?.make ?? (() => connections.createClient() ?? probe),
         listener?.withheldReason,
       );
-    else this.tellOfPolling(pooled);
+    else this.reportPolling(pooled);
   }
 
   /** Prepares connections to the `listen` URL. Locks work without it, so a malformed one only causes a warning. */
@@ -253,7 +256,7 @@ export class PostgresSession implements SqlSession {
     await this.subscription.open();
   }
 
-  /** Once for each connection, where it is ours to say; else the functions do it for themselves. */
+  /** Configures each owned connection once. On other connections, the statements apply the settings themselves. */
   private async setUp(first: PostgresConnection): Promise<void> {
     const { own, options } = this.connections;
     if (!own) return;
@@ -263,17 +266,17 @@ export class PostgresSession implements SqlSession {
     this.connections.runOnConnect(settings);
     if (!isLimited) return;
     this.statements = statementsOf(this.settings.names, true);
-    this.quick = this.quickSteps();
+    this.fastPath = this.createFastPath();
   }
 
-  private quickSteps(): QuickSteps {
+  private createFastPath(): FastPath {
     const { names } = this.settings;
-    const usual = quickStatementsOf(names, false);
-    const moving = quickStatementsOf(names, true);
-    return new QuickSteps(this.clock, {
-      // a row that somebody holds does not match, and is not waited for
+    const usual = fastPathStatementsOf(names, false);
+    const moving = fastPathStatementsOf(names, true);
+    return new FastPath(this.clock, {
+      // The row of a held lock does not match, so the statement does not wait for it.
       tries: true,
-      longestHoldMs: LONGEST_QUICK_HOLD_MS,
+      longestHoldMs: MAX_FAST_HOLD_MS,
       send: async ({ verb, values }) => {
         const statements = this.rows.isMoving ? moving : usual;
         const given = verb === 'release' ? values : [...values, this.channel];
@@ -283,29 +286,29 @@ export class PostgresSession implements SqlSession {
     });
   }
 
-  /** Never rejects: the server may have no connection to spare, or be too busy, and the locks do with cold ones. */
+  /** Never rejects: the server may be busy or out of connections, and cold connections work too. */
   private async warmUp(): Promise<void> {
     const { own, options } = this.connections;
     const { max = WARM_CONNECTIONS } = options;
     const count = own ? Math.min(max, WARM_CONNECTIONS) : 0;
-    const all = Promise.allSettled(Array.from({ length: count }, () => this.warmOneUp()));
+    const all = Promise.allSettled(Array.from({ length: count }, () => this.warmUpConnection()));
     await within(this.clock, WARM_UP_LIMIT_MS, all).catch(() => undefined);
   }
 
-  /** On a key of its own: on a common one, processes that start together would wait for each other's rows. */
-  private warmOneUp(): Promise<void> {
+  /** Uses a unique key, so that processes that start together do not block each other. */
+  private warmUpConnection(): Promise<void> {
     const text = warmUp(this.settings.names, `~${randomBytes(12).toString('hex')}`);
     return this.connections.using(async (connection) => {
       try {
         await connection.query({ text, query_timeout: WARM_UP_LIMIT_MS });
       } catch {
-        // nor was its end reached, so the connection has to be closed
+        // The ROLLBACK was not reached, so the connection must be closed.
         throw new NotCommitted();
       }
     });
   }
 
-  private tellOfPolling(pooled: boolean): void {
+  private reportPolling(pooled: boolean): void {
     const why = pooled
       ? 'the connection goes through a transaction pooler (set `listen` to a direct URL)'
       : 'the supplied pool does not expose its connection options (set `listen` to a direct URL)';
@@ -316,10 +319,10 @@ export class PostgresSession implements SqlSession {
   private send({ name, text }: Statement, given: readonly (SqlValue | null)[]): Promise<readonly string[]> {
     return this.connections.using(async (connection) => {
       const isPrepared = this.prepares && name !== '';
-      if (isPrepared && takesSteps(connection) && given.every(isScalar)) {
+      if (isPrepared && acceptsCustomQueries(connection) && given.every(isScalar)) {
         const values = given.map(String);
         return new Promise((resolve, reject) => {
-          const step = new PreparedStep(name, text, values, ANSWER_LIMIT_MS, (error, answers) =>
+          const step = new PreparedQuery(name, text, values, RESPONSE_TIMEOUT_MS, (error, answers) =>
             error ? reject(error) : resolve(answers),
           );
           connection.query(step);
@@ -329,7 +332,7 @@ export class PostgresSession implements SqlSession {
         text,
         values: [...given],
         rowMode: 'array',
-        query_timeout: ANSWER_LIMIT_MS,
+        query_timeout: RESPONSE_TIMEOUT_MS,
         ...(isPrepared && { name }),
       });
       return (rows as [string][]).map(([first]) => first);

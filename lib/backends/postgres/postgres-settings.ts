@@ -22,7 +22,7 @@ export interface ResolvedPostgresSettings {
   readonly listen: string | undefined;
 }
 
-/** @throws LockConfigurationError that says which setting is wrong, and how */
+/** @throws LockConfigurationError if a setting is invalid */
 export function lockSettingsOf(given: PostgresLockSettings = {}): ResolvedPostgresSettings {
   return {
     names: postgresNames(given.schema, given.name),

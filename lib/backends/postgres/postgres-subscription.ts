@@ -1,3 +1,4 @@
+/** The LISTEN connection, which receives wake-up, handoff and eviction notifications. */
 import type { Timer } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Hints } from '../shared/hints.js';
@@ -5,24 +6,24 @@ import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../shared/time-limit.js';
-import { hangUp, type PostgresClient } from './postgres-client.js';
+import { destroyClient, type PostgresClient } from './postgres-client.js';
 import { presence } from '../../sql/postgres/presence.js';
 
-/** So often a connection on which nothing was said is asked whether it is alive. */
-const PULSE_MS = 5_000;
-const ANSWER_LIMIT_MS = 5_000;
+/** The interval of liveness checks. */
+const PING_INTERVAL_MS = 5_000;
+const RESPONSE_TIMEOUT_MS = 5_000;
 
-/** The server may hang up on those who are silent (from version 14 on); this one has reason to be. */
+/** Disables the idle session timeout of PostgreSQL 14 and later. */
 const STAY_CONNECTED = `SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'`;
 
-/** Who stands in the line and is told by this name takes the lock over that the one before gives it. */
-export function handOverOf(channel: string): string {
+/** Returns the channel of waiters that accept a direct handoff. */
+export function handoffChannelOf(channel: string): string {
   return `=${channel}`;
 }
 
 /**
- * The one connection of this process that listens: to its turns, and to evictions. It comes back by itself; then all
- * who wait ask again, because what was said meanwhile is lost. Until then they poll.
+ * This process's single LISTEN connection. It reconnects automatically and then wakes all waiters, because
+ * notifications may have been lost. Meanwhile they poll.
  */
 export class PostgresSubscription {
   private client: PostgresClient | undefined;
@@ -31,9 +32,9 @@ export class PostgresSubscription {
   private closed = false;
   private reported = false;
 
-  /** @param make a connection that is not open yet */
+  /** @param createClient returns an unconnected client */
   constructor(
-    private readonly make: () => PostgresClient,
+    private readonly createClient: () => PostgresClient,
     private readonly channel: string,
     private readonly hints: Hints,
     private readonly context: BackendContext,
@@ -42,13 +43,13 @@ export class PostgresSubscription {
     private readonly withheldReason?: string,
   ) {}
 
-  /** Begins. Never rejects: a failure is told, and tried again. */
+  /** Connects. Never rejects: a failure is reported and retried. */
   async open(): Promise<void> {
     let client: PostgresClient;
     try {
-      client = this.make();
+      client = this.createClient();
     } catch (error) {
-      return this.tryLater(error);
+      return this.scheduleReconnect(error);
     }
     this.client = client;
     const lost = (reason: unknown): void => this.lose(client, reason);
@@ -58,7 +59,7 @@ export class PostgresSubscription {
       if (payload) this.hints.receive(payload);
     });
     try {
-      await within(this.context.clock, ANSWER_LIMIT_MS, this.listen(client));
+      await within(this.context.clock, RESPONSE_TIMEOUT_MS, this.listen(client));
     } catch (error) {
       lost(error);
     }
@@ -69,33 +70,37 @@ export class PostgresSubscription {
     this.timer?.clear();
     const { client } = this;
     this.client = undefined;
-    if (client) hangUp(client);
+    if (client) destroyClient(client);
   }
 
   private async listen(client: PostgresClient): Promise<void> {
     await client.connect();
     await client.query(STAY_CONNECTED);
-    await client.query(`LISTEN "${this.channel}"; LISTEN "${handOverOf(this.channel)}"; ${this.presence}`);
+    await client.query(
+      `LISTEN "${this.channel}"; LISTEN "${handoffChannelOf(this.channel)}"; ${this.presence}`,
+    );
     if (this.client !== client) return;
-    const isBack = this.attempt > 0;
+    const isReconnect = this.attempt > 0;
     this.attempt = 0;
     this.reported = false;
-    this.arm(PULSE_MS, () => void this.feel(client));
-    if (!isBack) return;
+    this.arm(PING_INTERVAL_MS, () => void this.ping(client));
+    if (!isReconnect) return;
     this.context.doubt();
     this.hints.wakeAll();
   }
 
-  /** Says that somebody hears what is told there. Again and again: the last connection may have it for a while still. */
+  /**
+   * Acquires the advisory lock that shows a live listener. Repeated, because the previous connection may still hold it.
+   */
   private get presence(): string {
-    return `SELECT pg_try_advisory_lock(${presence(`'${handOverOf(this.channel)}'`)})`;
+    return `SELECT pg_try_advisory_lock(${presence(`'${handoffChannelOf(this.channel)}'`)})`;
   }
 
-  /** A peer that vanished says nothing, and neither does one that has nothing to say. */
-  private async feel(client: PostgresClient): Promise<void> {
+  /** Distinguishes a dead peer from an idle one. */
+  private async ping(client: PostgresClient): Promise<void> {
     try {
-      await within(this.context.clock, ANSWER_LIMIT_MS, client.query(this.presence));
-      if (this.client === client) this.arm(PULSE_MS, () => void this.feel(client));
+      await within(this.context.clock, RESPONSE_TIMEOUT_MS, client.query(this.presence));
+      if (this.client === client) this.arm(PING_INTERVAL_MS, () => void this.ping(client));
     } catch (error) {
       this.lose(client, error);
     }
@@ -104,11 +109,11 @@ export class PostgresSubscription {
   private lose(client: PostgresClient, reason: unknown): void {
     if (this.client !== client || this.closed) return;
     this.client = undefined;
-    hangUp(client);
-    this.tryLater(reason);
+    destroyClient(client);
+    this.scheduleReconnect(reason);
   }
 
-  private tryLater(reason: unknown): void {
+  private scheduleReconnect(reason: unknown): void {
     if (this.closed) return;
     if (!this.reported) this.report(reason);
     this.attempt++;

@@ -1,5 +1,6 @@
+/** Borrows from an application's pool, with spare connections for when it is exhausted. */
 import type { Clock } from '../../common/clock.js';
-import { poolEnd } from '../shared/sql/pool-end.js';
+import { closePool } from '../shared/sql/close-pool.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../shared/time-limit.js';
 import {
@@ -10,13 +11,13 @@ import {
   type PostgresPoolClient,
 } from './postgres-client.js';
 
-/** They are enough for thousands of steps a second. */
+/** Enough for thousands of requests per second. */
 const SPARE_CONNECTIONS = 2;
 const SPARE_IDLE_MS = 5_000;
 
 /**
- * The application's own pool, as the locks borrow from it. While it has no connection free they use a few spare ones:
- * a renewal that waits for the application's transactions comes too late, though the server is idle.
+ * A user-supplied pool, backed by a few spare connections: a renewal queued behind the application's transactions would
+ * be late even on an idle server.
  */
 export class SharedPool {
   private readonly spareClients = new Set<PostgresClient>();
@@ -26,61 +27,61 @@ export class SharedPool {
   constructor(
     private readonly pool: PostgresPool,
     private readonly clock: Clock,
-    /** For a server to answer. */
+    /** The connect timeout. */
     private readonly limitMs: number,
   ) {}
 
-  /** @param patienceMs how long to wait for the application to give one back, where no spare one can be had */
-  async connect(patienceMs: number): Promise<PostgresPoolClient> {
+  /** @param timeoutMs how long to wait for the application to release a connection if no spare one is available */
+  async connect(timeoutMs: number): Promise<PostgresPoolClient> {
     if (!isExhausted(this.pool)) return this.connectShared(this.limitMs);
-    const spare = await this.connectSpare(patienceMs);
+    const spare = await this.connectSpare(timeoutMs);
     if (spare) return spare;
-    return this.connectShared(patienceMs).catch((error: unknown) => {
+    return this.connectShared(timeoutMs).catch((error: unknown) => {
       throw new Error(`the pool had no free connection (${messageOf(error)})`, { cause: error });
     });
   }
 
-  /** Closes what is ours; the pool stays open. */
+  /** Closes the spare connections only. */
   async close(limitMs: number): Promise<void> {
     this.isClosed = true;
     if (!this.spare) return;
     const streams = [...this.spareClients].flatMap(({ connection }) => connection?.stream ?? []);
-    await poolEnd(this.clock, limitMs, this.spare.end(), streams);
+    await closePool(this.clock, limitMs, this.spare.end(), streams);
   }
 
-  /** Undefined when there is none to be had: the pool does not say how to make one, or the server allows no more. */
-  private async connectSpare(patienceMs: number): Promise<PostgresPoolClient | undefined> {
+  /** Undefined if the pool cannot be cloned or the server refuses more connections. */
+  private async connectSpare(timeoutMs: number): Promise<PostgresPoolClient | undefined> {
     if (this.isClosed) return undefined;
     const startMs = this.clock.now();
     try {
-      this.spare ??= this.makeSpare();
+      this.spare ??= this.createSpare();
       return await this.spare?.connect();
     } catch (error) {
-      // silence is the server's, and whoever asked has given up
-      if (this.clock.now() - startMs >= patienceMs) throw error;
+      // The server is unresponsive, and the caller has timed out.
+      if (this.clock.now() - startMs >= timeoutMs) throw error;
       return undefined;
     }
   }
 
-  private makeSpare(): PostgresPool | undefined {
+  private createSpare(): PostgresPool | undefined {
     const spare = poolLike(this.pool, this.spareClients, {
       max: SPARE_CONNECTIONS,
       min: 0,
       idleTimeoutMillis: SPARE_IDLE_MS,
       connectionTimeoutMillis: this.limitMs,
     });
-    // an idle connection that breaks is gone from the pool, and nobody has to hear of it
+    // The pool discards a broken idle connection by itself.
     spare?.on('error', () => undefined);
     return spare;
   }
 
   private async connectShared(limitMs: number): Promise<PostgresPoolClient> {
-    const coming = this.pool.connect();
+    const connecting = this.pool.connect();
     try {
-      return await within(this.clock, limitMs, coming);
+      return await within(this.clock, limitMs, connecting);
     } catch (error) {
-      // it may come after all, when it is of no use to anybody here
-      coming.then(
+      // The connection may arrive after the timeout.
+      connecting.then(
         (connection) => connection.release(),
         () => undefined,
       );

@@ -1,19 +1,20 @@
+/** The PostgreSQL statement for each lock request. */
 import { createHash } from 'node:crypto';
-import type { QuickVerb } from '../shared/sql/quick-steps.js';
+import type { FastVerb } from '../shared/sql/fast-path.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-session.js';
 import { MICROS } from '../../sql/postgres/moments.js';
 import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
 import { anchor, latest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
-import { quickTexts } from './quick-texts.js';
+import { fastPathSql } from './fast-path-sql.js';
 
 export interface Statement {
-  /** By which it is prepared, once a connection; another one for each text. */
+  /** The prepared statement name, unique per text. */
   readonly name: string;
   readonly text: string;
 }
 
-/** How many values each function takes. */
+/** The number of arguments of each function. */
 const CALLS: Readonly<Record<SqlRoutine, number>> = {
   abandon: 3,
   claim: 9,
@@ -26,13 +27,13 @@ const CALLS: Readonly<Record<SqlRoutine, number>> = {
   turn: 2,
 };
 
-/** Those that are asked for all the time: their functions leave the limit to the statement, or to the connection. */
+/** Hot functions, which leave the row lock timeout to the statement or the connection. */
 const UNLIMITED = new Set<string>(['claim', 'pass', 'release'] satisfies SqlVerb[]);
 
 /**
- * The statement of each verb. Each answers texts in its first column, whatever types a client was told to make of others.
+ * Every statement returns text in its first column, so that custom type parsers do not affect it.
  *
- * @param limited whether their connections limit how long a statement waits for a row
+ * @param limited whether the connections have a row lock timeout
  */
 export function statementsOf(names: PostgresNames, limited: boolean): Readonly<Record<SqlVerb, Statement>> {
   const calls = Object.entries(CALLS).map(([verb, count]) => {
@@ -52,18 +53,18 @@ export function statementsOf(names: PostgresNames, limited: boolean): Readonly<R
 }
 
 /**
- * Those that are tried first, over connections that limit how long a statement waits for a row.
+ * The fast path, for connections with a row lock timeout.
  *
- * @param isMoving whether the server has to keep old versions of rows
+ * @param isMoving whether the server is retaining old row versions
  */
-export function quickStatementsOf(
+export function fastPathStatementsOf(
   names: PostgresNames,
   isMoving: boolean,
-): Readonly<Record<QuickVerb, Statement>> {
-  return named(quickTexts(names, isMoving));
+): Readonly<Record<FastVerb, Statement>> {
+  return named(fastPathSql(names, isMoving));
 }
 
-/** Where the latest version of the row of a key is, and what has it found soon. */
+/** The statements of `RowVersionMonitor`. */
 export function rowStatementsOf({ lock }: PostgresNames): Readonly<Record<'page' | 'anchor', Statement>> {
   return named({
     page: `SELECT split_part(l.ctid::text, ',', 1) FROM ${lock} AS l ${latest('l', '$1')}`,
@@ -79,7 +80,7 @@ function named<Verb extends string>(texts: Readonly<Record<Verb, string>>): Reco
   return Object.fromEntries(statements) as Record<Verb, Statement>;
 }
 
-/** Goes once through the functions, and leaves no trace. No lock has such a key. */
+/** Calls the functions once and rolls back. `key` must not be a real lock's. */
 export function warmUp({ claim, pass, release, renew, stay, abandon }: PostgresNames, key: string): string {
   const request = (owner: string, mode = 'e'): string =>
     `'${key}', '${owner}', '${mode}', 1, 1, 1000, 0, true, ''`;
@@ -91,13 +92,13 @@ export function warmUp({ claim, pass, release, renew, stay, abandon }: PostgresN
     `${release}('${key}', 'b', 0)`,
     `${claim}(${request('c', 's')})`,
     `${abandon}('${key}', 'c', 0)`,
-    // it leaves a short lock limit to whatever comes behind it
+    // Last, because it leaves a short lock timeout in the transaction.
     `${renew}(ARRAY['${key}'], ARRAY['a'], ARRAY[1000])`,
   ];
   return `BEGIN; ${SET_LOCAL_LOCK_LIMIT}; ${calls.map((call) => `SELECT ${call};`).join(' ')} ROLLBACK`;
 }
 
-/** Whoever finds the row locked asks for nothing: the lock goes back then. */
+/** Reserves nothing if the row is locked; the caller then releases the lock. */
 function reserve({ lock }: PostgresNames): string {
   return `
 UPDATE ${lock} AS l SET fence = greatest(l.fence + 1, ${MICROS}) + $3::bigint - 1
@@ -106,7 +107,7 @@ UPDATE ${lock} AS l SET fence = greatest(l.fence + 1, ${MICROS}) + $3::bigint - 
 RETURNING (l.fence - $3::bigint + 1)::text`;
 }
 
-/** The keys from one to another that are held or waited for, and which of the two. */
+/** Selects the held or awaited keys in a range, each with a flag for waiters. */
 function keys({ lock, holder, waiter }: PostgresNames): string {
   const waits = `EXISTS (SELECT FROM ${waiter} AS t WHERE t.key = l.key AND t.seen_at > clock_timestamp() - interval '1 second')`;
   const holds = `EXISTS (SELECT FROM ${holder} AS t WHERE t.key = l.key AND t.closed_until > clock_timestamp())`;
@@ -117,7 +118,7 @@ SELECT l.key || CASE WHEN l.crowded AND ${waits} THEN ' 1' ELSE ' 0' END
  ORDER BY l.key LIMIT $3`;
 }
 
-/** Those locks among some that are held or waited for, each as JSON. */
+/** Selects the matching locks that are held or awaited, each as JSON. */
 function list({ lock, holder, waiter }: PostgresNames, which: string, limit = ''): string {
   const ms = (end: string): string => `ceil(extract(epoch FROM ${end} - clock_timestamp()) * 1000)`;
   const facts = (row: string, mode: string, take: string, permits: string): string =>

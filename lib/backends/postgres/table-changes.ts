@@ -1,37 +1,35 @@
+/** Adds the columns, indexes and triggers that PostgreSQL tables from an older release lack. */
 import type { PostgresNames } from './postgres-names.js';
 import { tablesOf } from './tables.js';
 
-/** What a table lacks that an older release made. */
+/** A pending change to an older table. */
 export interface TableChange {
   readonly table: string;
   readonly sql: string;
-  /** Whether the locks cannot do without. */
+  /** False if it only improves performance. */
   readonly isNeeded: boolean;
-  /** Who may make it. */
+  /** The role that can apply it. */
   readonly owner: string;
   readonly isOurs: boolean;
 }
 
-/**
- * Whoever wants to change a table waits until nobody uses it, and all others wait behind him. So he waits for so long, lets
- * them go on, and tries again.
- */
+/** A waiting ALTER blocks all other users of the table, so it waits only briefly and retries later. */
 const TRY_MS = 20;
 const PAUSE_MS = 80;
 const TRIES = 25;
-/** For what only makes the locks faster. */
+/** For changes that only improve performance. */
 const OPTIONAL_TRIES = 5;
 
-/** By which the latest version of a row is found, however many there were. */
-const RISING = [
+/** Increasing columns whose indexes locate a row's latest version in constant time. */
+const LATEST_VERSION_INDEXES = [
   ['lock', 'marked_until'],
   ['line', 'front'],
 ] as const;
 
-/** As rows; none of tables that are missing. It looks into the catalogue alone. */
+/** Selects the pending changes from the catalog. Ignores missing tables. */
 function due(names: PostgresNames): string {
   const { lock } = names;
-  const indexes = RISING.map(([table, column]) => {
+  const indexes = LATEST_VERSION_INDEXES.map(([table, column]) => {
     const index = `${names.name}_${table}_latest`;
     const sql = `CREATE INDEX "${index}" ON ${names[table]} (key, ${column})`;
     return `('${names[table]}', ${literal(sql)}, '"${names.schema}"."${index}"')`;
@@ -53,9 +51,8 @@ function due(names: PostgresNames): string {
 }
 
 /**
- * Holders and waiters go with the row of the lock: who deletes that by hand leaves no reader behind whom nobody sees.
- * Older releases have foreign keys for it, by which the server looks for the row of the lock whenever somebody joins the
- * line, and goes through all its versions.
+ * Deletes holders and waiters with their lock row, so that a manual DELETE leaves no invisible readers. Replaces the
+ * foreign keys of older releases, whose checks visited every version of the lock row whenever a waiter joined.
  */
 function orphans({ lock, holder, waiter, orphan, name }: PostgresNames): string {
   return `CREATE TRIGGER "${name}_orphans" AFTER DELETE ON ${lock} FOR EACH ROW EXECUTE FUNCTION ${orphan}();
@@ -64,15 +61,15 @@ ALTER TABLE ${holder} DROP CONSTRAINT IF EXISTS "${name}_holder_key_fkey";
 ALTER TABLE ${waiter} DROP CONSTRAINT IF EXISTS "${name}_waiter_key_fkey"`;
 }
 
-/** A value: all of them as JSON, each a {@link TableChange}. */
-export function dueChanges(names: PostgresNames): string {
+/** An SQL expression for a JSON array of {@link TableChange}. */
+export function pendingChanges(names: PostgresNames): string {
   return `(SELECT coalesce(json_agg(json_build_object(
     'table', relation, 'sql', sql, 'isNeeded', needed, 'owner', owner, 'isOurs', ours)), '[]') FROM (${due(names)}) AS due)`;
 }
 
 /**
- * Brings the tables of older releases up to today's, all in one short try or none. Tables of others are left alone. Fails
- * with 55P03 when somebody uses a table for so long that what the locks need could not be added.
+ * Applies all pending changes atomically in short attempts, skipping tables of other owners. Fails with 55P03 if a long
+ * transaction blocks a required change.
  */
 export function changeTables(names: PostgresNames): string {
   return `

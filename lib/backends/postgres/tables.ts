@@ -1,17 +1,18 @@
+/** The definitions of the PostgreSQL lock tables. */
 import type { PostgresNames } from './postgres-names.js';
 
-/** A table as it is made, and as an older one is brought to it. */
+/** A table definition, used to create a table and to upgrade an older one. */
 export interface Table {
   readonly name: string;
   /** Not written to the log, and empty after a crash. */
   readonly isUnlogged?: boolean;
   /**
-   * The type of each column by its name. More may be added, each with a default that older releases can leave to it; none
-   * is ever changed or dropped.
+   * Column types by name. New columns need a default that suits older releases; existing ones are never changed or
+   * dropped.
    */
   readonly columns: Readonly<Record<string, string>>;
   readonly keys: readonly string[];
-  /** How full a page is filled, in percent. */
+  /** The fill factor, in percent. */
   readonly fill?: number;
 }
 
@@ -19,16 +20,16 @@ const TEXT = 'text COLLATE "C"';
 const LONG_AGO = "timestamptz NOT NULL DEFAULT '-infinity'";
 
 /**
- * - `lock`: one row a key, and who holds it exclusively. Every step on a key locks its row first; so the steps on one
- *   key come one after another, and each sees what the one before it did. The row stays after a release, because a
- *   changed row costs less than a new one; what was idle for long is swept away, and leaves its fence in `floor`.
- * - `holder`: who holds a key shared or by permits. What they add up to is in the row of the lock, in place of an owner.
- * - `waiter`: who stands in the line. After a crash those who wait join it again.
- * - `line`: where the line of a key begins. Without a row it may begin anywhere.
- * - `gone`: owners who gave up; a claim of theirs that arrives late is refused. `marked_until` in the row of the lock says
- *   how long there may be any, so that others need not look.
+ * - `lock`: one row per key, with its exclusive holder. Every operation locks this row first, which serializes a key's
+ *   operations. It outlives a release, because an update is cheaper than an insert.
+ * - `holder`: shared and semaphore holders. Their summary replaces the owner in the lock row.
+ * - `waiter`: the wait queue. Waiters rejoin after a crash.
+ * - `line`: a lower bound on the tickets in a key's wait queue, if known.
+ * - `gone`: tombstones of abandoned owners, whose late claims are rejected. Needed only until the lock's
+ *   `marked_until`.
+ * - `floor`: the highest fencing token of any swept row.
  *
- * No column that changes with each lock is indexed, so an update stays on its page (HOT) and no index grows.
+ * No column that changes with each grant is indexed, so updates stay on their page (HOT) and indexes do not grow.
  */
 export function tablesOf({ lock, holder, waiter, line, gone, floor }: PostgresNames): readonly Table[] {
   return [
@@ -102,16 +103,16 @@ export function tablesOf({ lock, holder, waiter, line, gone, floor }: PostgresNa
   ];
 }
 
-/** Makes those that are missing. */
+/** Returns the script that creates missing tables. */
 export function tables(names: PostgresNames): string {
   const { gone, floor, name } = names;
-  return `${tablesOf(names).map(made).join('\n\n')}
+  return `${tablesOf(names).map(createTable).join('\n\n')}
 
 CREATE INDEX IF NOT EXISTS "${name}_gone_until" ON ${gone} (until);
 INSERT INTO ${floor} (fence) VALUES (0) ON CONFLICT DO NOTHING;`;
 }
 
-function made({ name, isUnlogged = false, columns, keys, fill }: Table): string {
+function createTable({ name, isUnlogged = false, columns, keys, fill }: Table): string {
   const parts = [...Object.entries(columns).map(([column, type]) => `${column} ${type}`), ...keys];
   return `CREATE ${isUnlogged ? 'UNLOGGED ' : ''}TABLE IF NOT EXISTS ${name} (
   ${parts.join(',\n  ')}

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { fenceGuard, migrationStatements } from '../../../lib/backends/mysql/index.js';
 import { keysStatement, listStatement } from '../../../lib/backends/mysql/listing.js';
 import { mysqlNames } from '../../../lib/backends/mysql/mysql-names.js';
-import { quickTexts } from '../../../lib/backends/mysql/quick-texts.js';
+import { fastPathSql } from '../../../lib/backends/mysql/fast-path-sql.js';
 
 /**
  * The keywords and functions of our statements. Each is in the manual of MySQL 8.0, in this meaning: look a new one up
@@ -34,7 +34,7 @@ describe('the statements for MariaDB and MySQL', () => {
     keysStatement(mysqlNames()),
     listStatement(mysqlNames(), 'list'),
     listStatement(mysqlNames(), 'look'),
-    ...Object.values(quickTexts(mysqlNames())),
+    ...Object.values(fastPathSql(mysqlNames())),
     `SELECT ${fenceGuard({ key: 'k', fence: 1n })}`,
   ];
   const words = statements.flatMap((sql) => wordsOf(sql));

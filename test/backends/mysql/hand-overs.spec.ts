@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql, type MysqlOptions } from '../../../lib/backends/mysql/index.js';
-import { sleepNameOf } from '../../../lib/backends/mysql/sleep-texts.js';
+import { wakeupNameOf } from '../../../lib/backends/mysql/wakeup-sql.js';
 import {
   isGrant,
   type Claim,
@@ -60,7 +60,7 @@ describe.each(MYSQL_WORLDS)('a key that is handed to the next process on $name',
     const passOn = (): Promise<Place> => pass(bob, held, trial.claimOf('bob'));
     const woken = (): Promise<void> => until(() => ear.hints > 0, 'the hint');
     const wake = async (): Promise<void> => {
-      await trial.server.query(`KILL QUERY IS_USED_LOCK('${sleepNameOf(heir.owner)}')`);
+      await trial.server.query(`KILL QUERY IS_USED_LOCK('${wakeupNameOf(heir.owner)}')`);
       await woken();
     };
     return { ann, bob, heir, place, held, beforeMs, afterMs, passOn, woken, wake };
@@ -194,7 +194,7 @@ describe.each(MYSQL_WORLDS)('a key that is handed to the next process on $name',
     await ann.stop();
     await until(async () => {
       await bob.stay?.([heir]);
-      const [row] = await trial.server.query(`SELECT IS_FREE_LOCK('${sleepNameOf(heir.owner)}') AS free`);
+      const [row] = await trial.server.query(`SELECT IS_FREE_LOCK('${wakeupNameOf(heir.owner)}') AS free`);
       return Number(row?.['free']) === 1;
     }, 'the end of her session');
     await passOn();

@@ -321,8 +321,8 @@ describe('the pools that locks in MariaDB work with', () => {
   it('[49] get their connection back, and the caller an answer, when mysql2 refuses to send a statement', async () => {
     const mine = pool(1);
     const desk = { pool: coreOf(mine), clock: systemClock, reading: undefined, setUp: undefined };
-    const { answer } = new MysqlRequest(desk, { sql: 'SELECT ?', values: [undefined], prepared: true });
-    await expect(answer).rejects.toThrow('Bind parameters must not contain undefined');
+    const { result } = new MysqlRequest(desk, { sql: 'SELECT ?', values: [undefined], prepared: true });
+    await expect(result).rejects.toThrow('Bind parameters must not contain undefined');
     await mine.query('SELECT 1');
   });
 

@@ -4,7 +4,7 @@ import pg from 'pg';
 import { STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
 import { latest } from '../../../lib/sql/postgres/latest.js';
 import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
-import { quickTexts } from '../../../lib/backends/postgres/quick-texts.js';
+import { fastPathSql } from '../../../lib/backends/postgres/fast-path-sql.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, granted, until } from '../../support/backends/redis-trial.js';
 
@@ -13,7 +13,7 @@ const HAND_OFFS = 3_000;
 /** A step reads a few pages of each table that it needs, and of their indexes. */
 const FEW_PAGES = 60;
 
-const { claim, pass, release } = quickTexts(postgresNames(), true);
+const { claim, pass, release } = fastPathSql(postgresNames(), true);
 const wish = (owner: string, mode = 'e'): string =>
   `'trial:key', '${owner}', '${mode}', 1, 1, 60000, 0, true, 'x'`;
 

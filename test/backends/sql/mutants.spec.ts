@@ -4,7 +4,7 @@ import pg from 'pg';
 import { contractCases, describeLockBackend } from 'nestjs-interlock/testing';
 import type { BackendContext, Claim, Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
 import { migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
-import { QuickSteps } from '../../../lib/backends/shared/sql/quick-steps.js';
+import { FastPath } from '../../../lib/backends/shared/sql/fast-path.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import type { Clock } from '../../../lib/common/clock.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
@@ -239,7 +239,7 @@ const { execute } = Connection.prototype;
 type Parse = (query: { readonly text: string }, more?: unknown) => unknown;
 const wire = pg.Connection.prototype as unknown as { parse: Parse };
 const { parse } = wire;
-const { of } = QuickSteps.prototype;
+const { of } = FastPath.prototype;
 
 const HOUR_US = 3_600_000_000n;
 
@@ -251,9 +251,9 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
     trial = await database.open();
     if (!isQuick) return;
     // tries as well, which are most of what the contract sends, and releases of what was held for long
-    QuickSteps.prototype.of = function (verb, given) {
+    FastPath.prototype.of = function (verb, given) {
       const settings = { ...this['settings'], tries: true, longestHoldMs: Infinity };
-      return of.call(Object.create(this, { settings: { value: settings } }) as QuickSteps, verb, given);
+      return of.call(Object.create(this, { settings: { value: settings } }) as FastPath, verb, given);
     };
   });
   afterEach(() => {
@@ -261,7 +261,7 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
     wire.parse = parse;
   });
   afterAll(() => {
-    QuickSteps.prototype.of = of;
+    FastPath.prototype.of = of;
     return trial.close();
   });
 

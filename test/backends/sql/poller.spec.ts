@@ -2,12 +2,12 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { Claim } from '../../../lib/spi/lock-backend.js';
 import { Poller } from '../../../lib/backends/shared/sql/poller.js';
-import type { Sleep } from '../../../lib/backends/shared/sql/sleep.js';
+import type { WakeupSource } from '../../../lib/backends/shared/sql/wakeup-source.js';
 import type { SqlSession } from '../../../lib/backends/shared/sql/sql-session.js';
 
 describe('the questions of those whom nobody tells of their turn', () => {
   /** Where others can end the sleep of this process. */
-  let sleep: Sleep;
+  let sleep: WakeupSource;
   let clock: ManualClock;
   let poller: Poller;
   /** Who was asked for, by each statement. */
@@ -42,7 +42,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
       isUp = false;
       return wasUp;
     };
-    sleep = { dreamer: undefined, isAsleep: true, coverFor: () => undefined, resume };
+    sleep = { listener: undefined, isConnected: true, subscribe: () => undefined, resume };
     poller = new Poller({ clock, step, sleep } as unknown as SqlSession);
   });
 
@@ -66,7 +66,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
   };
   const endSleep = (): void => {
     isUp = true;
-    sleep.dreamer?.wake();
+    sleep.listener?.wake();
   };
   /** How many statements there are in so long. */
   const countFor = async (ms: number): Promise<number> => {
@@ -98,7 +98,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
     digits.set('a', '1');
     await countFor(50);
     expect(hinted).toEqual(['a']);
-    poller.asked(claim('a'));
+    poller.refused(claim('a'));
     await countFor(50);
     expect(hinted).toEqual(['a', 'a']);
   });
@@ -164,7 +164,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
     wait('a');
     digits.set('a', '1');
     await countFor(100);
-    sleep.dreamer?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
+    sleep.listener?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
     expect(hinted).toEqual(['a']);
   });
 
@@ -173,7 +173,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
     wait('b', 1);
     digits.set('a', '1');
     endSleep();
-    sleep.dreamer?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
+    sleep.listener?.wake({ key: claim('a').key, owner: 'a', fence: 1n });
     await clock.advance(0);
     expect(hinted).toEqual(['a']);
   });
@@ -190,7 +190,7 @@ describe('the questions of those whom nobody tells of their turn', () => {
   });
 
   it.each([
-    ['was woken in vain', 'a', () => poller.asked(claim('a'))],
+    ['was woken in vain', 'a', () => poller.refused(claim('a'))],
     ['began to wait meanwhile', 'b', () => wait('b', 8, 'another')],
   ])(
     '[15] come at once for one who %s, whom nobody could wake since his answer',
@@ -219,15 +219,15 @@ describe('the questions of those whom nobody tells of their turn', () => {
   it('[15] are rarer where waiters are woken, until a turn comes for which nobody woke them', async () => {
     wait('a');
     const before = await countFor(1_000);
-    sleep.dreamer?.wake();
-    poller.asked(claim('a'));
+    sleep.listener?.wake();
+    poller.refused(claim('a'));
     const woken = await countFor(1_000);
     expect(woken).toBeLessThan(before / 2);
     expect(woken).toBeGreaterThan(5);
     digits.set('a', '1');
     await countFor(300);
     digits.set('a', '0');
-    poller.asked(claim('a'));
+    poller.refused(claim('a'));
     expect(await countFor(1_000)).toBeGreaterThan(woken * 1.5);
   });
 

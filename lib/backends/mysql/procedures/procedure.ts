@@ -1,3 +1,4 @@
+/** Builders and SQL fragments shared by the MySQL lock procedures. */
 import { BEGIN, COMMIT, ROLLBACK } from '../../../sql/mysql/fragments.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
@@ -5,31 +6,30 @@ import { TEXT } from '../tables.js';
 export const KEY = `p_key ${TEXT(512)}`;
 export const OWNER = `p_owner ${TEXT(128)}`;
 export const UNDO_ON_ERROR = `DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ${ROLLBACK}; RESIGNAL; END;`;
-/** Answers of a procedure, in a parameter of it. */
 export const REPLY = 'OUT p_reply MEDIUMTEXT CHARACTER SET ascii';
-/** A place that was silent for that long is dropped from the line. */
-export const SILENCE_US = 1_000_000;
-/** Of a place. */
-export const IS_ALIVE = `seen_at BETWEEN v_now - ${SILENCE_US} AND v_now + ${SILENCE_US}`;
-/** A row of a lock that nobody has. */
+/** A queue entry expires after this long without a heartbeat. */
+export const WAITER_TTL_US = 1_000_000;
+/** Matches an unexpired queue entry. */
+export const IS_ALIVE = `seen_at BETWEEN v_now - ${WAITER_TTL_US} AND v_now + ${WAITER_TTL_US}`;
+/** The assignments that free a lock row. */
 export const FREE = 'owner = NULL, lease_until = 0, closed_until = 0';
 
-/** Whether somebody waits for the key, or an owner has given up that may still ask for it. */
-export function besides({ waiter, gone }: MysqlNames): string {
+/** Whether the key has waiters or unexpired tombstones. */
+export function hasWaitersOrTombstones({ waiter, gone }: MysqlNames): string {
   return `(EXISTS (SELECT 1 FROM ${waiter} AS w WHERE w.\`key\` = p_key)
       OR EXISTS (SELECT 1 FROM ${gone} AS g WHERE g.\`key\` = p_key AND g.until > v_now))`;
 }
 
 /**
- * The fence where new rows begin, into a variable that is 0, and stays so when somebody has emptied the table by hand.
- * It is a statement of its own: one that reads and then locks a row which was changed meanwhile is refused by MariaDB,
- * under `innodb_snapshot_isolation`.
+ * Reads the initial fencing token of new rows into a variable, which stays 0 if the table was emptied. A separate
+ * statement, because under `innodb_snapshot_isolation` MariaDB rejects one that reads and then locks a row changed in
+ * between.
  */
 export function readFloor(floor: string, variable: string): string {
   return `SELECT fence INTO ${variable} FROM ${floor} WHERE one = 1;`;
 }
 
-/** Forgets the places of a key that fell silent. */
+/** Deletes a key's expired queue entries. */
 export function purge({ waiter }: MysqlNames): string {
   return `DELETE FROM ${waiter} WHERE \`key\` = p_key AND NOT (${IS_ALIVE});`;
 }
@@ -42,8 +42,8 @@ END`;
 }
 
 /**
- * A step as one transaction: by the isolation level that lets it see what the step before it did, and with a limit to
- * how long it waits for a row. The session is left as it was.
+ * Wraps a procedure in a READ COMMITTED transaction with a row lock timeout, and restores the session settings
+ * afterwards.
  */
 export function transaction(name: string, step: string, parameters: readonly string[]): string {
   const values = parameters.map((parameter) => parameter.split(' ')[0]);

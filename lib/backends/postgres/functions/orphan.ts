@@ -1,6 +1,6 @@
 import type { PostgresNames } from '../postgres-names.js';
 
-/** Forgets who held or waited for a key whose row was deleted. */
+/** The trigger function that deletes the holders and waiters of a deleted lock row. */
 export function orphan({ holder, waiter, orphan: name }: PostgresNames): string {
   return `
 CREATE OR REPLACE FUNCTION ${name}() RETURNS trigger LANGUAGE plpgsql AS $$

@@ -21,10 +21,10 @@ export interface GuardSettings {
   readonly name?: string;
 }
 
-/** What a key on a server is made of: nothing that would end a text in a statement. */
+/** The characters of a server key, none of which can end an SQL string. */
 const SERVER_KEY = /^[\w.:/@~-]{1,512}$/;
 
-/** @throws LockKeyError, LockConfigurationError when it cannot be one */
+/** @throws LockKeyError, LockConfigurationError if the lease cannot be guarded */
 export function serverKeyOf({ key, serverKey, hasTurns }: GuardedLease, { prefix }: GuardSettings): string {
   if (hasTurns)
     throw new LockConfigurationError(

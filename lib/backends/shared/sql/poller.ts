@@ -1,169 +1,170 @@
+/** Polls the database on behalf of waiters that receive no notifications. */
 import type { Timer } from '../../../common/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 import type { HandedOver } from '../hints.js';
 import { setImmediate } from '../../../common/native-scheduling.js';
-import { PolledLine, type Crowd, type Waiter, type Waiting } from './polled-line.js';
-import type { Dreamer, Holding } from './sleep.js';
+import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
+import type { WakeupListener, CurrentHolder } from './wakeup-source.js';
 import type { SqlSession } from './sql-session.js';
 
-/** The others come next; the answer has to fit into what the database puts together (4,096 digits). */
-const MOST_AT_ONCE = 1_000;
-/** Lines that are due so soon are asked for as well. */
+/** The reply must fit into GROUP_CONCAT's 4,096 characters. Further waiters go in the next poll. */
+const MAX_ENTRIES = 1_000;
+/** Queues due within this time join the current poll. */
 const SOON_MS = 2;
 
 /**
- * Where nobody tells a waiter of its turn: asks for all lines of this process in one statement that changes nothing, often
- * for those that move and are nearly over, seldom for the others, and never all processes at one instant.
+ * Polls for all local waiters in one read-only statement, with at most one in flight. Short, moving queues are polled
+ * most often, and jitter keeps processes out of step.
  */
-export class Poller implements Crowd, Dreamer {
-  private readonly lines = new Map<string, PolledLine>();
+export class Poller implements PollerState, WakeupListener {
+  private readonly queues = new Map<string, PolledQueue>();
   private timer: Timer | undefined;
   private armedForMs = Infinity;
-  private asking = false;
+  private isPolling = false;
   private closed = false;
-  /** Somebody ended the sleep, and nothing was asked since. */
-  private isTold = false;
-  /** The last turn came with the end of a sleep. */
+  /** A wake-up has arrived since the last poll. */
+  private hasWakeup = false;
+  /** The last available lock was announced by a wake-up. */
   private wasWoken = false;
 
   constructor(private readonly session: SqlSession) {
-    if (session.sleep) session.sleep.dreamer = this;
+    if (session.wakeups) session.wakeups.listener = this;
   }
 
   get size(): number {
-    return this.lines.size;
+    return this.queues.size;
   }
 
   get isWoken(): boolean {
-    return this.wasWoken && this.session.sleep?.isAsleep === true;
+    return this.wasWoken && this.session.wakeups?.isConnected === true;
   }
 
-  /** Who is alone is told at once, which is one way to the server less; the sleep goes on when somebody has to wait. */
-  wake(holding?: Holding): void {
+  /** Notifies a sole waiter directly, which saves a round trip. Sleeping resumes when a claim next has to wait. */
+  wake(holder?: CurrentHolder): void {
     if (this.closed) return;
     this.wasWoken = true;
-    this.isTold = true;
+    this.hasWakeup = true;
     const nowMs = this.session.clock.now();
-    const [line, another] = this.lines.values();
-    const [one, second] = line?.foremost() ?? [];
-    const isAlone = line && one && !another && !second;
-    if (holding) this.handOver(holding, nowMs);
-    if (isAlone) return tell(one, line, 1, nowMs);
-    // first, because whoever gives a key back now may be too late for what we are going to ask
+    const [queue, another] = this.queues.values();
+    const [entry, second] = queue?.candidates() ?? [];
+    const isAlone = queue && entry && !another && !second;
+    if (holder) this.deliverHandoff(holder, nowMs);
+    if (isAlone) return applyPosition(entry, queue, 1, nowMs);
+    // Before polling, so that a release that the poll misses still wakes this process.
     this.resume();
-    for (const each of this.lines.values()) each.dueAtMs = nowMs;
-    if (this.asking) return;
+    for (const each of this.queues.values()) each.dueAtMs = nowMs;
+    if (this.isPolling) return;
     this.timer?.clear();
-    void this.ask();
+    void this.poll();
   }
 
-  /** Tells the waiter when it may be the claim's turn. */
+  /** Notifies the waiter when its claim may succeed. */
   listen(claim: Claim, waiter: Waiter): void {
     const nowMs = this.session.clock.now();
-    let line = this.lines.get(claim.key);
-    if (!line) this.lines.set(claim.key, (line = new PolledLine(nowMs, this)));
-    line.enter(claim, waiter, nowMs);
-    this.session.sleep?.coverFor(claim);
-    this.resumeFor(line);
-    this.arm(line.dueAtMs);
+    let queue = this.queues.get(claim.key);
+    if (!queue) this.queues.set(claim.key, (queue = new PolledQueue(nowMs, this)));
+    queue.enter(claim, waiter, nowMs);
+    this.session.wakeups?.subscribe(claim);
+    this.resumeFor(queue);
+    this.arm(queue.dueAtMs);
   }
 
-  /** The claim has just asked, and has to wait on. */
-  asked({ key, owner }: Claim): void {
-    const line = this.lines.get(key);
-    if (!line) return;
-    line.asked(owner, this.session.clock.now());
-    this.resumeFor(line);
-    this.arm(line.dueAtMs);
+  /** Records that the claim was refused again. */
+  refused({ key, owner }: Claim): void {
+    const queue = this.queues.get(key);
+    if (!queue) return;
+    queue.refused(owner, this.session.clock.now());
+    this.resumeFor(queue);
+    this.arm(queue.dueAtMs);
   }
 
   forget({ key, owner }: Claim): void {
-    const line = this.lines.get(key);
-    line?.leave(owner);
-    if (line?.isEmpty) this.lines.delete(key);
-    // whoever has the key now goes on first
-    if (line && this.lines.size > 0) setImmediate(this.resume);
+    const queue = this.queues.get(key);
+    queue?.leave(owner);
+    if (queue?.isEmpty) this.queues.delete(key);
+    // Deferred so that the new holder runs first.
+    if (queue && this.queues.size > 0) setImmediate(this.resume);
   }
 
-  /** This process gave the key back, or a place in its line: whoever of its own is next need not wait to be asked for. */
+  /** Polls at once after this process has released the key or left its queue. */
   freed(key: string): void {
-    const line = this.lines.get(key);
-    if (!line) return;
-    line.dueAtMs = this.session.clock.now();
-    line.moved(line.dueAtMs);
-    this.arm(line.dueAtMs);
+    const queue = this.queues.get(key);
+    if (!queue) return;
+    queue.dueAtMs = this.session.clock.now();
+    queue.moved(queue.dueAtMs);
+    this.arm(queue.dueAtMs);
   }
 
   close(): void {
     this.closed = true;
-    this.lines.clear();
+    this.queues.clear();
     this.timer?.clear();
   }
 
-  /** If it is somebody's here. */
-  private handOver({ key, owner, fence }: Holding, nowMs: number): void {
-    const line = this.lines.get(key);
-    const heir = line?.find(owner);
-    if (line && heir) tell(heir, line, 1, nowMs, { fence });
+  /** Ignores holders in other processes. */
+  private deliverHandoff({ key, owner, fence }: CurrentHolder, nowMs: number): void {
+    const queue = this.queues.get(key);
+    const successor = queue?.find(owner);
+    if (queue && successor) applyPosition(successor, queue, 1, nowMs, { fence });
   }
 
-  private readonly resume = (): boolean => this.session.sleep?.resume() === true;
+  private readonly resume = (): boolean => this.session.wakeups?.resume() === true;
 
-  /** That line was answered while nobody could wake this process: its key may have come free since. */
-  private resumeFor(line: PolledLine): void {
-    if (this.resume()) line.dueAtMs = this.session.clock.now();
+  /** Polls at once if wake-ups were paused, since a release may have been missed. */
+  private resumeFor(queue: PolledQueue): void {
+    if (this.resume()) queue.dueAtMs = this.session.clock.now();
   }
 
   private arm(dueAtMs: number): void {
-    if (this.asking || this.closed || dueAtMs >= this.armedForMs) return;
+    if (this.isPolling || this.closed || dueAtMs >= this.armedForMs) return;
     const { clock } = this.session;
     this.timer?.clear();
-    this.timer = clock.setTimer(() => void this.ask(), Math.max(1, dueAtMs - clock.now()), true);
+    this.timer = clock.setTimer(() => void this.poll(), Math.max(1, dueAtMs - clock.now()), true);
     this.armedForMs = dueAtMs;
   }
 
   private armForNext(): void {
     let dueAtMs = Infinity;
-    for (const line of this.lines.values()) dueAtMs = Math.min(dueAtMs, line.dueAtMs);
+    for (const queue of this.queues.values()) dueAtMs = Math.min(dueAtMs, queue.dueAtMs);
     this.arm(dueAtMs);
   }
 
-  private async ask(): Promise<void> {
+  private async poll(): Promise<void> {
     const { clock } = this.session;
     this.armedForMs = Infinity;
     const soonMs = clock.now() + SOON_MS;
-    const due = new Map<Waiting, PolledLine>();
-    for (const line of this.lines.values()) {
-      if (line.dueAtMs > soonMs || due.size >= MOST_AT_ONCE) continue;
-      for (const one of line.foremost().slice(0, MOST_AT_ONCE - due.size)) due.set(one, line);
-      line.dueAtMs = Infinity;
+    const due = new Map<PolledEntry, PolledQueue>();
+    for (const queue of this.queues.values()) {
+      if (queue.dueAtMs > soonMs || due.size >= MAX_ENTRIES) continue;
+      for (const entry of queue.candidates().slice(0, MAX_ENTRIES - due.size)) due.set(entry, queue);
+      queue.dueAtMs = Infinity;
     }
-    // those for whom the timer was set have left
+    // The waiters that were due have left.
     if (due.size === 0) return this.armForNext();
-    this.asking = true;
-    const { isTold } = this;
-    this.isTold = false;
-    const answers = await this.turnsOf([...due.keys()].map(({ claim }) => claim));
-    this.asking = false;
+    this.isPolling = true;
+    const { hasWakeup } = this;
+    this.hasWakeup = false;
+    const positions = await this.fetchPositions([...due.keys()].map(({ claim }) => claim));
+    this.isPolling = false;
     if (this.closed) return;
-    // whoever gave it back wakes nobody: he holds it together with others, or is of another release, or cannot
-    if (!isTold && answers.includes('1')) this.wasWoken = false;
+    // The releaser sent no wake-up: it was a shared holder, runs another release, or lacks the privilege.
+    if (!hasWakeup && positions.includes('1')) this.wasWoken = false;
     const nowMs = clock.now();
-    [...due].forEach(([one, line], nth) => {
-      const digit = answers[nth];
-      // who asked meanwhile, or left, is another one now
-      if (digit !== undefined && line.has(one)) tell(one, line, Number(digit), nowMs);
+    [...due].forEach(([entry, queue], nth) => {
+      const digit = positions[nth];
+      // The result is stale for a waiter that has since claimed again or left.
+      if (digit !== undefined && queue.has(entry)) applyPosition(entry, queue, Number(digit), nowMs);
     });
-    for (const line of new Set(due.values())) line.plan(nowMs);
+    for (const queue of new Set(due.values())) queue.scheduleNext(nowMs);
     this.armForNext();
   }
 
-  /** Nothing when it fails: then those who wait show life by themselves, and learn by that. */
-  private async turnsOf(claims: readonly Claim[]): Promise<string> {
+  /** Returns '' on failure; waiters then learn their state from heartbeats. */
+  private async fetchPositions(claims: readonly Claim[]): Promise<string> {
     const keys = claims.map(({ key }) => key);
     const owners = claims.map(({ owner }) => owner);
     try {
-      const [reply = ''] = await this.session.step('turn', `${claims.length} locks`, [keys, owners]);
+      const [reply = ''] = await this.session.execute('turn', `${claims.length} locks`, [keys, owners]);
       return reply;
     } catch {
       return '';
@@ -171,12 +172,18 @@ export class Poller implements Crowd, Dreamer {
   }
 }
 
-/** @param digit as the server answers: 1 for its turn, 0 for the first of the line, else one more than there are ahead */
-function tell(one: Waiting, line: PolledLine, digit: number, nowMs: number, handedOver?: HandedOver): void {
+/** @param digit 1 if the waiter can acquire, 0 if it is first, otherwise the number ahead plus one */
+function applyPosition(
+  entry: PolledEntry,
+  queue: PolledQueue,
+  digit: number,
+  nowMs: number,
+  handedOver?: HandedOver,
+): void {
   const ahead = Math.max(0, digit - 1);
-  // 9 is that or more
-  line.stands(one, digit === 9 ? Math.max(ahead, one.ahead) : ahead, nowMs);
-  if (digit !== 1 || one.hinted) return;
-  one.hinted = true;
-  one.waiter.hint(handedOver);
+  // 9 means nine or more.
+  queue.updatePosition(entry, digit === 9 ? Math.max(ahead, entry.ahead) : ahead, nowMs);
+  if (digit !== 1 || entry.isNotified) return;
+  entry.isNotified = true;
+  entry.waiter.hint(handedOver);
 }

@@ -1,3 +1,4 @@
+/** Validates the pool size and derives the request concurrency from it. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
 import type { ConnectionConfig } from '../connection/connection-options.js';
 

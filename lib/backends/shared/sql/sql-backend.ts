@@ -1,3 +1,4 @@
+/** The lock backend shared by PostgreSQL and MySQL, on top of a database-specific session. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
@@ -18,21 +19,21 @@ import type {
 import { WaitingPlace } from '../waiting-place.js';
 import { Poller } from './poller.js';
 import { SchemaRecovery } from './schema-recovery.js';
-import { keyOf, letterOf, readClaim, readSight, readSnapshot } from './sql-reply.js';
+import { keyOf, letterOf, readClaim, readKeyEntry, readSnapshot } from './sql-reply.js';
 import type { OpenSqlSession, SqlSession, SqlValue, SqlVerb } from './sql-session.js';
 import { Sweeper } from './sweeper.js';
 
-/** So many leases or places are kept in one statement. */
+/** The maximum number of leases or queue entries refreshed per statement. */
 const BATCH = 1_000;
-/** A claim that arrives after it was abandoned is refused for so long. */
+/** How long a tombstone rejects the late claims of an abandoned owner. */
 const ABANDONED_MS = 60_000;
 const PAGE = 250;
-/** Of keys alone, which take a hundredth of the time. */
+/** For listing keys only, which is a hundred times faster. */
 const LARGE_PAGE = 10_000;
 const HEALTH_LIMIT_MS = 1_000;
-/** Below every character that a key may have, and above the blank by which MySQL fills up the shorter one. */
+/** Sorts below every key character, and above the space with which MySQL pads shorter strings. */
 const NEXT = '!';
-/** Above every one of them. */
+/** Sorts above every key character. */
 const LAST = '\x7f';
 
 const RENEWALS = new Map<string, RenewOutcome>([
@@ -41,22 +42,22 @@ const RENEWALS = new Map<string, RenewOutcome>([
 ]);
 
 const POLL_MS = 300;
-/** A place is gone a second after its last sign of life, and one that seems to be from more than a second ahead as well. */
-const LONGEST_POLL_MS = 1_200;
+/** A queue entry expires a second after its heartbeat time, which may be at most a second in the future. */
+const MAX_POLL_MS = 1_200;
 
-/** What distinguishes one database from another, for the core. */
+/** The traits that differ between databases. */
 export interface SqlTraits extends Pick<BackendTraits, 'name' | 'wakeUp' | 'sideBySide'> {
   readonly lockDelayMs: number;
 }
 
-/** Locks in the tables of a database. Each verb is one statement, so one atomic step. */
+/** Stores locks in database tables. Each operation is one atomic statement. */
 export class SqlBackend implements LockBackend {
   readonly traits: BackendTraits & SqlTraits;
   private readonly users: BackendUsers;
   private opening: Promise<SqlSession> | undefined;
   private session: SqlSession | undefined;
   private sweeper: Sweeper | undefined;
-  /** Where nobody tells this process of its turns. */
+  /** Only for sessions without notifications. */
   private poller: Poller | undefined;
   /** Absent with `create: false`. */
   private recovery: SchemaRecovery | undefined;
@@ -70,7 +71,7 @@ export class SqlBackend implements LockBackend {
     this.traits = {
       ...traits,
       pollMs: POLL_MS,
-      longestPollMs: LONGEST_POLL_MS,
+      longestPollMs: MAX_POLL_MS,
       modes,
       fence: 'strict',
       remote: true,
@@ -156,8 +157,8 @@ export class SqlBackend implements LockBackend {
   }
 
   async *keys(prefix: string): AsyncGenerator<readonly KeySight[]> {
-    for await (const rows of this.pages('keys', prefix, LARGE_PAGE, (row) => readSight(row).key))
-      yield rows.map(readSight);
+    for await (const rows of this.pages('keys', prefix, LARGE_PAGE, (row) => readKeyEntry(row).key))
+      yield rows.map(readKeyEntry);
   }
 
   private async *pages(
@@ -179,7 +180,7 @@ export class SqlBackend implements LockBackend {
   async evict(key: string): Promise<boolean> {
     const [reply = ''] = await this.step('evict', key, [key]);
     const [found, ...owners] = reply.split(' ');
-    // where the server tells nobody, at least those in this process hear of it at once
+    // Without server notifications, at least the local holders learn of it at once.
     for (const owner of owners) this.opened.hints.receive(`!${owner}`);
     return found === '1';
   }
@@ -208,14 +209,14 @@ export class SqlBackend implements LockBackend {
     await session?.close();
   }
 
-  /** @internal One step of a claim. */
+  /** @internal One attempt to acquire. */
   async ask(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
     assertPossible(claim);
     const sentAtMs = this.opened.clock.now();
     const release = this.releases.takeFor(claim);
-    if (release) return this.answer(claim, await this.passOn(release, claim), sentAtMs, place);
+    if (release) return this.toOutcome(claim, await this.releaseAndClaim(release, claim), sentAtMs, place);
     const [reply = ''] = await this.step('claim', claim.key, this.termsOf(claim));
-    return this.answer(claim, reply, sentAtMs, place);
+    return this.toOutcome(claim, reply, sentAtMs, place);
   }
 
   /** @internal */
@@ -241,7 +242,7 @@ export class SqlBackend implements LockBackend {
     return grant;
   }
 
-  private answer(
+  private toOutcome(
     claim: Claim,
     reply: string,
     sentAtMs: number,
@@ -250,7 +251,7 @@ export class SqlBackend implements LockBackend {
     const read = readClaim(reply);
     if (read === 'abandoned') throw abandoned(claim);
     if ('busy' in read) {
-      this.poller?.asked(claim);
+      this.poller?.refused(claim);
       const sign = { sentAtMs, aliveUntil: read.aliveUntil };
       if (!place) return new WaitingPlace(this, claim, read.busy, sign);
       place.goesOn(read.busy, sign);
@@ -264,38 +265,37 @@ export class SqlBackend implements LockBackend {
 
   private async sendRelease({ key, owner, mode }: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
     const [reply] = await this.send('release', key, [key, owner, lingerMs]);
-    // after a reader there are mostly others inside still
+    // A shared lock usually still has other holders.
     if (mode === 'exclusive') this.poller?.freed(key);
     return reply === '1' ? 'released' : 'gone';
   }
 
-  /** Release and claim in one step, on behalf of both; what the claim was answered. */
-  private async passOn(release: PendingRelease, claim: Claim): Promise<string> {
+  /** Sends a deferred release and a claim as one statement, and returns the claim's reply. */
+  private async releaseAndClaim(release: PendingRelease, claim: Claim): Promise<string> {
     const reply = this.send('pass', claim.key, [release.owner, ...this.termsOf(claim)]);
     release.pass(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
     const [both = ''] = await reply;
     return both.slice(2);
   }
 
-  /** As the statements take a claim. */
   private termsOf(claim: Claim): SqlValue[] {
     const { key, owner, take, of, ttlMs, queue } = claim;
     const { lockDelayMs } = this.traits;
-    const { channel, handOverChannel } = this.opened;
-    const hears = takesOver(claim, lockDelayMs) ? handOverChannel : channel;
+    const { channel, handoffChannel } = this.opened;
+    const hears = takesOver(claim, lockDelayMs) ? handoffChannel : channel;
     return [key, owner, letterOf(claim), take, of, ttlMs, lockDelayMs, queue, hears];
   }
 
-  /** @param longerMs how much longer than after a claim their places have to last */
+  /** @param longerMs how much longer the queue entries must last than after a claim */
   private async stayBatch(claims: readonly Claim[], longerMs: number): Promise<readonly boolean[]> {
     const sentAtMs = this.opened.clock.now();
     const [reply = ''] = await this.step('stay', nameOf(claims), [...namesOf(claims), Math.round(longerMs)]);
     const [digits = '', aliveUntil] = reply.split(' ');
     const sign = { sentAtMs, aliveUntil: Number(aliveUntil) };
     return claims.map(({ owner }, nth) => {
-      const isToAsk = digits[nth] !== '0';
-      if (!isToAsk) this.session?.hints.stoodAt(owner, sign);
-      return isToAsk;
+      const shouldClaim = digits[nth] !== '0';
+      if (!shouldClaim) this.session?.hints.stoodAt(owner, sign);
+      return shouldClaim;
     });
   }
 
@@ -305,7 +305,7 @@ export class SqlBackend implements LockBackend {
   }
 
   private send(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
-    const rows = this.opened.step(verb, what, given);
+    const rows = this.opened.execute(verb, what, given);
     return this.recovery?.watch(rows) ?? rows;
   }
 
@@ -322,12 +322,10 @@ function* batchesOf<T>(all: readonly T[]): Generator<readonly T[]> {
   for (let at = 0; at < all.length; at += BATCH) yield all.slice(at, at + BATCH);
 }
 
-/** Their keys and their owners. */
 function namesOf(claims: readonly Claim[]): SqlValue[] {
   return [claims.map(({ key }) => key), claims.map(({ owner }) => owner)];
 }
 
-/** For people. */
 function nameOf(claims: readonly Claim[]): string {
   return claims.length === 1 ? (claims[0]?.key ?? '') : `${claims.length} locks`;
 }

@@ -1,9 +1,10 @@
+/** Converts SQL driver errors into descriptive `BackendError`s. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
 import { loginProblemOf } from './login-error.js';
 
-/** Why a database did not do it, and what to do about that. */
+/** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
   busyRow: 'another transaction has locked the row of the lock: end that transaction',
   cancelled: 'the statement was cancelled, or took longer than the statement_timeout',
@@ -32,20 +33,20 @@ const ERROR_CODES: Partial<Record<Refusal | 'other', RemedyCode>> = {
   tables: 'SQL_TABLES_MISSING',
 };
 
-/** Nothing was sent, because there is no connection to send it over. */
+/** No connection was available, so the statement was never sent. */
 export class NotSent extends Error {
   constructor(override readonly cause: unknown) {
     super(messageOf(cause));
   }
 }
 
-/** What pg and mysql2 say of a pool that has been ended. */
-const ENDED = /after calling end on the pool|^Pool is closed/;
+/** The messages of pg and mysql2 for a closed pool. */
+const POOL_CLOSED = /after calling end on the pool|^Pool is closed/;
 
-/** By its shape: an error of another realm, as in Jest, is no instance of our `Error`. */
+/** Uses duck typing, because an error from another realm, as in Jest, is not an instance of `Error`. */
 export function messageOf(reason: unknown): string {
   if (typeof reason !== 'object' || reason === null) return String(reason);
-  // what comes of several addresses of one name
+  // An AggregateError from a host name with several addresses.
   if ('errors' in reason && Array.isArray(reason.errors) && reason.errors.length > 0)
     return messageOf(reason.errors[0]);
   const { message, code } = reason as { readonly message?: unknown; readonly code?: unknown };
@@ -53,12 +54,11 @@ export function messageOf(reason: unknown): string {
 }
 
 /**
- * Turns what the client rejected with into a sentence. It is `denied` only when the server said so, or when nothing was
- * written.
+ * Wraps a driver error. The result is `denied` only if the server rejected the statement or it was never sent.
  *
- * @param server its name and where it is, as in "PostgreSQL at localhost:5432"
- * @param what what was attempted, as in "release lock:a"
- * @param refusal why, when the server said so and nothing was done
+ * @param server such as "PostgreSQL at localhost:5432"
+ * @param what the operation, such as "release lock:a"
+ * @param refusal the reason, if the server rejected the statement without effect
  */
 export function sqlError(
   server: string,
@@ -67,8 +67,8 @@ export function sqlError(
   refusal: Refusal | 'other' | undefined,
 ): BackendError {
   const message = messageOf(cause);
-  if (cause instanceof NotSent && ENDED.test(message)) return closedClient(server, what, cause);
-  const options = { cause, code: refusal && ERROR_CODES[refusal], said: saidBy(cause) };
+  if (cause instanceof NotSent && POOL_CLOSED.test(message)) return closedClient(server, what, cause);
+  const options = { cause, code: refusal && ERROR_CODES[refusal], said: serverMessageOf(cause) };
   if (refusal !== undefined && refusal !== 'other')
     return new BackendError(
       `${server} did not ${what}: ${REFUSALS[refusal]} (${message}).`,
@@ -84,17 +84,17 @@ export function sqlError(
   );
 }
 
-/** The words of the server, when it was the server that spoke. */
-function saidBy(reason: unknown): string | undefined {
+/** Returns the message if the error came from the server. */
+function serverMessageOf(reason: unknown): string | undefined {
   const cause = reason instanceof NotSent ? reason.cause : reason;
   if (typeof cause !== 'object' || cause === null) return undefined;
-  // as the errors of pg and of mysql2 have it
+  // These properties mark server errors in pg and mysql2.
   return 'severity' in cause || 'sqlState' in cause ? messageOf(cause) : undefined;
 }
 
 /**
- * Why a start failed; `unknown` when it may succeed in a moment. The cause is left out: clients attach their configuration,
- * and with it the password.
+ * Describes a startup failure; `unknown` if a retry may succeed. Omits the cause, to which drivers attach their
+ * configuration, including the password.
  *
  * @param remedies sentences to add for the refusals whose remedy depends on the configuration
  */
@@ -106,12 +106,12 @@ export function cannotStart(
   remedies: Partial<Record<Refusal | 'other', string>> = {},
 ): BackendError {
   const detail = messageOf(cause);
-  const problem = ENDED.test(detail)
+  const problem = POOL_CLOSED.test(detail)
     ? 'the supplied pool is closed: pass an open one'
     : loginProblemOf(detail, call);
   if (problem)
     return new BackendError(`${server} cannot be used: ${problem} (${detail}).`, 'denied', {
-      said: saidBy(cause),
+      said: serverMessageOf(cause),
     });
   const message =
     refusal === undefined
@@ -122,6 +122,6 @@ export function cannotStart(
   const remedy = refusal && remedies[refusal];
   return new BackendError(remedy ? `${message} ${remedy}` : message, certainty, {
     code,
-    said: saidBy(cause),
+    said: serverMessageOf(cause),
   });
 }

@@ -1,20 +1,21 @@
+/** Validates the schema name and the table name prefix. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
 
 /** Where the locks are kept in a database. */
 export interface SqlNames {
-  /** The schema (PostgreSQL) or the database (MySQL); undefined for that of the connection. */
+  /** The schema (PostgreSQL) or database (MySQL); undefined for the connection's default. */
   readonly schema: string | undefined;
-  /** What the names of all tables and routines begin with. */
+  /** The prefix of all table and routine names. */
   readonly name: string;
 }
 
-/** Short enough that nothing made of it is longer than 63 characters, and in need of no quotes. */
+/** Needs no quoting, and keeps all derived names within 63 characters. */
 const NAME = /^[a-z_][a-z0-9_]{0,39}$/;
 const SCHEMA = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
 
 export const DEFAULT_NAME = 'interlock';
 
-/** @throws LockConfigurationError that says which name is wrong, and how */
+/** @throws LockConfigurationError if the name is invalid */
 export function checkName(name: unknown): string {
   if (typeof name === 'string' && NAME.test(name)) return name;
   throw new LockConfigurationError(
@@ -23,7 +24,7 @@ export function checkName(name: unknown): string {
   );
 }
 
-/** @throws LockConfigurationError that says which name is wrong, and how */
+/** @throws LockConfigurationError if the name is invalid */
 export function checkSchema(schema: unknown): string {
   if (typeof schema === 'string' && SCHEMA.test(schema)) return schema;
   throw new LockConfigurationError(

@@ -1,3 +1,4 @@
+/** Parses the text replies of the lock routines. */
 import type {
   Busy,
   Claim,
@@ -14,19 +15,19 @@ const MODES = new Map<string, LockMode>([
   ['p', 'permits'],
 ]);
 
-/** As the statements know the mode. */
+/** Returns the mode's code in SQL. */
 export function letterOf({ mode }: Claim): string {
   return LETTERS[mode];
 }
 
 /**
- * What a claim was answered: a fence, what is in the way, or that its owner has given up. With a place in the line comes
- * until when it counts as alive, where a lock may be handed over to it.
+ * A grant, a refusal, or the rejection of an abandoned owner. `aliveUntil` is the queue entry's expiry, where a direct
+ * handoff needs it.
  */
 export type ClaimReply =
   { readonly fence: bigint } | { readonly busy: Busy; readonly aliveUntil: number } | 'abandoned';
 
-/** `g FENCE`, `b MS AHEAD HOLDER ALIVE` with a holder and an end that may be missing, or `x`. */
+/** Parses `g FENCE`, `b MS AHEAD [HOLDER] [ALIVE]` or `x`. */
 export function readClaim(reply: string): ClaimReply {
   const [kind, first = '0', ahead, holder, aliveUntil = NaN] = reply.split(' ');
   if (kind === 'g') return { fence: BigInt(first) };
@@ -39,7 +40,7 @@ export function readClaim(reply: string): ClaimReply {
 interface ListedLock {
   readonly key: string;
   readonly waiting: number;
-  /** Mode and permits of who is first in the line. */
+  /** The first waiter's mode and permits. */
   readonly first: readonly [string, number] | null;
   readonly holders: readonly ListedHolder[];
 }
@@ -59,12 +60,12 @@ export function keyOf(row: string): string {
   return (JSON.parse(row) as ListedLock).key;
 }
 
-/** `KEY 1` when somebody waits for it, else `KEY 0`; no key has a blank. */
-export function readSight(row: string): KeySight {
+/** Parses `KEY 1` (has waiters) or `KEY 0`. */
+export function readKeyEntry(row: string): KeySight {
   return { key: row.slice(0, -2), isWaitedFor: row.endsWith('1') };
 }
 
-/** Null when nobody holds it and nobody waits. */
+/** Returns null if the lock has neither holders nor waiters. */
 export function readSnapshot(row: string): LockSnapshot | null {
   const { key, waiting, first, holders } = JSON.parse(row) as ListedLock;
   const mode = MODES.get(holders[0]?.mode ?? first?.[0] ?? '');

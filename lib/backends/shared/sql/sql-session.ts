@@ -2,7 +2,7 @@ import type { Clock } from '../../../common/clock.js';
 import type { Hints } from '../hints.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import type { Sleep } from './sleep.js';
+import type { WakeupSource } from './wakeup-source.js';
 
 /** The steps that a database carries out; each is one statement. */
 export type SqlVerb =
@@ -42,32 +42,31 @@ export type SqlRoutine = Exclude<SqlVerb, 'keys' | 'list' | 'look' | 'reserve'>;
 
 export type SqlValue = string | number | boolean | readonly (string | number)[];
 
-/** What steps go through: the connections to one database. */
+/** The database-specific half of an SQL backend: it owns the connections and executes requests. */
 export interface SqlSession {
-  /** Where the database is; never with credentials. */
+  /** The server's address, without credentials. */
   readonly address: string;
   readonly clock: Clock;
   readonly hints: Hints;
-  /** Where this process is told of its turn; '' where nobody tells. */
+  /** This process's notification channel; '' if it has none. */
   readonly channel: string;
-  /** The same, for those who take a lock over that comes with the message. */
-  readonly handOverChannel: string;
+  /** The channel for waiters that accept a direct handoff. */
+  readonly handoffChannel: string;
   /**
-   * One step, and the first column of what it answers.
+   * Executes a request atomically and returns the first column of its result.
    *
-   * @param what the key that it is about, or how many, for people
    * @throws BackendError
    */
-  step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]>;
-  /** Where nobody tells, and this process may be woken all the same. */
-  readonly sleep?: Sleep | undefined;
-  /** For features beside the locks. */
+  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]>;
+  /** A substitute for notifications on databases that have none. */
+  readonly wakeups?: WakeupSource | undefined;
+  /** The connection that other features use. */
   readonly link: SqlLink<'postgres'> | SqlLink<'mysql'>;
   /** Repeats the startup check. Missing tables and routines are created, or else are `SQL_TABLES_MISSING`. */
   checkSchema(create: boolean): Promise<void>;
   /** Never rejects. */
   health(limitMs: number): Promise<readonly NodeHealth[]>;
-  /** Closes what it opened. */
+  /** Leaves a user-supplied pool open. */
   close(): Promise<void>;
 }
 

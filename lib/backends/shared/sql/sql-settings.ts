@@ -19,7 +19,7 @@ export interface SqlLockSettings {
   readonly lockDelay?: Duration;
 }
 
-const OURS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDelay', 'listen']);
+const LOCK_SETTINGS: ReadonlySet<string> = new Set(['schema', 'name', 'create', 'lockDelay', 'listen']);
 
 /** @throws LockConfigurationError */
 export function createOf({ create = true }: SqlLockSettings): boolean {
@@ -28,7 +28,7 @@ export function createOf({ create = true }: SqlLockSettings): boolean {
   throw new LockConfigurationError(`create is ${show(create)}; use true to create missing tables, or false.`);
 }
 
-/** What is left of the options for the client. */
+/** Returns the options that belong to the driver. */
 export function withoutLockSettings(given?: object): Record<string, unknown> {
-  return without(OURS, given);
+  return without(LOCK_SETTINGS, given);
 }

@@ -1,36 +1,34 @@
+/** Incrementally deletes the rows of locks that are no longer used. */
 import type { SqlSession } from './sql-session.js';
 
-/** After so many grants the next keys are looked at, so that what was locked once does not stay for ever. */
-const GRANTS = 250;
-const KEYS = 500;
+const GRANTS_PER_SWEEP = 250;
+const PAGE_SIZE = 500;
 
 /**
- * Goes through the keys bit by bit, in their order, and has those forgotten that were not used for long. It needs no
- * timer, and no index on a column that changes with every lock.
+ * Sweeps one page of keys per fixed number of grants, so it needs neither a timer nor an index on a hot column.
  *
- * A process may end after a few grants. So each begins somewhere within the count, and on average the grants of many short
- * lives are followed by as many sweeps as those of a long one. And it begins near a key of its own, because what it leaves
- * behind lies there, and not at the first of all keys, which may be in use.
+ * A process may exit after a few grants. The counter therefore starts at random, which gives short-lived processes the
+ * same average sweep rate. The scan starts near one of the process's own keys, where its unused rows are, rather than
+ * at the first keys, which may be in use.
  */
 export class Sweeper {
-  private grants = Math.floor(Math.random() * GRANTS);
+  private grants = Math.floor(Math.random() * GRANTS_PER_SWEEP);
   private after: string | undefined;
   private sweeping = false;
 
   constructor(private readonly session: SqlSession) {}
 
-  /** A lock was granted. */
   granted(key: string): void {
-    if (++this.grants < GRANTS || this.sweeping) return;
+    if (++this.grants < GRANTS_PER_SWEEP || this.sweeping) return;
     this.grants = 0;
-    void this.sweep(this.after ?? beginningOf(key));
+    void this.sweep(this.after ?? randomPrefix(key));
   }
 
-  /** Nobody waits for it, and the next one makes up for one that failed. */
+  /** Runs in the background. The next sweep makes up for a failed one. */
   private async sweep(after: string): Promise<void> {
     this.sweeping = true;
     try {
-      const [last = ''] = await this.session.step('sweep', 'unused locks', [after, KEYS]);
+      const [last = ''] = await this.session.execute('sweep', 'unused locks', [after, PAGE_SIZE]);
       this.after = last;
     } catch {
       this.after = '';
@@ -39,7 +37,7 @@ export class Sweeper {
   }
 }
 
-/** A part of it, of any length: keys that begin alike come behind that. */
-function beginningOf(key: string): string {
+/** Returns a prefix of random length, which sorts before similar keys. */
+function randomPrefix(key: string): string {
   return key.slice(0, Math.floor(Math.random() * key.length));
 }

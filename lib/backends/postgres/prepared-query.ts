@@ -1,9 +1,11 @@
-/** The wire of pg's own client, as it is handed to queries that are not pg's. */
+/** A custom pg query that runs a prepared statement without a Describe message. */
+
+/** The protocol connection that pg passes to custom queries. */
 export interface PostgresWire {
   readonly stream: { cork?(): void; uncork?(): void };
-  /** The text of each statement that the server has, by its name. */
+  /** The text of each prepared statement, by name. */
   readonly parsedStatements: Readonly<Record<string, string>>;
-  /** And of those that are on their way to it; missing in older releases. */
+  /** The statements being prepared; absent in older versions of pg. */
   readonly submittedNamedStatements?: Record<string, string>;
   parse(statement: { readonly name: string; readonly text: string }): void;
   bind(values: { readonly statement: string; readonly values: readonly string[] }): void;
@@ -11,17 +13,16 @@ export interface PostgresWire {
   sync(): void;
 }
 
-type Callback = (error: Error | undefined, answers: readonly string[]) => void;
+type Callback = (error: Error | undefined, rows: readonly string[]) => void;
 
 /**
- * A statement that is prepared once a connection, and answers texts in one column. It is a query of our own, as pg lets
- * others make them (pg-cursor is one): pg's has the server describe the answer each time, which costs more than the
- * answer itself.
+ * A statement that is prepared once per connection and returns one text column. It uses pg's Submittable interface, as
+ * pg-cursor does, because pg's own query requests a row description each time, which costs more than the result.
  */
-export class PreparedStep {
-  private readonly answers: string[] = [];
+export class PreparedQuery {
+  private readonly rows: string[] = [];
 
-  /** @param callback pg puts its own before it, where there is a limit to how long a query takes */
+  /** @param callback wrapped by pg when a query timeout is set */
   constructor(
     readonly name: string,
     readonly text: string,
@@ -30,7 +31,7 @@ export class PreparedStep {
     public callback: Callback,
   ) {}
 
-  /** Called by pg when it is its turn, as all of the following are. */
+  /** Called by pg, as are the handlers below. */
   submit(wire: PostgresWire): null {
     const { name, text, values } = this;
     const { stream, parsedStatements, submittedNamedStatements = {} } = wire;
@@ -50,16 +51,16 @@ export class PreparedStep {
   }
 
   handleDataRow({ fields }: { readonly fields: readonly string[] }): void {
-    this.answers.push(fields[0] ?? '');
+    this.rows.push(fields[0] ?? '');
   }
 
   handleError(error: Error): void {
     this.callback(error, []);
   }
 
-  /** Only now it has been committed. */
+  /** The statement is committed only at this point. */
   handleReadyForQuery(): void {
-    this.callback(undefined, this.answers);
+    this.callback(undefined, this.rows);
   }
 
   handleRowDescription(): void {}
@@ -71,16 +72,16 @@ export class PreparedStep {
   handlePortalSuspended(): void {}
 }
 
-/** What is needed of a connection for it. */
-interface StepTaker {
-  /** The wire of pg's own client; others, as pg-native's, have none. */
+/** A client that accepts custom queries. */
+interface SubmittableClient {
+  /** Absent in other clients, such as pg-native. */
   readonly connection?: object;
-  /** Whether it sends queries without waiting for answers, which only pg's own can stand. */
+  /** Pipelining supports only pg's own queries. */
   readonly pipeline?: boolean;
-  query(step: PreparedStep): unknown;
+  query(step: PreparedQuery): unknown;
 }
 
-export function takesSteps(client: object): client is StepTaker {
-  const { connection, pipeline = false } = client as Partial<StepTaker>;
+export function acceptsCustomQueries(client: object): client is SubmittableClient {
+  const { connection, pipeline = false } = client as Partial<SubmittableClient>;
   return connection !== undefined && 'parsedStatements' in connection && !pipeline;
 }

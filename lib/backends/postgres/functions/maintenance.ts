@@ -1,13 +1,14 @@
+/** The PostgreSQL functions that run periodically: renewal, waiter heartbeats, polling and sweeping. */
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import { SHORT_LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
 import type { PostgresNames } from '../postgres-names.js';
-import { frontOf, lineOf, placeOf } from './line.js';
+import { frontOf, waitersOf, isEntryOf } from './wait-queue.js';
 import { aliveUntil } from '../../../sql/postgres/moments.js';
 
 /**
- * Sets what is left of many leases to their ttl; a lease that is over is never revived. Answers a digit for each: 1
- * renewed, 0 gone, 2 when its row was locked for too long, which is no reason to let the others wait.
+ * Extends leases to their TTL, never reviving an expired one. Returns a digit per lease: 1 renewed, 0 gone, 2 skipped
+ * because its row stayed locked and must not delay the others.
  */
 export function renew({ lock, holder, renew: name }: PostgresNames): string {
   const extended = (ttl: string): string =>
@@ -65,37 +66,36 @@ END $$;
 }
 
 /**
- * Whether a row of a waiter, `s`, could hold its key beside those who do. Any of these says how all of them hold it, so only
- * permits have to be added up.
+ * Whether the waiter `s` is compatible with the current holders. They all have one mode, so only permits need summing.
  */
-function room({ lock, holder }: PostgresNames): string {
-  const inside = `FROM ${holder} AS h WHERE h.key = s.key AND h.closed_until > clock_timestamp()`;
+function isCompatible({ lock, holder }: PostgresNames): string {
+  const holders = `FROM ${holder} AS h WHERE h.key = s.key AND h.closed_until > clock_timestamp()`;
   return `NOT coalesce((SELECT l.closed_until > clock_timestamp() FROM ${lock} AS l ${latest('l', 's.key')}), false)
-      AND coalesce((SELECT h.mode = s.mode ${inside} LIMIT 1), true)
-      AND (s.mode <> 'p' OR (SELECT coalesce(sum(h.take), 0) + s.take <= least(min(h.permits), s.permits) ${inside}))`;
+      AND coalesce((SELECT h.mode = s.mode ${holders} LIMIT 1), true)
+      AND (s.mode <> 'p' OR (SELECT coalesce(sum(h.take), 0) + s.take <= least(min(h.permits), s.permits) ${holders}))`;
 }
 
 /**
- * For those whom nobody tells. Changes nothing. Answers a digit for each: 1 when it is its turn, or its place is gone; 0
- * when it is the first in the line, and else one more than there are ahead, 9 at most.
+ * A read-only poll for waiters without notifications. Returns a digit per entry: 1 if it can acquire or is gone, 0 if
+ * it is first, otherwise the number ahead plus one, up to 9.
  */
 export function turn(names: PostgresNames): string {
   const { holder, waiter, line, turn: name } = names;
-  const place = placeOf('a.owner', frontOf(line, 'a.key'), 'a.key');
+  const entry = isEntryOf('a.owner', frontOf(line, 'a.key'), 'a.key');
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_keys text[], p_owners text[]) RETURNS text LANGUAGE sql ${BY_INDEX} AS $$
   SELECT string_agg(CASE
       WHEN s.owner IS NULL THEN '1'
-      WHEN ahead.heads = 0 THEN CASE WHEN ${room(names)} THEN '1' ELSE '0' END
-      WHEN s.mode <> 'e' AND ahead.alike AND ${room(names)} AND (s.mode = 's' OR ahead.taken + s.take + inside.taken
+      WHEN ahead.heads = 0 THEN CASE WHEN ${isCompatible(names)} THEN '1' ELSE '0' END
+      WHEN s.mode <> 'e' AND ahead.alike AND ${isCompatible(names)} AND (s.mode = 's' OR ahead.taken + s.take + inside.taken
         <= least(s.permits, ahead.permits, inside.permits)) THEN '1'
       ELSE least(9, ahead.heads + 1)::text END, '' ORDER BY a.nth)
   FROM unnest(p_keys, p_owners) WITH ORDINALITY AS a (key, owner, nth)
   LEFT JOIN LATERAL (
-    SELECT * FROM ${waiter} AS w WHERE ${place} AND w.seen_at > clock_timestamp() - interval '1 second' LIMIT 1) AS s ON true
+    SELECT * FROM ${waiter} AS w WHERE ${entry} AND w.seen_at > clock_timestamp() - interval '1 second' LIMIT 1) AS s ON true
   LEFT JOIN LATERAL (
     SELECT count(*) AS heads, bool_and(w.mode = s.mode) AS alike, sum(w.take) AS taken, min(w.permits) AS permits
-      FROM ${lineOf(waiter, frontOf(line, 's.key'), 's.key')} AS w WHERE w.ticket < s.ticket AND w.seen_at > clock_timestamp() - interval '1 second') AS ahead ON true
+      FROM ${waitersOf(waiter, frontOf(line, 's.key'), 's.key')} AS w WHERE w.ticket < s.ticket AND w.seen_at > clock_timestamp() - interval '1 second') AS ahead ON true
   LEFT JOIN LATERAL (
     SELECT coalesce(sum(h.take), 0) AS taken, min(h.permits) AS permits
       FROM ${holder} AS h WHERE h.key = s.key AND h.closed_until > clock_timestamp()) AS inside ON true
@@ -104,13 +104,12 @@ $$;
 }
 
 /**
- * Shows life for many places in the line, which last for so much longer than after a claim. Answers a digit for each: 1
- * when it should ask, because the key may be free for it or its place is gone, else 0. Behind them comes until when they
- * count as alive.
+ * Refreshes queue entries for `p_longer_ms` more than a claim does. Returns a digit per entry: 1 if it should claim
+ * again, because the key may be available or the entry is gone, otherwise 0. Their new expiry follows.
  */
 export function stay(names: PostgresNames): string {
   const { waiter, line, stay: name } = names;
-  const place = placeOf('a.owner', frontOf(line, 'a.key'), 'a.key');
+  const entry = isEntryOf('a.owner', frontOf(line, 'a.key'), 'a.key');
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_keys text[], p_owners text[], p_longer_ms integer) RETURNS text LANGUAGE sql ${BY_INDEX} AS $$
   WITH moment AS MATERIALIZED (
@@ -120,14 +119,14 @@ CREATE OR REPLACE FUNCTION ${name}(p_keys text[], p_owners text[], p_longer_ms i
   ), mine AS MATERIALIZED (
     SELECT a.nth, w.place FROM asked AS a CROSS JOIN LATERAL (
       SELECT w.ctid AS place FROM ${waiter} AS w
-       WHERE ${place} AND w.seen_at > clock_timestamp() - interval '1 second' LIMIT 1 FOR UPDATE SKIP LOCKED) AS w
+       WHERE ${entry} AND w.seen_at > clock_timestamp() - interval '1 second' LIMIT 1 FOR UPDATE SKIP LOCKED) AS w
   ), seen AS (
     UPDATE ${waiter} AS w SET seen_at = moment.seen_at FROM moment, mine AS m
      WHERE w.ctid = m.place
     RETURNING m.nth, w.key, w.mode, w.take, w.permits
   )
   SELECT string_agg(CASE WHEN s.nth IS NULL OR (
-      ${room(names)}
+      ${isCompatible(names)}
     ) THEN '1' ELSE '0' END, '' ORDER BY a.nth) || ' ' || (SELECT ${aliveUntil('seen_at')} FROM moment)
   FROM asked AS a LEFT JOIN seen AS s ON s.nth = a.nth
 $$;
@@ -135,8 +134,8 @@ $$;
 }
 
 /**
- * Looks at the next keys, and forgets those that were not used for an hour. A lock that is forgotten leaves its fence:
- * the next one of that key begins above it. Answers the last key that it looked at, or '' at the end.
+ * Scans a page of keys and deletes those unused for an hour, raising the floor so that their fencing tokens keep
+ * increasing. Returns the last key scanned, or '' at the end.
  */
 export function sweep({ lock, line, floor, free, sweep: name }: PostgresNames): string {
   return `

@@ -1,3 +1,4 @@
+/** MySQL diagnostics for the CLI: performance warnings and the migration that a database still needs. */
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
@@ -5,41 +6,41 @@ import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import { optionsOf, coreOf, type MysqlConnection, type MysqlPool } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { mysqlNames, PROCEDURES, TABLES } from './mysql-names.js';
-import { bare, dueChanges } from './table-changes.js';
+import { unqualified, pendingChanges } from './table-changes.js';
 
-type Where = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
+type TableLocation = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
 
-/** What will slow the locks of a database down: nothing that is known. An old read view does not. */
+/** Returns no warnings: unlike on PostgreSQL, an old read view does not slow locks down. */
 export function warningsAt(): Promise<readonly string[]> {
   return Promise.resolve([]);
 }
 
-/**
- * The SQL of what a database lacks, for the command line client; '' when it has all.
- */
-export async function differenceAt(url: string, { schema, name }: Where): Promise<string> {
+/** Returns the DDL for the objects that the database lacks, as a command-line client script; '' if it has them all. */
+export async function differenceAt(url: string, { schema, name }: TableLocation): Promise<string> {
   const pool = await connect(url);
   try {
     const connection = await pool.getConnection();
     const names = mysqlNames(schema, name);
     const [[where = '']] = await rowsOf(connection, 'SELECT DATABASE()');
-    const place = schema ?? where;
+    const database = schema ?? where;
     const found = await rowsOf(
       connection,
       `SELECT table_name FROM information_schema.tables WHERE table_schema = ?
         UNION SELECT routine_name FROM information_schema.routines WHERE routine_schema = ?`,
-      [place, place],
+      [database, database],
     );
     const has = new Set(found.map(([one]) => one));
-    const missing = [...TABLES, ...PROCEDURES].map((one) => names[one]).filter((one) => !has.has(bare(one)));
-    // what makes one of them, or fills it
+    const missing = [...TABLES, ...PROCEDURES]
+      .map((one) => names[one])
+      .filter((one) => !has.has(unqualified(one)));
+    // Selects the statements that create or seed a missing object.
     const statements = migrationOf(names).filter((sql) =>
       missing.some((one) => sql.split('\n', 1)[0]?.includes(one)),
     );
     const texts = featuresOf(names).flatMap((object) =>
-      has.has(bare(object.name)) ? [] : [object.definition],
+      has.has(unqualified(object.name)) ? [] : [object.definition],
     );
-    const all = [...(await dueChanges(connection, names, place)), ...statements, ...texts];
+    const all = [...(await pendingChanges(connection, names, database)), ...statements, ...texts];
     connection.release();
     return all.length > 0 ? scriptOf(all) : '';
   } finally {

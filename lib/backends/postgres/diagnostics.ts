@@ -1,3 +1,4 @@
+/** PostgreSQL diagnostics for the CLI: performance warnings and the migration that a database still needs. */
 import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { postgresConfig } from './connection-config.js';
@@ -7,18 +8,15 @@ import { differenceOf } from './migration.js';
 import type { PostgresClient } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames } from './postgres-names.js';
-import { dueChanges, type TableChange } from './table-changes.js';
+import { pendingChanges, type TableChange } from './table-changes.js';
 
-type Where = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
+type TableLocation = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
 
-/** So many transactions may come behind a snapshot before it is worth a word. */
-const OLD = 1_000;
+/** The age, in transactions, from which a snapshot is reported. */
+const MIN_SNAPSHOT_AGE = 1_000;
 
-/**
- * Whatever keeps the server from forgetting old versions of rows, in this database, with how many transactions came since,
- * and how to end it.
- */
-const KEEPERS = `
+/** Selects whatever prevents the removal of dead row versions in this database, with its age and a remedy. */
+const VACUUM_BLOCKERS = `
 SELECT format('process %s (%s) has a transaction open', pid, concat_ws(', ', usename, nullif(application_name, ''))) AS who,
        greatest(age(backend_xid), age(backend_xmin)) AS age, xact_start AS since, format('SELECT pg_terminate_backend(%s)', pid) AS remedy
   FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker'
@@ -29,12 +27,12 @@ UNION ALL
 SELECT format('%s has prepared the transaction "%s" and not ended it', owner, gid), age(transaction), prepared,
        format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts WHERE database = current_database()`;
 
-/** What will slow the locks of a database down, each as a sentence. */
-export function warningsAt(url: string, given: Where): Promise<readonly string[]> {
-  return over(url, given, async (client, where) => {
+/** Returns warnings about conditions that slow locks down. */
+export function warningsAt(url: string, given: TableLocation): Promise<readonly string[]> {
+  return withDatabase(url, given, async (client, where) => {
     const [oldest] = await rowsOf(
       client,
-      `SELECT who, age, to_char(since, 'YYYY-MM-DD HH24:MI:SS TZ'), remedy FROM (${KEEPERS}) AS k WHERE age >= ${OLD} ORDER BY age DESC LIMIT 1`,
+      `SELECT who, age, to_char(since, 'YYYY-MM-DD HH24:MI:SS TZ'), remedy FROM (${VACUUM_BLOCKERS}) AS k WHERE age >= ${MIN_SNAPSHOT_AGE} ORDER BY age DESC LIMIT 1`,
     );
     const warnings: string[] = [];
     if (oldest) {
@@ -67,11 +65,9 @@ export function warningsAt(url: string, given: Where): Promise<readonly string[]
   });
 }
 
-/**
- * The SQL of what a database lacks; '' when it has all.
- */
-export function differenceAt(url: string, given: Where): Promise<string> {
-  return over(url, given, async (client, where) => {
+/** Returns the DDL for the objects that the database lacks; '' if it has them all. */
+export function differenceAt(url: string, given: TableLocation): Promise<string> {
+  return withDatabase(url, given, async (client, where) => {
     const names = postgresNames(where.schema, where.name);
     const found = await rowsOf(
       client,
@@ -86,10 +82,13 @@ export function differenceAt(url: string, given: Where): Promise<string> {
   });
 }
 
-async function changesOf(client: PostgresClient, { schema, name }: Where): Promise<readonly TableChange[]> {
+async function changesOf(
+  client: PostgresClient,
+  { schema, name }: TableLocation,
+): Promise<readonly TableChange[]> {
   const [[changes = '[]'] = []] = await rowsOf(
     client,
-    `SELECT ${dueChanges(postgresNames(schema, name))}::text`,
+    `SELECT ${pendingChanges(postgresNames(schema, name))}::text`,
   );
   return JSON.parse(changes) as readonly TableChange[];
 }
@@ -104,10 +103,10 @@ async function rowsOf(
 }
 
 /** Connects as the backend would, and passes `work` the schema that the backend would use. */
-function over<T>(
+function withDatabase<T>(
   url: string,
-  given: Where,
-  work: (client: PostgresClient, where: Where) => Promise<T>,
+  given: TableLocation,
+  work: (client: PostgresClient, where: TableLocation) => Promise<T>,
 ): Promise<T> {
   const config = postgresConfig(url, given);
   const requested = postgresNames(given.schema, given.name);

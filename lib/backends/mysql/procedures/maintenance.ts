@@ -1,35 +1,36 @@
+/** The MySQL procedures that run periodically: renewal, waiter heartbeats, polling and sweeping. */
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { NOW, ROLLBACK } from '../../../sql/mysql/fragments.js';
-import { procedure, REPLY, SILENCE_US, transaction } from './procedure.js';
+import { procedure, REPLY, WAITER_TTL_US, transaction } from './procedure.js';
 
 /** Rows of a key, an owner and, for renewals, a ttl. */
-const ASKED = 'p_asked JSON';
+const ENTRIES = 'p_asked JSON';
 
-const asked = (row: string): string => `JSON_TABLE(p_asked, '$[*]' COLUMNS (
+const entries = (row: string): string => `JSON_TABLE(p_asked, '$[*]' COLUMNS (
       nth FOR ORDINALITY, k VARCHAR(512) PATH '$[0]', o VARCHAR(128) PATH '$[1]', ttl BIGINT PATH '$[2]' DEFAULT '0' ON EMPTY
     )) AS ${row}`;
 const same = (table: string, row: string): string =>
   `${table}.\`key\` = CONVERT(${row}.k USING ascii) COLLATE ascii_bin AND ${table}.owner = CONVERT(${row}.o USING ascii) COLLATE ascii_bin`;
 
-export function staying(names: MysqlNames): readonly string[] {
+export function maintenanceProcedures(names: MysqlNames): readonly string[] {
   const { renew, renew_step, stay, stay_step, sweep, sweep_step, turn } = names;
-  const STAY = [ASKED, 'p_longer_ms INT'];
+  const STAY = [ENTRIES, 'p_longer_ms INT'];
   const SWEEP = [`p_after ${TEXT(512)}`, 'p_most INT'];
   return [
-    procedure(renew_step, [ASKED, REPLY], renewStep(names)),
-    transaction(renew, renew_step, [ASKED]),
+    procedure(renew_step, [ENTRIES, REPLY], renewStep(names)),
+    transaction(renew, renew_step, [ENTRIES]),
     procedure(stay_step, [...STAY, REPLY], stayStep(names)),
     transaction(stay, stay_step, STAY),
-    procedure(turn, [ASKED], turnBody(names)),
+    procedure(turn, [ENTRIES], turnBody(names)),
     procedure(sweep_step, [...SWEEP, REPLY], sweepStep(names)),
     transaction(sweep, sweep_step, SWEEP),
   ];
 }
 
 /**
- * Answers a digit for each: 1 renewed, 0 gone, 2 when its row is locked at this moment, which is no reason to let the
- * others wait. A lease that is over is never revived.
+ * Returns a digit per lease: 1 renewed, 0 gone, 2 skipped because its row is locked and must not delay the others.
+ * Never revives an expired lease.
  */
 function renewStep({ lock, holder }: MysqlNames): string {
   const extended =
@@ -45,14 +46,14 @@ function renewStep({ lock, holder }: MysqlNames): string {
     END LOOP;
     CLOSE ${cursor};`;
   const alive = (table: string): string => `${table}.lingers = 0 AND ${table}.lease_until > v_now`;
-  // MySQL refuses to lock what JSON_TABLE makes, though not when it is a table of its own. A small table would be read
-  // whole without the index, and the rows of all other keys locked on the way
-  const mine = (table: string): string => `
-      SELECT a.nth, a.ttl, t.\`key\`, t.owner FROM (SELECT nth, k, o, ttl FROM ${asked('j')}) AS a
+  // MySQL can lock a join with JSON_TABLE only through a derived table. Without FORCE INDEX it would scan a small table
+  // and lock the rows of other keys.
+  const lockOwnRows = (table: string): string => `
+      SELECT a.nth, a.ttl, t.\`key\`, t.owner FROM (SELECT nth, k, o, ttl FROM ${entries('j')}) AS a
         STRAIGHT_JOIN ${table} AS t FORCE INDEX (PRIMARY) ON ${same('t', 'a')}
        WHERE ${alive('t')} ORDER BY t.\`key\` FOR UPDATE SKIP LOCKED`;
-  const there = (table: string): string => `
-    SELECT COALESCE(GROUP_CONCAT(a.nth), '') INTO v_locked FROM ${asked('a')} STRAIGHT_JOIN ${table} AS t ON ${same('t', 'a')}
+  const markSkipped = (table: string): string => `
+    SELECT COALESCE(GROUP_CONCAT(a.nth), '') INTO v_locked FROM ${entries('a')} STRAIGHT_JOIN ${table} AS t ON ${same('t', 'a')}
      WHERE ${alive('t')} AND SUBSTRING(p_reply, a.nth, 1) = '0';
     WHILE v_locked <> '' DO
       SET p_reply = INSERT(p_reply, SUBSTRING_INDEX(v_locked, ',', 1), 1, '2');
@@ -67,8 +68,8 @@ function renewStep({ lock, holder }: MysqlNames): string {
   DECLARE v_locked TEXT CHARACTER SET ascii;
   DECLARE v_done TINYINT DEFAULT 0;
   BEGIN
-    DECLARE alone CURSOR FOR ${mine(lock)};
-    DECLARE together CURSOR FOR ${mine(holder)};
+    DECLARE alone CURSOR FOR ${lockOwnRows(lock)};
+    DECLARE together CURSOR FOR ${lockOwnRows(holder)};
     DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = 1;
     SET p_reply = REPEAT('0', JSON_LENGTH(p_asked));
     ${loop('alone', lock)}
@@ -76,64 +77,62 @@ function renewStep({ lock, holder }: MysqlNames): string {
       ${loop('together', holder)}
     END IF;
     IF LOCATE('0', p_reply) > 0 THEN
-      ${there(lock)}
-      ${there(holder)}
+      ${markSkipped(lock)}
+      ${markSkipped(holder)}
     END IF;
   END;`;
 }
 
 /**
- * Whether the row of a waiter \`w\` could hold its key beside those who do. Any of these says how all of them hold it, so
- * only permits have to be added up.
+ * Whether the waiter `w` is compatible with the current holders. They all have one mode, so only permits need summing.
  */
-function room({ lock, holder }: MysqlNames): string {
-  const inside = `FROM ${holder} AS h WHERE h.\`key\` = w.\`key\` AND h.closed_until > v_now`;
+function isCompatible({ lock, holder }: MysqlNames): string {
+  const holders = `FROM ${holder} AS h WHERE h.\`key\` = w.\`key\` AND h.closed_until > v_now`;
   return `(NOT EXISTS (SELECT 1 FROM ${lock} AS l WHERE l.\`key\` = w.\`key\` AND l.closed_until > v_now)
-      AND COALESCE((SELECT h.mode = w.mode ${inside} LIMIT 1), 1)
-      AND (w.mode <> 'p' OR (SELECT COALESCE(SUM(h.take), 0) + w.take <= LEAST(COALESCE(MIN(h.permits), w.permits), w.permits) ${inside})))`;
+      AND COALESCE((SELECT h.mode = w.mode ${holders} LIMIT 1), 1)
+      AND (w.mode <> 'p' OR (SELECT COALESCE(SUM(h.take), 0) + w.take <= LEAST(COALESCE(MIN(h.permits), w.permits), w.permits) ${holders})))`;
 }
 
 /**
- * The limit keeps the rows a table of their own. Merged into the aggregate around them, they work for the first call of
- * a session, and MariaDB 10.11 refuses the second one under ONLY_FULL_GROUP_BY.
+ * Prevents the derived table from being merged into the outer aggregate, which MariaDB 10.11 rejects under
+ * ONLY_FULL_GROUP_BY from a session's second call on.
  */
-const APART = 'LIMIT 1000000';
+const NO_MERGE = 'LIMIT 1000000';
 
-/** One row with a digit for each, as \`digit\` says of \`w\`, the waiter or nothing. */
+/** Concatenates one `digit` per entry, evaluated on its waiter row `w`, which may be missing. */
 function digits(waiter: string, digit: string, answer = 'AS reply'): string {
   return `SELECT COALESCE(GROUP_CONCAT(d.digit ORDER BY d.nth SEPARATOR ''), '') ${answer} FROM (
-    SELECT a.nth, ${digit} AS digit FROM ${asked('a')}
-      LEFT JOIN ${waiter} AS w ON ${same('w', 'a')} AND w.seen_at > v_now - ${SILENCE_US} ${APART}
+    SELECT a.nth, ${digit} AS digit FROM ${entries('a')}
+      LEFT JOIN ${waiter} AS w ON ${same('w', 'a')} AND w.seen_at > v_now - ${WAITER_TTL_US} ${NO_MERGE}
   ) AS d`;
 }
 
-/** The living before a waiter \`w\`. */
+/** The live waiters ahead of `w`. */
 function aheadIn(waiter: string): string {
-  return `FROM ${waiter} AS b WHERE b.\`key\` = w.\`key\` AND b.ticket < w.ticket AND b.seen_at > v_now - ${SILENCE_US}`;
+  return `FROM ${waiter} AS b WHERE b.\`key\` = w.\`key\` AND b.ticket < w.ticket AND b.seen_at > v_now - ${WAITER_TTL_US}`;
 }
 
 /**
- * The places last for so much longer than after a claim. Answers a digit for each: 1 when it should ask, because the key
- * may be free for it or its place is gone, else 0. By SELECT INTO, which locks nothing: SET would lock all rows that it
- * reads, and others have those in another order.
+ * Refreshes queue entries for `p_longer_ms` more than a claim does. Returns a digit per entry: 1 if it should claim
+ * again, because the key may be available or the entry is gone, otherwise 0. Uses SELECT INTO, because SET would lock
+ * the rows that it reads, in a deadlock-prone order.
  */
 function stayStep(names: MysqlNames): string {
   const { waiter } = names;
   return `
   DECLARE v_now BIGINT DEFAULT ${NOW};
-  UPDATE ${waiter} AS w JOIN ${asked('a')} ON ${same('w', 'a')} SET w.seen_at = v_now + p_longer_ms * 1000
-   WHERE w.seen_at > v_now - ${SILENCE_US};
+  UPDATE ${waiter} AS w JOIN ${entries('a')} ON ${same('w', 'a')} SET w.seen_at = v_now + p_longer_ms * 1000
+   WHERE w.seen_at > v_now - ${WAITER_TTL_US};
   ${digits(
     waiter,
-    `IF(w.ticket IS NULL OR (NOT (w.mode = 'e' AND EXISTS (SELECT 1 ${aheadIn(waiter)})) AND ${room(names)}), '1', '0')`,
+    `IF(w.ticket IS NULL OR (NOT (w.mode = 'e' AND EXISTS (SELECT 1 ${aheadIn(waiter)})) AND ${isCompatible(names)}), '1', '0')`,
     'INTO p_reply',
   )};`;
 }
 
 /**
- * Changes nothing. Answers a digit for each: 1 when it is its turn, or its place is gone; 0 when it is the first in the
- * line, and else one more than there are ahead, 9 at most. A session without autocommit would go on seeing what there was
- * at its first look.
+ * A read-only poll. Returns a digit per entry: 1 if it can acquire or is gone, 0 if it is first, otherwise the number
+ * ahead plus one, up to 9. Rolls back so that a session without autocommit keeps no stale snapshot.
  */
 function turnBody(names: MysqlNames): string {
   const { waiter } = names;
@@ -147,9 +146,9 @@ function turnBody(names: MysqlNames): string {
   ${digits(
     waiter,
     `CASE WHEN w.ticket IS NULL THEN '1'
-        WHEN NOT EXISTS (SELECT 1 ${ahead}) THEN IF(${room(names)}, '1', '0')
+        WHEN NOT EXISTS (SELECT 1 ${ahead}) THEN IF(${isCompatible(names)}, '1', '0')
         WHEN w.mode = 'e' OR EXISTS (SELECT 1 ${ahead} AND b.mode <> w.mode) THEN ${count}
-        WHEN ${room(names)} AND (w.mode = 's' OR (SELECT SUM(b.take) + w.take + COALESCE((SELECT SUM(h.take)
+        WHEN ${isCompatible(names)} AND (w.mode = 's' OR (SELECT SUM(b.take) + w.take + COALESCE((SELECT SUM(h.take)
           FROM ${names.holder} AS h WHERE h.\`key\` = w.\`key\` AND h.closed_until > v_now), 0)
           <= LEAST(w.permits, MIN(b.permits), COALESCE((SELECT MIN(h.permits)
           FROM ${names.holder} AS h WHERE h.\`key\` = w.\`key\` AND h.closed_until > v_now), w.permits)) ${ahead})) THEN '1'
@@ -160,8 +159,8 @@ function turnBody(names: MysqlNames): string {
 }
 
 /**
- * Looks at the next keys, and forgets those that were not used for an hour; old marks as well. A lock that is forgotten
- * leaves its fence. Answers the last key that it looked at, or '' at the end.
+ * Scans a page of keys and deletes those unused for an hour, raising the floor to their fencing tokens. Also deletes
+ * expired tombstones. Returns the last key scanned, or '' at the end.
  */
 function sweepStep({ lock, gone, floor, settle }: MysqlNames): string {
   return `

@@ -6,11 +6,11 @@ const CROWDED_MS = 1_000;
 /** Of so many keys is known what to expect; then all of that is forgotten. */
 const MOST_KEYS = 10_000;
 
-export type QuickVerb = 'claim' | 'pass' | 'release';
+export type FastVerb = 'claim' | 'pass' | 'release';
 
 /** What one UPDATE is to do. */
-export interface QuickStep {
-  readonly verb: QuickVerb;
+export interface FastUpdate {
+  readonly verb: FastVerb;
   readonly key: string;
   /**
    * Of a release: key and owner. Else owner, µs of the lease, µs until the key is open again, and key; and of a hand-on,
@@ -22,16 +22,16 @@ export interface QuickStep {
 export interface QuickSettings {
   /** Whether one who would not wait may be sent so: true where the statement waits for no row that somebody holds. */
   readonly tries: boolean;
-  /** Whether a release may be sent so though others wait: `send` tells, and {@link QuickSteps.sawOthers} is told. */
+  /** Whether a release may be sent so though others wait: `send` tells, and {@link FastPath.markContended} is told. */
   readonly freesCrowded?: boolean;
   /** What was held for longer is probably waited for, and a hand-off is not to take two statements. */
   readonly longestHoldMs: number;
   /** The fence, or anything for a release; undefined when no row matched, and nothing was changed. */
-  readonly send: (step: QuickStep) => Promise<string | undefined>;
+  readonly send: (step: FastUpdate) => Promise<string | undefined>;
 }
 
 /** As the routines answer. */
-const ANSWERS: Readonly<Record<QuickVerb, (fence: string) => string>> = {
+const ANSWERS: Readonly<Record<FastVerb, (fence: string) => string>> = {
   claim: (fence) => `g ${fence}`,
   pass: (fence) => `1 g ${fence}`,
   release: () => '1',
@@ -56,7 +56,7 @@ interface KnownKey {
  * The server reads its clock when the statement begins, so before it may have to wait for the row. By such an early time
  * a key is closed for longer than it is, and a lease that is given ends sooner.
  */
-export class QuickSteps {
+export class FastPath {
   private readonly keys = new Map<string, KnownKey>();
 
   constructor(
@@ -92,12 +92,12 @@ export class QuickSteps {
     return this.keys.get(String(key))?.waiter === owner;
   }
 
-  sawOthers(key: string): void {
+  markContended(key: string): void {
     this.know(key).worthAtMs = Infinity;
   }
 
   /** Undefined when only the routine can do it, or probably: it makes the row of a key that is new. */
-  of(verb: SqlVerb, given: readonly SqlValue[]): QuickStep | undefined {
+  of(verb: SqlVerb, given: readonly SqlValue[]): FastUpdate | undefined {
     const step = this.stepOf(verb, given as readonly (string | number)[]);
     const known = step && this.keys.get(step.key);
     if (!known) return undefined;
@@ -108,7 +108,7 @@ export class QuickSteps {
     return isShort && nowMs >= known.worthAtMs ? step : undefined;
   }
 
-  private stepOf(verb: SqlVerb, given: readonly (string | number)[]): QuickStep | undefined {
+  private stepOf(verb: SqlVerb, given: readonly (string | number)[]): FastUpdate | undefined {
     if (verb === 'claim') {
       const [, , , , , , , queue] = given;
       return queue || this.settings.tries ? taking(verb, given) : undefined;
@@ -149,7 +149,7 @@ function taking(
   verb: 'claim' | 'pass',
   request: readonly (string | number)[],
   ...from: readonly (string | number)[]
-): QuickStep | undefined {
+): FastUpdate | undefined {
   const [key = '', owner = '', mode, , , ttlMs, delayMs] = request;
   if (mode !== 'e') return undefined;
   const leaseUs = Number(ttlMs) * 1_000;

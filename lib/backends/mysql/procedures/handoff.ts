@@ -1,52 +1,69 @@
 import type { MysqlNames } from '../mysql-names.js';
-import { givingBack } from '../quick-texts.js';
-import { CLAIM, CLAIM_VALUES, FROM } from './claiming.js';
-import { COMMIT_HAND_OVER, handOver, heldBy, OF_THE_LINE, readLine, sleeping, TAKE } from './heirs.js';
+import { releaseClause } from '../fast-path-sql.js';
+import { CLAIM, CLAIM_VALUES, FROM } from './acquire.js';
+import {
+  COMMIT_HANDOFF,
+  handOff,
+  heldBy,
+  QUEUE_VARIABLES,
+  readQueue,
+  sleepProcedure,
+  TAKE,
+} from './direct-handoff.js';
 import { BEGIN, COMMIT, NOW, ROLLBACK } from '../../../sql/mysql/fragments.js';
-import { besides, IS_ALIVE, KEY, OWNER, procedure, SILENCE_US, UNDO_ON_ERROR } from './procedure.js';
-import { wakeFirst, waking } from './waking.js';
+import {
+  hasWaitersOrTombstones,
+  IS_ALIVE,
+  KEY,
+  OWNER,
+  procedure,
+  WAITER_TTL_US,
+  UNDO_ON_ERROR,
+} from './procedure.js';
+import { wakeFirst, interruptSleep } from './wake.js';
 
 /**
- * How an exclusive lock usually goes from one process to the next, in a fraction of the statements that `pass` and `claim`
- * take. They answer as those do, but for the claim of an heir that they do on the way, and leave every other case to them. For sessions that have a limit to waiting for rows.
+ * Procedures for the common handoff of an exclusive lock between processes, in far fewer statements than `pass` and
+ * `claim`. They reply as those do, may also grant the lock to the first waiter, and delegate all other cases. They need
+ * a session with a row lock timeout.
  *
- * As in the quick statements, the clock is read before the row is locked: a lease that is given ends sooner by that.
+ * As on the fast path, the clock is read before the row is locked, which can only shorten a lease.
  */
-export function handingOff(names: MysqlNames): readonly string[] {
+export function handoffProcedures(names: MysqlNames): readonly string[] {
   return [
     procedure(names.wake, [KEY], wakeFirst(names)),
     procedure(names.leave, [KEY, OWNER], leave(names)),
     procedure(names.rejoin, [FROM, ...CLAIM], rejoin(names)),
     procedure(names.enter, CLAIM, enter(names)),
-    sleeping(names),
+    sleepProcedure(names),
   ];
 }
 
 /**
- * Hands the key to an heir; else the quick statement of a release and `wake`, in one call. Answers whether somebody may have
- * waited, or '' when nothing was changed.
+ * Hands the lock to the first waiter, or else combines the fast release and `wake`. Returns whether the key may have
+ * had waiters, or '' if nothing changed.
  */
 function leave(names: MysqlNames): string {
   const { name, lock } = names;
   return `
-  ${OF_THE_LINE}
+  ${QUEUE_VARIABLES}
   DECLARE v_reply VARCHAR(1) CHARACTER SET ascii DEFAULT '';
   ${UNDO_ON_ERROR}
   ${BEGIN};
-  ${readLine(names)}
+  ${readQueue(names)}
   IF v_heir IS NOT NULL THEN
-    ${handOver(names, 'p_owner')}
+    ${handOff(names, 'p_owner')}
   END IF;
   IF v_heir IS NOT NULL AND v_usual THEN
     IF v_ahead = 1 THEN
-      UPDATE ${lock} SET crowded = ${besides(names)} WHERE \`key\` = p_key;
+      UPDATE ${lock} SET crowded = ${hasWaitersOrTombstones(names)} WHERE \`key\` = p_key;
     END IF;
-    ${COMMIT_HAND_OVER}
-    ${waking(name)}
+    ${COMMIT_HANDOFF}
+    ${interruptSleep(name)}
     SET v_reply = '1';
   ELSE
     ${ROLLBACK};
-    UPDATE ${lock} SET ${givingBack('p_key', 'p_owner')};
+    UPDATE ${lock} SET ${releaseClause('p_key', 'p_owner')};
     IF ROW_COUNT() = 1 THEN
       SET v_reply = IF(LAST_INSERT_ID(), '1', '0');
     END IF;
@@ -60,18 +77,18 @@ function leave(names: MysqlNames): string {
   SELECT v_reply AS reply;`;
 }
 
-/** The holder leaves while others wait, and the next caller of its process goes to the end of the line. */
+/** Releases a contended lock and appends the same process's next caller to the wait queue. */
 function rejoin(names: MysqlNames): string {
   const { name, lock, waiter, gone, pass, wake } = names;
   return `
-  ${OF_THE_LINE}
+  ${QUEUE_VARIABLES}
   ${UNDO_ON_ERROR}
   ${BEGIN};
   IF p_mode = _ascii'e' AND p_queue THEN
-  ${readLine(names)}
+  ${readQueue(names)}
   END IF;
   IF v_heir IS NOT NULL THEN
-    ${handOver(names, 'p_from')}
+    ${handOff(names, 'p_from')}
   ELSEIF v_usual THEN
     UPDATE ${lock} SET released = owner, lease_until = 0, closed_until = 0 WHERE ${heldBy('p_from')};
     SET v_usual = ROW_COUNT() = 1;
@@ -83,11 +100,11 @@ function rejoin(names: MysqlNames): string {
     VALUES (p_key, p_owner, p_mode, ${TAKE}, p_permits, ${NOW});
     IF v_heir IS NULL THEN
       ${COMMIT};
-      ${waking(name)}
-      SELECT CONCAT('1 b ', (v_seen + ${SILENCE_US} - v_now) / 1000, ' ', v_ahead, ' ') AS reply;
+      ${interruptSleep(name)}
+      SELECT CONCAT('1 b ', (v_seen + ${WAITER_TTL_US} - v_now) / 1000, ' ', v_ahead, ' ') AS reply;
     ELSE
-      ${COMMIT_HAND_OVER}
-      ${waking(name)}
+      ${COMMIT_HANDOFF}
+      ${interruptSleep(name)}
       SELECT CONCAT_WS(_ascii' ', _ascii'1 b', v_ttl, v_ahead - 1, v_heir) AS reply;
     END IF;
   ELSE
@@ -102,8 +119,9 @@ function rejoin(names: MysqlNames): string {
 }
 
 /**
- * The first of the line takes a key that was given back. While the row still names who did that, nobody has come in since,
- * not to share it either. And who has a place has not given up: that ends it. Or it was handed to him, and he has not heard.
+ * Grants a released lock to the first waiter, or confirms a handoff that it missed. While the row still names the
+ * releaser, there has been no other holder in any mode. A queued owner cannot have been abandoned, since that deletes
+ * its entry.
  */
 function enter({ lock, waiter, gone, claim }: MysqlNames): string {
   const lease = 'lease_until = v_now + p_ttl * 1000, closed_until = v_now + (p_ttl + p_delay) * 1000';

@@ -1,4 +1,11 @@
-import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../shared/sql/counted-holders.js';
+/** The MySQL procedure that maintains the summary of a lock's shared and semaphore holders. */
+import {
+  ADMITS_US,
+  RECOUNT_THRESHOLD,
+  encodeSummary,
+  REFUSES_US,
+  SUMMARY_PREFIX,
+} from '../../shared/sql/holder-summary.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { NOW } from '../../../sql/mysql/fragments.js';
@@ -7,8 +14,8 @@ import { KEY, procedure } from './procedure.js';
 const part = (text: string, nth: number): string =>
   `SUBSTRING_INDEX(SUBSTRING_INDEX(${text}, ' ', ${nth}), ' ', -1)`;
 
-/** What is kept in the row of a lock when one who shared it has left; unchanged where that is an owner, or nothing. */
-export function keptWithout(take: string): string {
+/** The `owner` column after a shared holder has left; unchanged unless it contains a summary. */
+export function summaryWithout(take: string): string {
   const left = {
     mode: part('owner', 2),
     permits: part('owner', 3),
@@ -16,16 +23,16 @@ export function keptWithout(take: string): string {
     heads: `${part('owner', 5)} - 1`,
     countedAt: part('owner', 6),
   };
-  return `IF(owner LIKE '${SIGN} %', ${kept(left)}, owner)`;
+  return `IF(owner LIKE '${SUMMARY_PREFIX} %', ${encodeSummary(left)}, owner)`;
 }
 
 /**
- * What those who share a key add up to, for somebody who wants to come in, or for nobody; the row of the lock is locked.
+ * Summarizes a key's holders, optionally for a claim. The lock row must be locked.
  *
- * To count them is also to forget the dead. A DELETE that looks for them would wait for the living as well, whom a guarded
- * transaction may have locked. So first comes a look that locks nothing, and the dead go one by one.
+ * A recount also deletes expired holders, one by one after a non-locking read: a searching DELETE would wait for live
+ * rows, which a guarded transaction may have locked.
  */
-export function counting({ lock, holder, count }: MysqlNames): string {
+export function countProcedure({ lock, holder, count }: MysqlNames): string {
   const sum = {
     mode: 'o_mode',
     permits: 'o_permits',
@@ -55,10 +62,10 @@ export function counting({ lock, holder, count }: MysqlNames): string {
     DECLARE v_dead, v_gone ${TEXT(128)};
     DECLARE v_most INT;
     DECLARE v_many TINYINT DEFAULT 0;
-    IF p_kept LIKE '${SIGN} %' THEN
+    IF p_kept LIKE '${SUMMARY_PREFIX} %' THEN
       SET o_mode = ${part('p_kept', 2)}, o_permits = ${part('p_kept', 3)}, o_taken = ${part('p_kept', 4)},
           o_heads = ${part('p_kept', 5)}, o_counted = ${part('p_kept', 6)};
-      SET v_many = o_heads > ${FEW};
+      SET v_many = o_heads > ${RECOUNT_THRESHOLD};
       IF v_many AND v_now - o_counted BETWEEN 0 AND o_heads * IF(p_mode IS NULL OR (o_mode = p_mode
           AND (o_mode <> 'p' OR o_taken + p_take <= LEAST(o_permits, p_permits))), ${ADMITS_US}, ${REFUSES_US}) THEN
         LEAVE step;
@@ -78,8 +85,8 @@ export function counting({ lock, holder, count }: MysqlNames): string {
     SELECT COUNT(*), MIN(mode), COALESCE(SUM(take), 0), MIN(permits), MAX(permits)
       INTO o_heads, o_mode, o_taken, o_permits, v_most FROM ${holder} WHERE \`key\` = p_key;
     SET o_counted = IF(o_heads = 0 OR o_permits = v_most, v_now, 0);
-    IF o_heads > ${FEW} OR (v_many AND o_heads > 0) THEN
-      UPDATE ${lock} SET owner = ${kept(sum)} WHERE \`key\` = p_key;
+    IF o_heads > ${RECOUNT_THRESHOLD} OR (v_many AND o_heads > 0) THEN
+      UPDATE ${lock} SET owner = ${encodeSummary(sum)} WHERE \`key\` = p_key;
     END IF;
   END;`,
   );

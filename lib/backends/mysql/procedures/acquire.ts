@@ -1,17 +1,18 @@
-import { FEW, keptWithMe } from '../../shared/sql/counted-holders.js';
+/** The MySQL procedures that acquire a lock or join its wait queue. */
+import { RECOUNT_THRESHOLD, summaryWithClaim } from '../../shared/sql/holder-summary.js';
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
-import { TAKE } from './heirs.js';
+import { TAKE } from './direct-handoff.js';
 import { NOW } from '../../../sql/mysql/fragments.js';
 import {
-  besides,
+  hasWaitersOrTombstones,
   KEY,
   OWNER,
   procedure,
   purge,
   readFloor,
   REPLY,
-  SILENCE_US,
+  WAITER_TTL_US,
   transaction,
 } from './procedure.js';
 
@@ -29,8 +30,8 @@ export const CLAIM = [
 export const FROM = `p_from ${TEXT(128)}`;
 export const CLAIM_VALUES = CLAIM.map((parameter) => parameter.split(' ')[0]).join(', ');
 
-/** Answers as on PostgreSQL: 'g FENCE', 'x', or 'b MS AHEAD HOLDER'. */
-export function claiming(names: MysqlNames): readonly string[] {
+/** The replies match PostgreSQL's: 'g FENCE', 'x', or 'b MS AHEAD HOLDER'. */
+export function acquireProcedures(names: MysqlNames): readonly string[] {
   const { claim, claim_step, pass, pass_step, release_step } = names;
   const both = `
   DECLARE v_claimed MEDIUMTEXT CHARACTER SET ascii;
@@ -46,12 +47,12 @@ export function claiming(names: MysqlNames): readonly string[] {
 }
 
 /**
- * A claim is granted when it fits together with who is inside and with everybody ahead in the line: so nobody is ever
- * delayed by somebody who came later, and readers do not wait for each other.
+ * Grants a claim that is compatible with all holders and all earlier waiters, so that a later arrival never delays a
+ * waiter and readers do not wait for each other.
  */
 function claimStep(names: MysqlNames): string {
   const { lock, holder, waiter, gone, floor, count } = names;
-  const together = keptWithMe({
+  const summary = summaryWithClaim({
     mode: 'v_mode',
     permits: 'v_permits',
     taken: 'v_taken',
@@ -74,7 +75,7 @@ function claimStep(names: MysqlNames): string {
     -- who would not wait need not wait for the row either, which a guarded transaction of the holder may have locked
     IF NOT p_queue THEN
       SELECT CONCAT('b ', (l.closed_until - ${NOW}) / 1000, ' ', (SELECT COUNT(*) FROM ${waiter} AS w
-                WHERE w.\`key\` = p_key AND w.seen_at > ${NOW} - ${SILENCE_US}), ' ', l.owner)
+                WHERE w.\`key\` = p_key AND w.seen_at > ${NOW} - ${WAITER_TTL_US}), ' ', l.owner)
         INTO p_reply FROM ${lock} AS l
        WHERE l.\`key\` = p_key AND l.owner <> p_owner AND l.lingers = 0 AND l.lease_until > ${NOW};
       IF p_reply IS NOT NULL THEN
@@ -135,13 +136,13 @@ function claimStep(names: MysqlNames): string {
       SET l_fence = GREATEST(l_fence + 1, v_now);
       IF p_mode = 'e' THEN
         IF l_crowded THEN
-          SELECT ${besides(names)} INTO l_crowded;
+          SELECT ${hasWaitersOrTombstones(names)} INTO l_crowded;
         END IF;
         UPDATE ${lock} SET owner = p_owner, fence = l_fence, lingers = 0, lease_until = v_lease, closed_until = v_end,
                crowded = l_crowded WHERE \`key\` = p_key;
       ELSE
         UPDATE ${lock}
-           SET owner = ${together},
+           SET owner = ${summary},
                fence = l_fence, lease_until = 0, closed_until = 0, crowded = 1 WHERE \`key\` = p_key;
         INSERT INTO ${holder} (\`key\`, owner, mode, take, permits, fence, lease_until, closed_until)
         VALUES (p_key, p_owner, p_mode, p_take, p_permits, l_fence, v_lease, v_end);
@@ -170,8 +171,8 @@ function claimStep(names: MysqlNames): string {
       END IF;
     ELSEIF v_room THEN
       -- held back by the line alone: until its head has been silent for too long
-      SELECT seen_at + ${SILENCE_US} INTO v_end FROM ${waiter} WHERE \`key\` = p_key ORDER BY ticket LIMIT 1;
-    ELSEIF v_inside > ${FEW} THEN
+      SELECT seen_at + ${WAITER_TTL_US} INTO v_end FROM ${waiter} WHERE \`key\` = p_key ORDER BY ticket LIMIT 1;
+    ELSEIF v_inside > ${RECOUNT_THRESHOLD} THEN
       -- any of them stands for all
       SELECT closed_until, IF(lingers OR lease_until > v_now, owner, NULL) INTO v_end, v_holder FROM ${holder}
        WHERE \`key\` = p_key AND closed_until > v_now LIMIT 1;

@@ -1,16 +1,26 @@
 import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
-import { counting, keptWithout } from './counting.js';
+import { countProcedure, summaryWithout } from './holder-count.js';
 import { NOW } from '../../../sql/mysql/fragments.js';
-import { besides, FREE, KEY, OWNER, procedure, purge, readFloor, REPLY, transaction } from './procedure.js';
+import {
+  hasWaitersOrTombstones,
+  FREE,
+  KEY,
+  OWNER,
+  procedure,
+  purge,
+  readFloor,
+  REPLY,
+  transaction,
+} from './procedure.js';
 
-/** How holders and waiters go. Who comes next finds out by asking. */
-export function leaving(names: MysqlNames): readonly string[] {
+/** The procedures that release, abandon and evict. They notify nobody: the next waiter polls. */
+export function releaseProcedures(names: MysqlNames): readonly string[] {
   const { release, release_step, abandon, abandon_step, evict, evict_step, settle } = names;
   const RELEASE = [KEY, OWNER, 'p_linger BIGINT'];
   const ABANDON = [KEY, OWNER, 'p_keep BIGINT'];
   return [
-    counting(names),
+    countProcedure(names),
     procedure(settle, [KEY], settleBody(names)),
     procedure(release_step, [...RELEASE, REPLY], releaseStep(names)),
     transaction(release, release_step, RELEASE),
@@ -21,7 +31,7 @@ export function leaving(names: MysqlNames): readonly string[] {
   ];
 }
 
-/** Forgets the dead of a key whose row is locked. */
+/** Deletes a key's expired holders and waiters. The lock row must be locked. */
 function settleBody(names: MysqlNames): string {
   const { lock, count } = names;
   return `
@@ -33,11 +43,11 @@ function settleBody(names: MysqlNames): string {
   ${purge(names)}
   SELECT owner INTO v_kept FROM ${lock} WHERE \`key\` = p_key;
   CALL ${count}(p_key, v_kept, NULL, NULL, NULL, v_heads, v_mode, v_taken, v_permits, v_counted);
-  UPDATE ${lock} SET crowded = ${besides(names)} OR v_heads > 0
+  UPDATE ${lock} SET crowded = ${hasWaitersOrTombstones(names)} OR v_heads > 0
    WHERE \`key\` = p_key;`;
 }
 
-/** Answers '1' when it was released, '0' when there was nothing to release. */
+/** Returns '1' if released, '0' if the owner held nothing. */
 function releaseStep({ lock, holder, settle }: MysqlNames): string {
   return `
   step: BEGIN
@@ -76,15 +86,15 @@ function releaseStep({ lock, holder, settle }: MysqlNames): string {
         LEAVE step;
       END IF;
       DELETE FROM ${holder} WHERE \`key\` = p_key AND owner = p_owner;
-      UPDATE ${lock} SET released = p_owner, owner = ${keptWithout('h_take')} WHERE \`key\` = p_key;
+      UPDATE ${lock} SET released = p_owner, owner = ${summaryWithout('h_take')} WHERE \`key\` = p_key;
     END IF;
     CALL ${settle}(p_key);
   END;`;
 }
 
 /**
- * Gives up the place of an owner and whatever was granted to it, and refuses it from now on. The row of the lock is made
- * if there is none: a claim that is on its way has to wait for it, and finds the mark then.
+ * Removes an owner's queue entry and grant, and leaves a tombstone. Creates the lock row if needed, so that an
+ * in-flight claim waits for it and then sees the tombstone.
  */
 function abandonStep({ lock, holder, waiter, gone, floor, settle }: MysqlNames): string {
   return `
@@ -102,14 +112,14 @@ function abandonStep({ lock, holder, waiter, gone, floor, settle }: MysqlNames):
    WHERE \`key\` = p_key AND owner = p_owner AND lingers = 0 AND lease_until > v_now FOR UPDATE;
   IF v_take IS NOT NULL THEN
     DELETE FROM ${holder} WHERE \`key\` = p_key AND owner = p_owner;
-    UPDATE ${lock} SET owner = ${keptWithout('v_take')} WHERE \`key\` = p_key;
+    UPDATE ${lock} SET owner = ${summaryWithout('v_take')} WHERE \`key\` = p_key;
   END IF;
   DELETE FROM ${waiter} WHERE \`key\` = p_key AND owner = p_owner;
   CALL ${settle}(p_key);
   SET p_reply = '1';`;
 }
 
-/** Takes the lock from all who hold it. Answers '0' when nobody did, else '1' and who it was. */
+/** Evicts all holders. Returns '0' if there were none, otherwise '1' and their owners. */
 function evictStep({ lock, holder, settle }: MysqlNames): string {
   return `
   DECLARE v_now, l_closed BIGINT;

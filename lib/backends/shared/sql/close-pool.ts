@@ -1,18 +1,16 @@
+/** Closes a connection pool within a time limit. */
 import type { Clock } from '../../../common/clock.js';
 import { within } from '../time-limit.js';
 
-/** What bytes go over, below a client. */
+/** A driver's socket. */
 export interface Stream {
   readonly destroyed: boolean;
   destroy(): void;
   once(event: 'close', listener: () => void): unknown;
 }
 
-/**
- * Waits until a pool has ended and its connections are closed, and closes what is left at the limit: a server that
- * stands still does not hang up.
- */
-export async function poolEnd(
+/** Waits for a pool's sockets to close, and destroys those left at the limit: a stalled server never closes them. */
+export async function closePool(
   clock: Clock,
   limitMs: number,
   end: Promise<void>,

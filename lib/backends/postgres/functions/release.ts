@@ -1,19 +1,20 @@
+/** The PostgreSQL functions that release, abandon and evict, and that notify the next waiters. */
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
-import { FREED, markOf } from '../freed.js';
+import { FREED, ownerHash } from '../freed.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import { LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { presence } from '../../../sql/postgres/presence.js';
-import { keptWithout } from './counting.js';
-import { frontOf, lineOf, placeOf } from './line.js';
+import { summaryWithout } from './holder-count.js';
+import { frontOf, waitersOf, isEntryOf } from './wait-queue.js';
 import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
 
 /**
- * Gives the lock back, and wakes who comes next. Answers '1' when it was released, '0' when there was nothing to release.
+ * Releases a lock and notifies the next waiter. Returns '1' if released, '0' if the owner held nothing.
  *
- * Whoever held it exclusively leaves nobody inside. So where the head of the line is alive, and wants it alone, it is the
- * one to be told, and nothing else has to be looked at. One that takes locks over has it from then on; unless its process is
- * dead, which NOTIFY does not tell, but the advisory lock of the connection that listens there.
+ * An exclusive holder leaves no other holders, so a live exclusive first waiter is the only one to notify. If it
+ * accepts a direct handoff, it is granted the lock, unless its process has died. NOTIFY cannot detect that; the
+ * advisory lock of its LISTEN connection does.
  */
 export function release({ lock, waiter, line, leave, free, release: name }: PostgresNames): string {
   return `
@@ -30,7 +31,7 @@ DECLARE
 BEGIN
   -- the usual case first; it has no variables of rows, because to set up those costs as much as the update
   IF p_linger = 0 THEN
-    UPDATE ${lock} AS t SET ${FREED}, released = ${markOf('p_owner')}
+    UPDATE ${lock} AS t SET ${FREED}, released = ${ownerHash('p_owner')}
      WHERE ${isLatest(lock, 't', 'p_key')} AND t.owner = p_owner AND NOT t.lingers AND t.lease_until > clock_timestamp()
     RETURNING t.crowded INTO v_crowded;
     IF FOUND THEN
@@ -39,7 +40,7 @@ BEGIN
       END IF;
       v_front := ${frontOf(line)};
       SELECT w.owner, w.channel, w.seen_at, w.ttl * interval '1 millisecond' INTO v_head, v_channel, v_seen_at, v_ttl FROM (
-        SELECT * FROM ${lineOf(waiter, 'v_front')} AS t ORDER BY t.ticket LIMIT 1
+        SELECT * FROM ${waitersOf(waiter, 'v_front')} AS t ORDER BY t.ticket LIMIT 1
       ) AS w WHERE w.mode = 'e' AND w.channel <> ''
          AND w.seen_at BETWEEN clock_timestamp() - interval '1 second' AND clock_timestamp() + interval '1 second';
       IF NOT FOUND THEN
@@ -47,11 +48,11 @@ BEGIN
         RETURN '1';
       END IF;
       IF starts_with(v_channel, '=') AND NOT pg_try_advisory_xact_lock_shared(${presence('v_channel')}) THEN
-        DELETE FROM ${waiter} AS w WHERE ${placeOf('v_head', 'v_front')};
+        DELETE FROM ${waiter} AS w WHERE ${isEntryOf('v_head', 'v_front')};
         UPDATE ${lock} AS t
            SET owner = v_head, fence = greatest(t.fence + 1, ${MICROS}), channel = v_channel,
                lease_until = clock_timestamp() + v_ttl, closed_until = clock_timestamp() + v_ttl,
-               crowded = EXISTS (SELECT FROM ${lineOf(waiter, 'v_front')} AS w)
+               crowded = EXISTS (SELECT FROM ${waitersOf(waiter, 'v_front')} AS w)
          WHERE ${isLatest(lock, 't', 'p_key')} RETURNING t.fence INTO v_fence;
         v_head := format('=%s|%s|%s', v_fence, ${aliveUntil('v_seen_at')}, v_head);
       END IF;
@@ -64,7 +65,7 @@ END $$;
 `;
 }
 
-/** The rest of a release. */
+/** The slow path of a release. */
 export function leave({ lock, holder, free, leave: name }: PostgresNames): string {
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_key text, p_owner text, p_linger integer) RETURNS text LANGUAGE plpgsql ${BY_INDEX} AS $$
@@ -83,15 +84,15 @@ BEGIN
     IF l.lingers THEN
       RETURN '1';
     ELSIF p_linger > 0 THEN
-      UPDATE ${lock} AS t SET lingers = true, lease_until = v_end, closed_until = v_end, released = ${markOf('p_owner')}
+      UPDATE ${lock} AS t SET lingers = true, lease_until = v_end, closed_until = v_end, released = ${ownerHash('p_owner')}
        WHERE ${isLatest(lock, 't', 'p_key')};
       RETURN '1';
     END IF;
-    UPDATE ${lock} AS t SET ${FREED}, released = ${markOf('p_owner')} WHERE ${isLatest(lock, 't', 'p_key')};
+    UPDATE ${lock} AS t SET ${FREED}, released = ${ownerHash('p_owner')} WHERE ${isLatest(lock, 't', 'p_key')};
   ELSE
     SELECT * INTO h FROM ${holder} AS t WHERE t.key = p_key AND t.owner = p_owner FOR UPDATE;
     IF NOT FOUND OR h.lease_until <= clock_timestamp() THEN
-      RETURN CASE WHEN l.released = ${markOf('p_owner')} THEN '1' ELSE '0' END;
+      RETURN CASE WHEN l.released = ${ownerHash('p_owner')} THEN '1' ELSE '0' END;
     ELSIF h.lingers THEN
       RETURN '1';
     ELSIF p_linger > 0 THEN
@@ -100,7 +101,7 @@ BEGIN
       RETURN '1';
     END IF;
     DELETE FROM ${holder} AS t WHERE t.key = p_key AND t.owner = p_owner;
-    UPDATE ${lock} AS t SET released = ${markOf('p_owner')}, owner = ${keptWithout('h.take')} WHERE ${isLatest(lock, 't', 'p_key')};
+    UPDATE ${lock} AS t SET released = ${ownerHash('p_owner')}, owner = ${summaryWithout('h.take')} WHERE ${isLatest(lock, 't', 'p_key')};
   END IF;
   PERFORM ${free}(p_key);
   RETURN '1';
@@ -109,8 +110,8 @@ END $$;
 }
 
 /**
- * Gives up the place of an owner and whatever was granted to it, refuses it from now on, and wakes who comes next. The
- * row of the lock is made if there is none: a claim that is on its way has to wait for it, and finds the mark then.
+ * Removes an owner's queue entry and grant, leaves a tombstone, and notifies the next waiter. Creates the lock row if
+ * needed, so that an in-flight claim waits for it and then sees the tombstone.
  */
 export function abandon({
   lock,
@@ -153,16 +154,16 @@ BEGIN${LOCK_LIMIT}
    WHERE t.key = p_key AND t.owner = p_owner AND NOT t.lingers AND t.lease_until > clock_timestamp()
   RETURNING t.take INTO v_take;
   IF FOUND THEN
-    UPDATE ${lock} AS t SET owner = ${keptWithout('v_take')} WHERE ${isLatest(lock, 't', 'p_key')};
+    UPDATE ${lock} AS t SET owner = ${summaryWithout('v_take')} WHERE ${isLatest(lock, 't', 'p_key')};
   END IF;
-  DELETE FROM ${waiter} AS w WHERE ${placeOf('p_owner', frontOf(line))};
+  DELETE FROM ${waiter} AS w WHERE ${isEntryOf('p_owner', frontOf(line))};
   PERFORM ${free}(p_key);
   RETURN '1';
 END $$;
 `;
 }
 
-/** Takes the lock from all who hold it, tells them, and wakes who comes next. Answers '1', or '0' when nobody held it. */
+/** Evicts and notifies all holders, then notifies the next waiter. Returns '1', or '0' if there was no holder. */
 export function evict({ lock, holder, free, evict: name }: PostgresNames): string {
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_key text) RETURNS text LANGUAGE plpgsql ${BY_INDEX} AS $$
@@ -194,7 +195,7 @@ END $$;
 `;
 }
 
-/** Somebody left a key whose row is locked: wakes who comes next, or notes that nobody is about. */
+/** Notifies the next waiters after a departure, or clears `crowded`. The lock row must be locked. */
 export function free({ lock, waiter, line, count, purge, wake, free: name }: PostgresNames): string {
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_key text) RETURNS void LANGUAGE plpgsql ${BY_INDEX} AS $$
@@ -203,7 +204,7 @@ DECLARE
   v_crowded boolean;
 BEGIN
   PERFORM ${purge}(p_key);
-  IF EXISTS (SELECT FROM ${lineOf(waiter, frontOf(line))} AS w) THEN
+  IF EXISTS (SELECT FROM ${waitersOf(waiter, frontOf(line))} AS w) THEN
     v_crowded := true;
     PERFORM ${wake}(p_key);
   ELSE
@@ -216,8 +217,8 @@ END $$;
 }
 
 /**
- * Forgets the places that fell silent, and tells how many. Who shows life at this moment is left alone. A place that was
- * seen in the future is one from before the clock was set back: whoever is alive takes it anew.
+ * Deletes expired queue entries, except those being refreshed, and returns their number. A heartbeat in the future
+ * predates a clock change; a live waiter will queue again.
  */
 export function purge({ waiter, line, purge: name }: PostgresNames): string {
   return `
@@ -238,8 +239,8 @@ END $$;
 }
 
 /**
- * Tells those at the front of the line who fit in by now, of a key whose row is locked. Only so many at a time: who
- * goes in or leaves lets the next one come.
+ * Notifies the first waiters that can now acquire. The lock row must be locked. The number is bounded, since each
+ * acquisition or release notifies more.
  */
 export function wake({ lock, waiter, line, count, wake: name }: PostgresNames): string {
   return `
@@ -257,7 +258,7 @@ BEGIN
   IF NOT FOUND THEN
     RETURN;
   END IF;
-  FOR w IN SELECT * FROM ${lineOf(waiter, frontOf(line))} AS t ORDER BY t.ticket LIMIT 64 LOOP
+  FOR w IN SELECT * FROM ${waitersOf(waiter, frontOf(line))} AS t ORDER BY t.ticket LIMIT 64 LOOP
     IF v_taken IS NULL THEN
       SELECT c.mode, c.taken, c.permits INTO v_mode, v_taken, v_permits
         FROM ${count}(p_key, v_kept, w.mode, w.take, w.permits) AS c;

@@ -1,10 +1,17 @@
-import { ADMITS_US, FEW, kept, REFUSES_US, SIGN } from '../../shared/sql/counted-holders.js';
+/** The PostgreSQL function that maintains the summary of a lock's shared and semaphore holders. */
+import {
+  ADMITS_US,
+  RECOUNT_THRESHOLD,
+  encodeSummary,
+  REFUSES_US,
+  SUMMARY_PREFIX,
+} from '../../shared/sql/holder-summary.js';
 import { isLatest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { MICROS } from '../../../sql/postgres/moments.js';
 
-/** The owner of a row \`t\` of a lock, when one who shared it has left. */
-export function keptWithout(take: string): string {
+/** The `owner` column of the lock row `t` after a shared holder has left. */
+export function summaryWithout(take: string): string {
   const part = (nth: number): string => `split_part(t.owner, ' ', ${nth})`;
   const left = {
     mode: part(2),
@@ -13,12 +20,12 @@ export function keptWithout(take: string): string {
     heads: `${part(5)}::bigint - 1`,
     countedAt: part(6),
   };
-  return `CASE WHEN starts_with(t.owner, '${SIGN} ') THEN ${kept(left)} ELSE t.owner END`;
+  return `CASE WHEN starts_with(t.owner, '${SUMMARY_PREFIX} ') THEN ${encodeSummary(left)} ELSE t.owner END`;
 }
 
 /**
- * What those who share a key add up to, for somebody who wants to come in, or for nobody; the row of the lock is locked.
- * To count them is also to forget the dead. Who is being renewed at this moment is left alone.
+ * Summarizes a key's holders, optionally for a claim. The lock row must be locked. A recount also deletes expired
+ * holders, except those being renewed.
  */
 export function count({ lock, holder, count: name }: PostgresNames): string {
   const sum = { mode: 'mode', permits: 'permits', taken: 'taken', heads: 'heads', countedAt: 'counted_at' };
@@ -35,7 +42,7 @@ DECLARE
   v_most integer;
 BEGIN
   dropped := 0;
-  IF v_kept[1] = '${SIGN}' AND v_kept[5]::bigint > ${FEW} THEN
+  IF v_kept[1] = '${SUMMARY_PREFIX}' AND v_kept[5]::bigint > ${RECOUNT_THRESHOLD} THEN
     v_many := true;
     mode := v_kept[2];
     permits := v_kept[3];
@@ -57,8 +64,8 @@ BEGIN
     EXIT WHEN dropped = 0;
   END LOOP;
   counted_at := CASE WHEN heads = 0 OR permits = v_most THEN v_now ELSE 0 END;
-  IF heads > ${FEW} OR (v_many AND heads > 0) THEN
-    UPDATE ${lock} AS t SET owner = ${kept(sum)} WHERE ${isLatest(lock, 't', 'p_key')};
+  IF heads > ${RECOUNT_THRESHOLD} OR (v_many AND heads > 0) THEN
+    UPDATE ${lock} AS t SET owner = ${encodeSummary(sum)} WHERE ${isLatest(lock, 't', 'p_key')};
   END IF;
 END $$;
 `;

@@ -1,9 +1,10 @@
-import { FEW, keptWithMe } from '../../shared/sql/counted-holders.js';
+/** The PostgreSQL functions that acquire a lock or join its wait queue. */
+import { RECOUNT_THRESHOLD, summaryWithClaim } from '../../shared/sql/holder-summary.js';
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
-import { FREED, markOf } from '../freed.js';
+import { FREED, ownerHash } from '../freed.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
-import { FRONT_STEP, frontOf, lineOf, placeOf } from './line.js';
+import { FRONT_STEP, frontOf, waitersOf, isEntryOf } from './wait-queue.js';
 import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
 
 /** Both are read after the row was locked, not when the statement began. */
@@ -14,9 +15,8 @@ const CLAIM_PARAMETERS =
   'p_key text, p_owner text, p_mode text, p_take integer, p_permits integer, p_ttl integer, p_delay integer, p_queue boolean, p_channel text';
 
 /**
- * Grants the lock, or says who is in the way. Answers 'g FENCE', 'x' when the owner has been abandoned, or
- * 'b MS AHEAD HOLDER ALIVE': when it is worth asking again, how many are ahead, who holds it, if anybody, and until when
- * its place counts as alive, if it has one.
+ * Grants the lock or describes its holder. Returns 'g FENCE', 'x' for an abandoned owner, or 'b MS AHEAD HOLDER ALIVE':
+ * the retry delay, the number of earlier waiters, the holder if any, and the expiry of the queue entry if any.
  */
 export function claim({ lock, waiter, line, gone, contend, claim: name }: PostgresNames): string {
   return `
@@ -51,11 +51,11 @@ BEGIN
   -- who waits asks again and again, and mostly somebody holds the key alone still
   IF p_queue THEN
     UPDATE ${waiter} AS w SET seen_at = clock_timestamp(), channel = p_channel FROM ${lock} AS l
-     WHERE ${placeOf('p_owner', frontOf(line))} AND ${isLatest(lock, 'l', 'p_key')}
+     WHERE ${isEntryOf('p_owner', frontOf(line))} AND ${isLatest(lock, 'l', 'p_key')}
        AND l.owner <> p_owner AND l.lease_until > clock_timestamp()
        AND w.seen_at BETWEEN clock_timestamp() - interval '1 second' AND clock_timestamp() + interval '1 second'
     RETURNING format('b %s %s %s %s', extract(epoch FROM l.closed_until - clock_timestamp()) * 1000,
-      (SELECT count(*) FROM ${lineOf(waiter, frontOf(line))} AS t WHERE t.ticket < w.ticket
+      (SELECT count(*) FROM ${waitersOf(waiter, frontOf(line))} AS t WHERE t.ticket < w.ticket
           AND t.seen_at > clock_timestamp() - interval '1 second'), l.owner, ${aliveUntil('w.seen_at')}) INTO v_answer;
     IF FOUND THEN
       RETURN v_answer;
@@ -67,12 +67,12 @@ END $$;
 }
 
 /**
- * The rest of a claim. It is granted when it fits together with who is inside and with everybody ahead in the line: so
- * nobody is ever delayed by somebody who came later, and readers do not wait for each other.
+ * The slow path of a claim. Grants it if it is compatible with all holders and all earlier waiters, so that a later
+ * arrival never delays a waiter and readers do not wait for each other.
  */
 export function contend(names: PostgresNames): string {
   const { lock, holder, waiter, line, gone, floor, count, purge, wake, contend: name } = names;
-  const together = keptWithMe({
+  const summary = summaryWithClaim({
     mode: 'inside.mode',
     permits: 'inside.permits',
     taken: 'inside.taken',
@@ -105,7 +105,7 @@ BEGIN
      WHERE ${isLatest(lock, 't', 'p_key')} AND t.owner <> p_owner AND t.lease_until > clock_timestamp() AND NOT t.lingers;
     IF FOUND THEN
       RETURN format('b %s %s %s', extract(epoch FROM l.closed_until - clock_timestamp()) * 1000,
-        (SELECT count(*) FROM ${lineOf(waiter, frontOf(line))} AS w WHERE w.seen_at > clock_timestamp() - interval '1 second'), l.owner);
+        (SELECT count(*) FROM ${waitersOf(waiter, frontOf(line))} AS w WHERE w.seen_at > clock_timestamp() - interval '1 second'), l.owner);
     END IF;
   END IF;
   SELECT * INTO l FROM ${lock} AS t ${latest('t', 'p_key')} FOR NO KEY UPDATE;
@@ -133,13 +133,13 @@ BEGIN
   -- the head of the line, alive, and nobody inside: there is nothing else to weigh up
   IF l.crowded AND p_mode = 'e' AND NOT v_closed THEN
     SELECT t.owner = p_owner AND t.seen_at BETWEEN v_now - interval '1 second' AND v_now + interval '1 second'
-      INTO v_first FROM ${lineOf(waiter, 'v_front')} AS t ORDER BY t.ticket LIMIT 1;
+      INTO v_first FROM ${waitersOf(waiter, 'v_front')} AS t ORDER BY t.ticket LIMIT 1;
     IF v_first AND NOT EXISTS (SELECT FROM ${holder} AS t WHERE t.key = p_key) THEN
-      DELETE FROM ${waiter} AS w WHERE ${placeOf('p_owner', 'v_front')};
+      DELETE FROM ${waiter} AS w WHERE ${isEntryOf('p_owner', 'v_front')};
       UPDATE ${lock} AS t
          SET owner = p_owner, fence = greatest(t.fence + 1, ${MICROS}), lingers = false, channel = p_channel,
              lease_until = ${LEASE_END}, closed_until = ${CLOSED_END},
-             crowded = EXISTS (SELECT FROM ${lineOf(waiter, 'v_front')} AS w)
+             crowded = EXISTS (SELECT FROM ${waitersOf(waiter, 'v_front')} AS w)
        WHERE ${isLatest(lock, 't', 'p_key')} RETURNING t.fence INTO l.fence;
       RETURN 'g ' || l.fence;
     END IF;
@@ -156,7 +156,7 @@ BEGIN
        WHERE t.key = p_key AND t.owner = p_owner;
       RETURN 'g ' || h.fence;
     END IF;
-    SELECT w.ticket INTO v_ticket FROM ${waiter} AS w WHERE ${placeOf('p_owner', 'v_front')};
+    SELECT w.ticket INTO v_ticket FROM ${waiter} AS w WHERE ${isEntryOf('p_owner', 'v_front')};
   END IF;
 
   IF l.crowded THEN
@@ -169,7 +169,7 @@ BEGIN
   END IF;
   SELECT count(*) AS heads, bool_and(w.mode = p_mode) AS alike, coalesce(sum(w.take), 0) AS taken, min(w.permits) AS permits,
          min(w.ticket) AS front
-    INTO ahead FROM ${lineOf(waiter, 'v_front')} AS w WHERE l.crowded AND (v_ticket IS NULL OR w.ticket < v_ticket);
+    INTO ahead FROM ${waitersOf(waiter, 'v_front')} AS w WHERE l.crowded AND (v_ticket IS NULL OR w.ticket < v_ticket);
   -- whether it could hold the key beside those who do, were there no line
   v_room := NOT v_closed AND NOT v_delayed AND (inside.heads = 0 OR (p_mode <> 'e' AND inside.mode = p_mode))
     AND (p_mode <> 'p' OR inside.taken + p_take <= least(p_permits, inside.permits));
@@ -177,18 +177,18 @@ BEGIN
   IF v_room AND (ahead.heads = 0 OR (p_mode <> 'e' AND ahead.alike AND (p_mode <> 'p'
     OR inside.taken + ahead.taken + p_take <= least(p_permits, inside.permits, ahead.permits)))) THEN
     IF v_ticket IS NOT NULL THEN
-      DELETE FROM ${waiter} AS w WHERE ${placeOf('p_owner', 'v_front')};
+      DELETE FROM ${waiter} AS w WHERE ${isEntryOf('p_owner', 'v_front')};
     END IF;
     l.fence := greatest(l.fence + 1, ${MICROS});
     IF p_mode = 'e' THEN
       UPDATE ${lock} AS t
          SET owner = p_owner, fence = l.fence, lingers = false, channel = p_channel,
              lease_until = ${LEASE_END}, closed_until = ${CLOSED_END},
-             crowded = l.crowded AND EXISTS (SELECT FROM ${lineOf(waiter, 'v_front')} AS w)
+             crowded = l.crowded AND EXISTS (SELECT FROM ${waitersOf(waiter, 'v_front')} AS w)
        WHERE ${isLatest(lock, 't', 'p_key')};
     ELSE
       UPDATE ${lock} AS t
-         SET owner = ${together},
+         SET owner = ${summary},
              fence = l.fence, lease_until = '-infinity', closed_until = '-infinity', crowded = true
        WHERE ${isLatest(lock, 't', 'p_key')};
       INSERT INTO ${holder} (key, owner, mode, take, permits, fence, lease_until, closed_until, channel)
@@ -207,7 +207,7 @@ BEGIN
   END IF;
   IF p_queue AND v_ticket IS NOT NULL THEN
     UPDATE ${waiter} AS w SET seen_at = clock_timestamp(), channel = p_channel
-     WHERE ${placeOf('p_owner', 'v_front')} RETURNING w.seen_at INTO v_seen_at;
+     WHERE ${isEntryOf('p_owner', 'v_front')} RETURNING w.seen_at INTO v_seen_at;
   ELSIF p_queue THEN
     INSERT INTO ${waiter} AS w (key, owner, mode, take, permits, seen_at, channel, ttl)
     VALUES (p_key, p_owner, p_mode, p_take, p_permits, clock_timestamp(), p_channel, p_ttl) RETURNING w.seen_at, w.ticket INTO v_seen_at, v_ticket;
@@ -228,8 +228,8 @@ BEGIN
     v_holder := CASE WHEN l.lingers OR l.lease_until > v_now THEN l.owner ELSE '' END;
   ELSIF v_room THEN
     -- held back by the line alone: until its head has been silent for too long
-    SELECT w.seen_at + interval '1 second' INTO v_end FROM ${lineOf(waiter, 'v_front')} AS w ORDER BY w.ticket LIMIT 1;
-  ELSIF inside.heads > ${FEW} THEN
+    SELECT w.seen_at + interval '1 second' INTO v_end FROM ${waitersOf(waiter, 'v_front')} AS w ORDER BY w.ticket LIMIT 1;
+  ELSIF inside.heads > ${RECOUNT_THRESHOLD} THEN
     -- any of them stands for all, unless they were counted just now
     SELECT t.closed_until, CASE WHEN t.lingers OR t.lease_until > clock_timestamp() THEN t.owner END
       INTO v_end, v_holder FROM ${holder} AS t WHERE t.key = p_key AND t.closed_until > clock_timestamp() LIMIT 1;
@@ -247,8 +247,8 @@ END $$;
 }
 
 /**
- * Gives a lock back, and claims it for the next caller of the same process, in one step. Answers what \`release\`
- * answers, a space, and what \`claim\` answers.
+ * Atomically releases a lock and claims it for the same process's next caller. Returns the replies of `release` and
+ * `claim`, separated by a space.
  */
 export function pass({ lock, gone, claim: claimName, release, pass: name }: PostgresNames): string {
   return `
@@ -262,7 +262,7 @@ DECLARE
   v_commit text;
 BEGIN
   UPDATE ${lock} AS l
-     SET owner = p_owner, released = ${markOf('p_from')}, fence = greatest(l.fence + 1, ${MICROS}), channel = p_channel,
+     SET owner = p_owner, released = ${ownerHash('p_from')}, fence = greatest(l.fence + 1, ${MICROS}), channel = p_channel,
          lease_until = ${LEASE_END}, closed_until = ${CLOSED_END}
    WHERE ${isLatest(lock, 'l', 'p_key')}
      AND l.owner = p_from AND NOT l.crowded AND NOT l.lingers AND l.lease_until > clock_timestamp()

@@ -1,0 +1,45 @@
+/**
+ * A summary of a lock's shared holders is cached in its row, so that acquire and release need not scan them all.
+ * Holders may have expired since the count, but every new one is added, so the summary never undercounts: it is safe
+ * for admitting a claim, and is trusted briefly for refusing one.
+ *
+ * It is stored in the unused `owner` column and starts with this prefix and a space, as no owner does. Release 0.1.0
+ * clears it on a grant, which forces a recount.
+ */
+export const SUMMARY_PREFIX = '+';
+
+/** Up to this many holders are always recounted, which is as cheap as using the summary. */
+export const RECOUNT_THRESHOLD = 32;
+
+/**
+ * How long a summary is trusted for admitting and for refusing, in microseconds per holder. This keeps recounting to a
+ * constant share of the time.
+ */
+export const ADMITS_US = 1_000;
+export const REFUSES_US = 10;
+
+/** The summary's fields, as SQL expressions. */
+export interface HolderSummary {
+  readonly mode: string;
+  readonly permits: string;
+  readonly taken: string;
+  readonly heads: string;
+  /** In microseconds; 0 if the holders disagree on the permits, which disables the summary. */
+  readonly countedAt: string;
+}
+
+export function encodeSummary({ mode, permits, taken, heads, countedAt }: HolderSummary): string {
+  return `concat_ws(' ', '${SUMMARY_PREFIX}', ${mode}, ${permits}, ${taken}, ${heads}, ${countedAt})`;
+}
+
+/** The summary after adding the claim in the routine's `p_` parameters. */
+export function summaryWithClaim(summary: HolderSummary): string {
+  const { permits, taken, heads, countedAt } = summary;
+  return encodeSummary({
+    mode: 'p_mode',
+    permits: `least(p_permits, coalesce(${permits}, p_permits))`,
+    taken: `${taken} + p_take`,
+    heads: `${heads} + 1`,
+    countedAt: `CASE WHEN ${heads} = 0 OR ${permits} = p_permits THEN ${countedAt} ELSE 0 END`,
+  });
+}
