@@ -30,7 +30,7 @@ export type { OnFollower } from './leadership/leader-runner.js';
 export { LeaderGuard } from './leadership/leader.guard.js';
 export { leaderServiceToken } from './leadership/leader.tokens.js';
 export type { ElectionSettings, LeadershipSettings } from './leadership/leadership-settings.js';
-export type { Leader } from './leadership/leader-watch.js';
+export type { Leader } from './leadership/leader-watcher.js';
 export type { Leadership } from './leadership/term.js';
 export { JobService } from './jobs/job.service.js';
 export { jobServiceToken } from './jobs/job.tokens.js';

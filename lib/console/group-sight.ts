@@ -2,7 +2,7 @@ import { identityOf } from '../core/owner.js';
 import type { ServerLocks } from '../core/server-locks.js';
 import { membersKey } from '../jobs/shard-group.js';
 import { indexesOf, SHARD_MAPS } from '../jobs/shard-map.js';
-import { leaderKey, replicaOf } from '../leadership/leadership-settings.js';
+import { leaderKey, parseLeaderOwner } from '../leadership/leadership-settings.js';
 import type { Clock } from '../common/clock.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { KeyIndex } from './key-index.js';
@@ -51,7 +51,7 @@ export class GroupSight {
 
   /** Who holds such a lock, or waits for it: the owners of some have an address in them, or shards in place of a name. */
   nameOf(key: string, owner: string): string {
-    if (key.startsWith(LEADERS)) return replicaOf(owner).identity;
+    if (key.startsWith(LEADERS)) return parseLeaderOwner(owner).identity;
     if (!key.startsWith(SHARD_MAPS)) return identityOf(owner);
     return this.members.get(startOf(owner)) ?? '?';
   }
@@ -61,7 +61,7 @@ export class GroupSight {
     const leading = [...this.leaders.keys()].flatMap((group) => {
       const { holders = [], line = [] } = this.found.get(LEADERS + group) ?? {};
       const held = holders.filter(({ state }) => state === undefined).map(({ owner }) => owner);
-      return [...held, ...line].map((owner) => replicaOf(owner).identity);
+      return [...held, ...line].map((owner) => parseLeaderOwner(owner).identity);
     });
     return new Set([...this.members.values(), ...leading]);
   }
@@ -86,7 +86,7 @@ export class GroupSight {
     if (!leader) return { group, candidates };
     const { owner, fence } = leader;
     const sinceMs = sinceOf(fence, nowMs);
-    const term = { leader: replicaOf(owner).identity, fence: String(fence) };
+    const term = { leader: parseLeaderOwner(owner).identity, fence: String(fence) };
     return { group, candidates, ...term, ...(sinceMs !== undefined && { sinceMs }) };
   }
 

@@ -1,4 +1,4 @@
-import { IS_NEST_10 } from '../nest/nest-version.js';
+import { IS_NEST_10 } from '../nest/internals/nest-version.js';
 
 const HAS_NAMED_WILDCARDS = !IS_NEST_10;
 

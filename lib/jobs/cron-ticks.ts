@@ -1,5 +1,5 @@
 import { LockConfigurationError } from '../common/errors.js';
-import type { CronOptions, Schedule } from '../nest/discovery/schedule.js';
+import type { CronOptions, Schedule } from '../nest/internals/schedule.js';
 import {
   cronTimeClassOf,
   hasMethods,

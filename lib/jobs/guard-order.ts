@@ -1,7 +1,7 @@
 import { LockConfigurationError } from '../common/errors.js';
 import { termsOf } from '../core/options.js';
 import { guardsIn, type Guard } from './guard.js';
-import { scheduleOf } from '../nest/discovery/schedule.js';
+import { scheduleOf } from '../nest/internals/schedule.js';
 
 /** Longer than any `minHold`, which the ttl has to cover. */
 const ANY_TTL_MS = 86_400_000;

@@ -1,5 +1,5 @@
-import { isHandlerMethod } from '../nest/invocation/handler-method.js';
-import { scheduleOf, type Schedule } from '../nest/discovery/schedule.js';
+import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
+import { scheduleOf, type Schedule } from '../nest/internals/schedule.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { Guard, GuardKind } from './guard.js';
 import { isUnsafe } from './made-up-name.js';

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { Logger } from '@nestjs/common';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
-import type { ScheduledCall } from '../nest/discovery/schedule.js';
+import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { LockConfigurationError, quote } from '../common/errors.js';
 import type { CronTicks } from './cron-ticks.js';
 import { describeError } from './job-error.js';

@@ -1,4 +1,4 @@
-import type { CronOptions, Schedule } from '../nest/discovery/schedule.js';
+import type { CronOptions, Schedule } from '../nest/internals/schedule.js';
 import type { JobPlan, PlanSchedule } from './records/job-entry.js';
 
 /** The stored form of a declared schedule. */

@@ -1,11 +1,11 @@
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import { markedMethods } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
-import { ANY_CRON } from '../nest/discovery/schedule.js';
+import { ANY_CRON } from '../nest/internals/schedule.js';
 import type { Timer } from '../common/clock.js';
 import { errorMessage, LockConfigurationError, LockError } from '../common/errors.js';
 import { jobDeskOf } from './job-desk.js';
@@ -36,7 +36,7 @@ const TIMER_CHECK_DELAY_MS = 1_000;
  * Lists and controls the guarded jobs of all replicas and their run history. Admin actions apply to every
  * replica and persist across deployments.
  */
-@StandsFor(jobServiceToken())
+@AliasFor(jobServiceToken())
 @Injectable()
 export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly logger = new Logger(JobService.name);

@@ -1,5 +1,5 @@
 import type { LeaderService } from '../leadership/leader.service.js';
-import { scheduleOf, type Schedule } from '../nest/discovery/schedule.js';
+import { scheduleOf, type Schedule } from '../nest/internals/schedule.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { Guard } from './guard.js';
 import { methodName, type GuardedClass } from './guarded-methods.js';

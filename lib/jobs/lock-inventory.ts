@@ -1,15 +1,15 @@
 import { Injectable, Logger, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import type { ElectionListener } from '../leadership/group.js';
+import type { ElectionListener } from '../leadership/election-group.js';
 import type { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { Method } from '../nest/invocation/method-wrapper.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { isLockServiceToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
-import { WELCOME } from '../nest/tokens/service-property.js';
-import { ANY_CRON, scheduleOf } from '../nest/discovery/schedule.js';
+import { ON_INJECTED } from '../nest/tokens/service-property.js';
+import { ANY_CRON, scheduleOf } from '../nest/internals/schedule.js';
 import { guardsIn, type Guard } from './guard.js';
 import { refuseLostTicks } from './guard-order.js';
 import { guardedMethods, methodName, type GuardedClass, type GuardedMethod } from './guarded-methods.js';
@@ -29,7 +29,7 @@ export function inventoryToken(name?: string): symbol {
  * Registry of the application's guarded methods with their decorators and keys, groups or jobs. Built once at
  * module initialization. Rejects conflicting guards.
  */
-@StandsFor(inventoryToken())
+@AliasFor(inventoryToken())
 @Injectable()
 export class LockInventory implements OnModuleInit, OnApplicationShutdown {
   private readonly logger = new Logger(LockInventory.name);
@@ -73,7 +73,7 @@ export class LockInventory implements OnModuleInit, OnApplicationShutdown {
     for (const { type, instances } of classes)
       if (instances.length > 1 && !runner.grantsAll) desk.repeats.expect(type);
     this.connect(classes);
-    this.leaders[WELCOME] = (instance) => this.welcome(instance);
+    this.leaders[ON_INJECTED] = (instance) => this.welcome(instance);
   }
 
   /** Removes the injected services, because another application may reuse externally created instances. */

@@ -1,15 +1,15 @@
 import { LockConfigurationError } from '../common/errors.js';
 import { isNamed } from '../nest/discovery/class-name.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
-import { scheduleOfMethod } from '../nest/discovery/schedule.js';
+import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { guardsIn, type Guard } from './guard.js';
 import { jobDeskOf } from './job-desk.js';
 import { mayChange } from './made-up-name.js';
 import { tickSettings, type OncePerTickOptions, type TickSettings } from './tick-settings.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { requestLocks, runnerFor } from '../nest/tokens/service-property.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { injectLockService, runnerFor } from '../nest/tokens/service-property.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = '@OncePerTick()';
@@ -31,7 +31,7 @@ const DECORATOR = '@OncePerTick()';
  */
 export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     const settings = tickSettings(options, site);
     const { locks } = options;
@@ -39,13 +39,13 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
     const namesIn = (instance: object): Pick<TickSettings, 'job' | 'formerJob'> => {
       if (options.job !== undefined) return settings;
       const owner = isNamedSubclass(instance, target) ? instance : target;
-      const job = siteOf(owner, property);
+      const job = methodLabel(owner, property);
       const schedule = scheduleOfMethod(wrapper, instance, property);
       const name = schedule?.kind === 'cron' ? schedule.name : undefined;
       const isSafe = name === undefined || name === job || !mayChange(owner.constructor);
       return isSafe ? { job } : { job: name, formerJob: job };
     };
-    requestLocks(target, locks);
+    injectLockService(target, locks);
     const guard: Guard = {
       kind: 'once-per-tick',
       property,

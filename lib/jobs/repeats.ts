@@ -1,6 +1,6 @@
 import type { Clock } from '../common/clock.js';
 import type { CronTicks } from './cron-ticks.js';
-import type { Schedule, ScheduledCall } from '../nest/discovery/schedule.js';
+import type { Schedule, ScheduledCall } from '../nest/internals/schedule.js';
 import { wallNowMs } from './wall-clock.js';
 
 /** Runs of one cron job that are closer than this are for one tick, where the tick cannot be told. */

@@ -1,11 +1,11 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
-import type { ScheduledCall } from '../nest/discovery/schedule.js';
+import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { jobDeskOf } from './job-desk.js';
 import { ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
@@ -27,7 +27,7 @@ export interface ShardedCall {
  * Distributes numbered shards evenly over live replicas. Each shard has one owner at a time, and its own
  * lease and fencing token.
  */
-@StandsFor(shardServiceToken())
+@AliasFor(shardServiceToken())
 @Injectable()
 export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly groups = new Map<string, ShardGroup>();

@@ -1,14 +1,14 @@
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import type { Guard } from './guard.js';
-import { scheduleOfMethod } from '../nest/discovery/schedule.js';
+import { scheduleOfMethod } from '../nest/internals/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { shardServiceToken } from './shard.tokens.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { missing, requestService, serviceOf } from '../nest/tokens/service-property.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { missingServiceError, injectService, serviceOf } from '../nest/tokens/service-property.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
@@ -43,18 +43,18 @@ export function Sharded(
   descriptor: TypedPropertyDescriptor<(shards: readonly Shard[]) => R>,
 ) => void {
   return (target, property, descriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     const { locks, ...sharding } = options;
     const { group } = shardSettings(sharding);
     const token = shardServiceToken(locks);
-    requestService(target, token);
+    injectService(target, token);
     const guard: Guard = { kind: 'sharded', property, subject: group, locks, sharding };
     recordGuard(target, guard);
 
     const wrapper = wrapMethod(method, async (self) => {
       const service = serviceOf(self, token) as ShardService | null | undefined;
-      if (!service) throw missing(self, locks, site);
+      if (!service) throw missingServiceError(self, locks, site);
       const schedule = scheduleOfMethod(wrapper, self, property);
       const scheduled = schedule && { site, self, guard: wrapper, schedule };
       const body = async (shards: readonly Shard[]): Promise<unknown> =>

@@ -4,10 +4,10 @@ import { isInScopeOf } from '../core/context.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
 import { pause } from '../common/timeouts.js';
-import { withLimit } from '../nest/invocation/at-most.js';
+import { withTimeLimit } from '../nest/invocation/at-most.js';
 import type { ClaimedRun } from '../nest/invocation/background-work.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
-import type { ScheduledCall } from '../nest/discovery/schedule.js';
+import type { ScheduledCall } from '../nest/internals/schedule.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { JobBook } from './job-book.js';
 import type { Order, JobPlan } from './records/job-entry.js';
@@ -218,7 +218,7 @@ export class TickRunner {
       const run = async (): Promise<unknown> => {
         lease.assertFresh();
         const work = (): Promise<unknown> => this.runner.within(lease, body);
-        return withLimit(this.runner, lease, atMostMs, call.site, work, this.book.cancelled);
+        return withTimeLimit(this.runner, lease, atMostMs, call.site, work, this.book.cancelled);
       };
       // by a former name it is part of a run already
       if (isShared) return await run();

@@ -5,7 +5,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockTimeoutError, quote } from '../common/errors.js';
@@ -45,7 +45,7 @@ const TTL = { minMs: 1_000, maxMs: 86_400_000 };
  * Distributed cyclic barriers: callers wait until all parties have arrived, then all proceed and the next round
  * starts. Barriers are stored on the lock server and shared by all replicas.
  */
-@StandsFor(barrierServiceToken())
+@AliasFor(barrierServiceToken())
 @Injectable()
 export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
   private readonly desk: Desk;

@@ -2,7 +2,7 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/fence-guard.js';
 import { refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
 import { deskOf, type Desk } from './desk.js';
@@ -30,7 +30,7 @@ const MOST_TRIES = 100;
 const LARGEST = 2n ** 63n - 1n;
 
 /** Unique ids and distributed counters, stored on the lock server and shared by all replicas. */
-@StandsFor(counterServiceToken())
+@AliasFor(counterServiceToken())
 @Injectable()
 export class CounterService implements OnModuleInit, OnApplicationShutdown {
   private readonly desk: Desk;

@@ -15,9 +15,9 @@ export class LatchModule {
   static forRoot(extras: FeatureExtras = {}): DynamicModule {
     refuseUnknown('option of LatchModule', extras, EXTRAS);
     const services = [
-      { token: latchServiceToken, make: (locks) => new LatchService(locks) },
-      { token: barrierServiceToken, make: (locks) => new BarrierService(locks) },
-      { token: counterServiceToken, make: (locks) => new CounterService(locks) },
+      { token: latchServiceToken, create: (locks) => new LatchService(locks) },
+      { token: barrierServiceToken, create: (locks) => new BarrierService(locks) },
+      { token: counterServiceToken, create: (locks) => new CounterService(locks) },
     ] satisfies Parameters<typeof featureModuleOf>[1];
     return featureModuleOf(LatchModule, services, extras);
   }

@@ -5,7 +5,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors.js';
@@ -48,7 +48,7 @@ const DEFAULT_TTL_MS = 12 * 3_600_000;
  * Distributed countdown latches: one caller opens a latch with a count, others count it down, and at 0 all
  * current and later waiters proceed. Latches are stored on the lock server and shared by all replicas.
  */
-@StandsFor(latchServiceToken())
+@AliasFor(latchServiceToken())
 @Injectable()
 export class LatchService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
   private readonly desk: Desk;

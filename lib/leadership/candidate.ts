@@ -1,58 +1,61 @@
+/** The election loop of one instance in one group. */
 import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { pause, settledWithin } from '../common/timeouts.js';
-import { Contest, type ContestHost } from './contest.js';
-import type { Election } from './leadership-settings.js';
+import { LeaderLockAcquirer, type AcquirerHost } from './leader-lock-acquirer.js';
+import type { ResolvedElection } from './leadership-settings.js';
 import { Term, type Leadership, type TermHost } from './term.js';
 
-/** What an election needs of the lock service. */
-export interface ElectionHost extends TermHost, ContestHost {}
+/** The lock service operations that an election needs. */
+export interface ElectionHost extends TermHost, AcquirerHost {}
 
-/** Whoever wants to know how the elections of a group go. None of these may throw. */
-export interface Voters {
-  /** Called at once with a new term; what it returns belongs to the work of the term. */
+/** Observes the elections of a group. No callback may throw. */
+export interface ElectionCallbacks {
+  /** Called synchronously with a new term. The returned Promise counts as work of the term. */
   elected(term: Term): Promise<void>;
-  /** Called once for each `elected`, when the term is over and its work is done; the lock is kept meanwhile. */
+  /** Called once per `elected`, after the term and its work have ended, while the lock is still held. */
   deposed(leadership: Leadership): Promise<void>;
-  /** The lock has been given back. */
-  gone(): void;
-  /** Something went wrong, and the campaign goes on. */
+  /** The leader lock has been released. */
+  released(): void;
+  /** An election attempt failed and will be retried. */
   failed(error: unknown): void;
 }
 
-const LONGEST_BACKOFF_MS = 5_000;
+const MAX_BACKOFF_MS = 5_000;
 const FIRST_ELECTION_TIMEOUT_MS = 5_000;
 
 /**
- * Stands for election in one group, again and again, until it is closed: waits for the lock, leads, steps down, gives
- * the lock back. Its contest lasts through outages without end. An election is no more
- * than a lock, and its term the fence: a protocol of its own would have to be proven anew on every backend.
+ * Campaigns in one group until closed, through outages of any length. States: waiting for the lock → leading → stepping
+ * down → pausing → waiting again.
+ *
+ * An election is just a lock, and the term its fencing token: a separate protocol would have to be proven on every
+ * backend.
  */
 export class Candidate {
-  private reign: Term | undefined;
+  private currentTerm: Term | undefined;
   private campaign: Promise<void> | undefined;
-  /** Resolves when the present term has been wound up. */
-  private stepping: Promise<void> | undefined;
+  /** Resolves when the current term has ended and its lock is released. */
+  private leading: Promise<void> | undefined;
   private readonly retiring = new AbortController();
   /** Aborts when the first election has a result, or no longer matters. */
   private readonly decided = new AbortController();
   private firstWait: Promise<void> | undefined;
-  private readonly contest: Contest;
+  private readonly acquirer: LeaderLockAcquirer;
 
   constructor(
     readonly group: string,
     private readonly host: ElectionHost,
-    private readonly election: Election,
+    private readonly election: ResolvedElection,
     name: string,
-    private readonly voters: Voters,
+    private readonly callbacks: ElectionCallbacks,
   ) {
-    this.contest = new Contest(group, host, election, name, () => this.decided.abort());
+    this.acquirer = new LeaderLockAcquirer(group, host, election, name, () => this.decided.abort());
   }
 
-  /** The term, while this replica leads. */
+  /** The current term; undefined on a follower. */
   get term(): Term | undefined {
-    const { reign } = this;
-    return reign?.holds ? reign : undefined;
+    const { currentTerm } = this;
+    return currentTerm?.isActive ? currentTerm : undefined;
   }
 
   get isStarted(): boolean {
@@ -74,21 +77,21 @@ export class Candidate {
   }
 
   /**
-   * Ends the term, if there is one. Resolves when the lock has been given back; for a caller who is part of the work of
-   * the term at once, because that work comes first.
+   * Ends the current term, if any, and resolves when the lock is released. Resolves immediately for a caller inside the
+   * term, because the release waits for that caller.
    */
   async resign(): Promise<boolean> {
-    const { reign } = this;
-    if (!reign?.holds) return false;
-    const { group, term } = reign;
-    reign.end(
+    const { currentTerm } = this;
+    if (!currentTerm?.isActive) return false;
+    const { group, term } = currentTerm;
+    currentTerm.end(
       new NotLeaderError(`This replica has resigned as the leader of "${group}" (term ${term}).`, { group }),
     );
-    if (!reign.isAroundCaller) await this.stepping;
+    if (!currentTerm.enclosesCaller) await this.leading;
     return true;
   }
 
-  /** No further elections; a term goes on. */
+  /** Stops campaigning. A current term continues. */
   retire(): void {
     this.decided.abort();
     if (this.retiring.signal.aborted) return;
@@ -97,7 +100,7 @@ export class Candidate {
     this.retiring.abort(new NotLeaderError(message, { group }));
   }
 
-  /** The end, with the lock given back. */
+  /** Stops campaigning, resigns, and waits for the release. */
   async close(): Promise<void> {
     this.retire();
     await this.resign();
@@ -110,19 +113,19 @@ export class Candidate {
     let backoffMs = this.election.retryMs;
     while (!signal.aborted) {
       try {
-        const lease = await this.contest.win(signal);
-        this.stepping = this.lead(lease);
-        await this.stepping;
+        const lease = await this.acquirer.acquire(signal);
+        this.leading = this.lead(lease);
+        await this.leading;
         backoffMs = this.election.retryMs;
-        // whoever else stands there comes first, though we are the first to hear that the lock is free
+        // let other candidates go first, although this one is the first to know that the lock is free
         await pause(clock, this.election.retryMs, signal);
       } catch (error) {
         if (signal.aborted) return;
         // waiting cannot help
         if (error instanceof LockConfigurationError) this.decided.abort();
-        this.voters.failed(error);
-        await pause(clock, this.host.spread(backoffMs), signal);
-        backoffMs = Math.max(backoffMs, Math.min(LONGEST_BACKOFF_MS, backoffMs * 2));
+        this.callbacks.failed(error);
+        await pause(clock, this.host.jitter(backoffMs), signal);
+        backoffMs = Math.max(backoffMs, Math.min(MAX_BACKOFF_MS, backoffMs * 2));
       }
     }
   }
@@ -130,31 +133,31 @@ export class Candidate {
   private async lead(lease: HeldLease): Promise<void> {
     const term = new Term(this.group, lease, this.host, this.election);
     try {
-      // granted in the very moment of the end: nobody has heard of it
-      if (this.retiring.signal.aborted || !term.holds) return;
-      this.reign = term;
+      // granted just as the candidacy or lease ended; no listener has been notified
+      if (this.retiring.signal.aborted || !term.isActive) return;
+      this.currentTerm = term;
       this.decided.abort();
-      void term.run(() => this.voters.elected(term));
-      await term.over;
-      await this.windUp(term);
+      void term.run(() => this.callbacks.elected(term));
+      await term.ended;
+      await this.stepDown(term);
     } finally {
       term.end(
         new NotLeaderError(`The term ${term.term} of "${this.group}" is over.`, { group: this.group }),
       );
-      await term.giveBack();
-      if (this.reign === term) {
-        this.reign = undefined;
-        this.voters.gone();
+      await term.release();
+      if (this.currentTerm === term) {
+        this.currentTerm = undefined;
+        this.callbacks.released();
       }
     }
   }
 
-  /** The work of the term first, then those who are told of its end; each has half of the time at least. */
-  private async windUp(term: Term): Promise<void> {
+  /** Waits for the term's work, then for the `deposed` listeners. Each gets at least half of the timeout. */
+  private async stepDown(term: Term): Promise<void> {
     const { clock } = this.host;
     const { stepDownMs } = this.election;
     const endMs = clock.now() + stepDownMs;
-    await term.settle(stepDownMs / 2);
-    await settledWithin(clock, Math.max(0, endMs - clock.now()), this.voters.deposed(term));
+    await term.drain(stepDownMs / 2);
+    await settledWithin(clock, Math.max(0, endMs - clock.now()), this.callbacks.deposed(term));
   }
 }

@@ -1,9 +1,10 @@
+/** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { requestLeaders } from './leader-property.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 
 /** The options of `@OnElected` and `@OnDeposed`. */
 export interface ElectionListenerOptions {
@@ -13,7 +14,7 @@ export interface ElectionListenerOptions {
 
 const OPTIONS: ReadonlySet<string> = new Set(['locks']);
 
-/** Notes that a method wants to be told of elections; it stays as it is. */
+/** Records a method as an election listener without wrapping it. */
 export function electionListener(
   decorator: string,
   kind: 'on-elected' | 'on-deposed',
@@ -21,7 +22,7 @@ export function electionListener(
   options: ElectionListenerOptions,
 ): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     refuseUnknown(`option of ${decorator} on ${site}`, options, OPTIONS);
     const { locks } = options;
     if (typeof descriptor.value !== 'function' || typeof target === 'function') {
@@ -29,7 +30,7 @@ export function electionListener(
         `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider, with parentheses: ${decorator}().`,
       );
     }
-    // nothing calls them by it; it tells whose elections they want to hear of
+    // the injected service only identifies whose elections the instance listens to
     requestLeaders(target, locks);
     recordGuard(target, { kind, property, subject: checkGroup(group), locks });
   };

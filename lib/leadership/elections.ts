@@ -2,18 +2,21 @@ import { AsyncResource } from 'node:async_hooks';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { NotLeaderError } from '../common/errors.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
-import { Group, type GroupHost } from './group.js';
-import { DEFAULT_GROUP, ElectionPlan, type LeadershipSettings } from './leadership-settings.js';
+import { ElectionGroup, type GroupHost } from './election-group.js';
+import { DEFAULT_GROUP, ElectionConfig, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';
 
-/** The groups that one replica knows, from the bootstrap of the application to its end. */
+/**
+ * The election groups of one instance. States: `new` → `running` (from bootstrap) → `closing`. Candidates start only
+ * while `running`.
+ */
 export class Elections {
-  private readonly plan: ElectionPlan;
+  private readonly config: ElectionConfig;
   private readonly host: GroupHost;
-  private readonly groups = new Map<string, Group>();
+  private readonly groups = new Map<string, ElectionGroup>();
   private state: 'new' | 'running' | 'closing' = 'new';
   private readonly closing = new AbortController();
-  /** Elections are in nobody's request, whoever was the first to ask about one. */
+  /** Keeps elections out of the async context of the request that first used the group. */
   private readonly root = new AsyncResource('nestjs-interlock.elections');
 
   /** @throws LockConfigurationError if a setting is invalid */
@@ -23,28 +26,28 @@ export class Elections {
     inspect: (key: string) => Promise<LockSnapshot | null>,
     warn: (message: string) => void,
   ) {
-    this.plan = new ElectionPlan(settings, runner.identity);
+    this.config = new ElectionConfig(settings, runner.identity);
     this.host = {
       clock: runner.clock,
-      candidateName: this.plan.candidateName,
-      contest: (...args) => runner.contest(...args),
+      candidateName: this.config.candidateName,
+      acquire: (...args) => runner.contest(...args),
       within: (lease, body) => runner.within(lease, body),
       inspect,
-      // the signs of life of all groups go together, each look by itself
-      isLessToLook: (everyMs) => this.candidacies * runner.traits.pollMs < everyMs,
-      spread: (longestMs) => runner.spread(longestMs),
+      // heartbeats are batched across groups, polls are not
+      isPollingCheaper: (everyMs) => this.candidacies * runner.traits.pollMs < everyMs,
+      jitter: (maxMs) => runner.spread(maxMs),
       warn,
       announce: (event) => runner.announce(event),
     };
-    for (const group of this.plan.groups) this.join(group);
+    for (const group of this.config.groups) this.join(group);
   }
 
   private get candidacies(): number {
     return [...this.groups.values()].filter(({ candidate }) => candidate).length;
   }
 
-  /** Aborts when this replica will not lead any more. */
-  get over(): AbortSignal {
+  /** Aborts at shutdown, once every leadership has ended. */
+  get closed(): AbortSignal {
     return this.closing.signal;
   }
 
@@ -53,27 +56,27 @@ export class Elections {
     return this.state !== 'closing';
   }
 
-  /** A group as this replica sees it, whether it stands for election there or not. */
-  of(name: string): Group {
+  /** Returns the group, creating it if needed, without becoming a candidate. */
+  group(name: string): ElectionGroup {
     let group = this.groups.get(name);
     if (!group) {
-      const election = this.plan.of(name);
+      const election = this.config.forGroup(name);
       const candidate = election.candidate || this.runner.grantsAll;
-      group = this.root.runInAsyncScope(() => new Group(name, this.host, { ...election, candidate }));
+      group = this.root.runInAsyncScope(() => new ElectionGroup(name, this.host, { ...election, candidate }));
       this.groups.set(name, group);
     }
     return group;
   }
 
-  /** Stands for election in that group from the bootstrap on, unless this replica is to be an observer. */
-  join(name: string): Group {
-    const group = this.of(name);
-    const candidate = group.stand();
+  /** Campaigns in the group from bootstrap on, unless configured as an observer. */
+  join(name: string): ElectionGroup {
+    const group = this.group(name);
+    const candidate = group.ensureCandidate();
     if (this.state === 'running') this.root.runInAsyncScope(() => candidate?.start());
     return group;
   }
 
-  /** The present term of this replica; whoever asks stands for election. */
+  /** Joins the group and returns this instance's current term. */
   term(group: string): Term | undefined {
     return this.join(group).candidate?.term;
   }
@@ -90,8 +93,8 @@ export class Elections {
     });
   }
 
-  /** Jobs end first, still as leaders; then every leadership is resigned. */
-  async end(): Promise<void> {
+  /** Drains jobs while still leading, then resigns in every group. */
+  async close(): Promise<void> {
     this.state = 'closing';
     const groups = [...this.groups.values()];
     for (const { candidate } of groups) candidate?.retire();
@@ -102,6 +105,6 @@ export class Elections {
         group: DEFAULT_GROUP,
       }),
     );
-    for (const { watch } of this.groups.values()) watch.close();
+    for (const { watcher } of this.groups.values()) watcher.close();
   }
 }

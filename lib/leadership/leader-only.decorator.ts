@@ -1,18 +1,19 @@
+/** `@LeaderOnly`: runs a method only on a group's leader. */
 import { defer, isObservable, type Observable } from 'rxjs';
 import { refuseUnknown } from '../core/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
-import { isHandlerMethod } from '../nest/invocation/handler-method.js';
+import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { checkOnFollower, type LeaderCall, type OnFollower } from './leader-runner.js';
-import { methodOf, scheduleOfMethod } from '../nest/discovery/schedule.js';
+import { methodOf, scheduleOfMethod } from '../nest/internals/schedule.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
 import { leadersOf, requestLeaders } from './leader-property.js';
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { missing } from '../nest/tokens/service-property.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { missingServiceError } from '../nest/tokens/service-property.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = '@LeaderOnly()';
@@ -51,7 +52,7 @@ export interface LeaderOnlyOptions {
  */
 export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     refuseUnknown(`option of @LeaderOnly on ${site}`, options, OPTIONS);
     const { locks, onFollower } = options;
@@ -65,7 +66,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       locks,
       eligibility: (findService) => {
         const leaders = findService(leaderServiceToken(locks)) as LeaderService | undefined;
-        if (!leaders) throw missing(target, locks, site);
+        if (!leaders) throw missingServiceError(target, locks, site);
         return leaders.runner.eligibility(group);
       },
     });
@@ -89,7 +90,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
       if (observable) return observe(self, locks, call);
       const body = async (): Promise<unknown> => {
         const result = await call.body();
-        // nobody knew of it before the call, and its work begins when somebody subscribes
+        // an undeclared Observable starts its work on subscription, so leadership is checked again then
         return isObservable(result) ? observe(self, locks, { ...call, body: () => result }) : result;
       };
       const scheduled = schedule && { site, self, guard: wrapper, schedule };
@@ -110,7 +111,7 @@ async function run(
   return scheduled ? runner.runJob({ ...call, scheduled }) : runner.run(call);
 }
 
-/** Each subscription asks anew, and belongs to the term until it has ended. */
+/** Each subscription checks leadership and counts as work of the term until it ends. */
 function observe(self: object, locks: string | undefined, call: LeaderCall): Observable<unknown> {
   return defer(() => leadersOf(self, locks, call.site).runner.observe(call));
 }

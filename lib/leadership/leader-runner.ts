@@ -1,7 +1,8 @@
+/** Executes leader-only calls for `@LeaderOnly`, `LeaderGuard` and `LeaderService.wrap`. */
 import { from, switchMap, type Observable } from 'rxjs';
 import type { Eligibility } from '../nest/discovery/guard-record.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
-import type { ScheduledCall } from '../nest/discovery/schedule.js';
+import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { LockConfigurationError, NotLeaderError, show, type LeaderInfo } from '../common/errors.js';
 import type { Elections } from './elections.js';
 import type { Term } from './term.js';
@@ -15,11 +16,14 @@ export interface LeaderCall {
   readonly group: string;
   readonly onFollower: OnFollower;
   readonly body: () => unknown;
-  /** When it is a schedule that calls. */
+  /** Set for scheduled methods. */
   readonly scheduled?: ScheduledCall;
 }
 
-/** Runs what only the leader does as a part of its term, and turns it away elsewhere. */
+/**
+ * Runs a call as work of the current term, or applies `onFollower`. Another loaded copy of this package may call the
+ * public members, so their names must stay.
+ */
 export class LeaderRunner {
   private readonly warned = new Set<string>();
 
@@ -28,13 +32,12 @@ export class LeaderRunner {
     private readonly guards: GuardRunner,
   ) {}
 
-  /** Runs the body as a part of the term, or does what a follower does. */
   async run(call: LeaderCall): Promise<unknown> {
     const term = this.elections.term(call.group) ?? (await this.grantedTerm(call.group));
-    return term ? term.run(call.body) : this.turnAway(call);
+    return term ? term.run(call.body) : this.handleOnFollower(call);
   }
 
-  /** The same for a job: none begins while the application is closing, and its end waits for it. */
+  /** Like {@link run}, for a job: none starts during shutdown, and shutdown waits for running ones. */
   async runJob(call: LeaderCall): Promise<unknown> {
     const { work } = this.guards;
     const { site, group, scheduled } = call;
@@ -47,18 +50,18 @@ export class LeaderRunner {
     return this.guards.skip(site, `leader:${group}`, refusal);
   }
 
-  /** The same for a stream, which is made at once, and belongs to the term until its end. */
+  /** Like {@link run}, for an Observable: it is created synchronously and counts as work of the term until it ends. */
   observe(call: LeaderCall): Observable<unknown> {
     const during = (term: Term): Observable<unknown> =>
       term.observe(() => call.body() as Observable<unknown>);
     const term = this.elections.term(call.group);
     if (term) return during(term);
     return from(this.grantedTerm(call.group)).pipe(
-      switchMap((granted) => (granted ? during(granted) : this.turnAway(call))),
+      switchMap((granted) => (granted ? during(granted) : this.handleOnFollower(call))),
     );
   }
 
-  /** Where everything is granted, whoever needs a term has one; elsewhere it waits for a pending first election. */
+  /** Waits for a pending first election. With pass-through test locks, waits until elected. */
   async grantedTerm(group: string): Promise<Term | undefined> {
     const { elections, guards } = this;
     if (!elections.isOpen) return undefined;
@@ -68,8 +71,8 @@ export class LeaderRunner {
       return candidate?.term;
     }
     elections.start();
-    // who has resigned stands back for some time, which has to pass
-    await guards.windDown(async () => void (await elections.join(group).whenElected(elections.over)));
+    // test time must advance past the pause that follows a resignation
+    await guards.windDown(async () => void (await elections.join(group).whenElected(elections.closed)));
     return elections.term(group);
   }
 
@@ -82,7 +85,7 @@ export class LeaderRunner {
         return !guards.grantsAll && !candidate?.isUndecided && !candidate?.term;
       },
       wait: async (cancel) => {
-        // where everything is granted, each call obtains its own term
+        // with pass-through locks, each call obtains its own term
         if (guards.grantsAll) return cancel;
         cancel.throwIfAborted();
         return (await elections.join(group).whenElected(cancel)).signal;
@@ -90,15 +93,14 @@ export class LeaderRunner {
     };
   }
 
-  /** An error that says who leads instead, as far as that is known. */
+  /** Creates the error for a follower, naming the leader if known. */
   async refusal(group: string): Promise<NotLeaderError> {
-    return notLeader(group, (await this.elections.of(group).watch.guess()) ?? undefined);
+    return notLeader(group, (await this.elections.group(group).watcher.readCached()) ?? undefined);
   }
 
-  /** What a call comes to on a replica that does not lead. */
-  private async turnAway({ site, group, onFollower }: LeaderCall): Promise<undefined> {
+  private async handleOnFollower({ site, group, onFollower }: LeaderCall): Promise<undefined> {
     if (onFollower === 'throw') throw await this.refusal(group);
-    const { candidate } = this.elections.of(group);
+    const { candidate } = this.elections.group(group);
     if (candidate?.isUndecided && !this.warned.has(site)) {
       this.warned.add(site);
       const cause = candidate.isStarted
@@ -110,13 +112,13 @@ export class LeaderRunner {
   }
 }
 
-/** @throws LockConfigurationError when it is no such choice */
+/** @throws LockConfigurationError if the value is invalid */
 export function checkOnFollower(value: unknown, site: string): OnFollower {
   if (value === 'skip' || value === 'throw') return value;
   throw new LockConfigurationError(`onFollower of ${site} is ${show(value)}; expected 'skip' or 'throw'.`);
 }
 
-/** @param leader who leads instead, as far as that is known */
+/** @param leader the current leader, if known */
 export function notLeader(group: string, leader?: LeaderInfo): NotLeaderError {
   const who = leader
     ? `the leader is ${leader.identity}${leader.address === undefined ? '' : `, at ${leader.address}`}`

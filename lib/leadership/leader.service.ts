@@ -1,17 +1,18 @@
+/** The public API of leader election. */
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
 import { refuseUnknown } from '../core/options.js';
 import { safeStream } from '../common/safe-stream.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
-import { WELCOME } from '../nest/tokens/service-property.js';
+import { ON_INJECTED } from '../nest/tokens/service-property.js';
 import { errorMessage, LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import { Elections } from './elections.js';
-import type { ElectionListener, Group } from './group.js';
+import type { ElectionListener, ElectionGroup } from './election-group.js';
 import { checkOnFollower, LeaderRunner, notLeader, type OnFollower } from './leader-runner.js';
-import type { Leader } from './leader-watch.js';
+import type { Leader } from './leader-watcher.js';
 import { DEFAULT_GROUP, type LeadershipSettings } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import type { Leadership } from './term.js';
@@ -41,7 +42,7 @@ export interface LeadershipWait {
  * scheduled method, only if a scheduler runs it). For other groups it does so on the first call of
  * `isLeader`, `term`, `assertLeader`, `waitForLeadership` or `wrap`. `whoLeads` and `leader$` only observe.
  */
-@StandsFor(leaderServiceToken())
+@AliasFor(leaderServiceToken())
 @Injectable()
 export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly logger = new Logger(LeaderService.name);
@@ -50,8 +51,8 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   private ending: Promise<void> | undefined;
   /** @internal */
   readonly runner: LeaderRunner;
-  /** @internal For those who come after the start. */
-  [WELCOME]: ((instance: object) => void) | undefined;
+  /** @internal Registers instances created after startup. */
+  [ON_INJECTED]: ((instance: object) => void) | undefined;
 
   /** @throws LockConfigurationError if a setting is invalid */
   constructor(locks: LockService, settings: LeadershipSettings = {}) {
@@ -93,8 +94,8 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
   async waitForLeadership(options: LeadershipWait = {}): Promise<Leadership> {
     refuseUnknown('option of waitForLeadership', options, WAIT_OPTIONS);
     const { group = DEFAULT_GROUP, signal } = options;
-    const { over } = this.elections;
-    const signals = signal ? [signal, over] : [over];
+    const { closed } = this.elections;
+    const signals = signal ? [signal, closed] : [closed];
     for (const { aborted, reason } of signals) if (aborted) throw reason;
     const joined = this.join(group);
     if (joined.candidate) return joined.whenElected(...signals);
@@ -123,7 +124,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockUnavailableError if the server does not respond
    */
   whoLeads(group: string = DEFAULT_GROUP): Promise<Leader | null> {
-    return this.elections.of(group).watch.ask();
+    return this.elections.group(group).watcher.read();
   }
 
   /**
@@ -131,8 +132,8 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * interval. Emits no updates while the server is unresponsive.
    */
   leader$(group: string = DEFAULT_GROUP): Observable<Leader | null> {
-    const { watch } = this.elections.of(group);
-    const changes = defer(() => (this.elections.over.aborted ? EMPTY : watch.changes));
+    const { watcher } = this.elections.group(group);
+    const changes = defer(() => (this.elections.closed.aborted ? EMPTY : watcher.changes));
     return safeStream(changes, (error) =>
       this.logger.warn(`A listener of leader$ threw and remains subscribed: ${errorMessage(error)}`),
     );
@@ -156,25 +157,25 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
       this.runner.runJob({ site, group, onFollower, body: () => fn(...args) }) as Promise<T | undefined>;
   }
 
-  /** @internal Stands for election in that group from the bootstrap on. */
-  join(name: string): Group {
+  /** @internal Campaigns in the group from bootstrap on. */
+  join(name: string): ElectionGroup {
     return this.elections.join(name);
   }
 
   /**
-   * @internal What decorators want to hear of elections.
+   * @internal Registers a decorated election listener.
    *
-   * @param stands whether that makes this replica a candidate; default true
+   * @param joins whether this also makes the instance a candidate
    */
-  listen(listener: ElectionListener, stands = true): void {
-    const group = stands ? this.join(listener.group) : this.elections.of(listener.group);
+  listen(listener: ElectionListener, joins = true): void {
+    const group = joins ? this.join(listener.group) : this.elections.group(listener.group);
     group.listeners.push(listener);
   }
 
-  /** @internal The same for those who come after the start: of the present term they hear at once. */
+  /** @internal Like `listen`, after startup: the listener is notified of a current term immediately. */
   listenLate(listener: ElectionListener): void {
     this.listen(listener);
-    this.elections.of(listener.group).catchUp(listener);
+    this.elections.group(listener.group).catchUp(listener);
   }
 
   onApplicationBootstrap(): void {
@@ -186,7 +187,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * immediately.
    */
   onModuleDestroy(): Promise<void> {
-    // Nest 11 closes an application once more when a signal comes meanwhile, and has to wait the second time as well
-    return (this.ending ??= this.guards.windDown(() => this.elections.end()));
+    // Nest 11 closes the application again if a signal arrives during shutdown; that call must wait too
+    return (this.ending ??= this.guards.windDown(() => this.elections.close()));
   }
 }

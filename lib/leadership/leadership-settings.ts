@@ -1,3 +1,4 @@
+/** Election settings with their defaults and validation, and the format of leader keys and owner ids. */
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/lease/hold.js';
@@ -34,58 +35,57 @@ export interface LeadershipSettings extends ElectionSettings {
   readonly groups?: Readonly<Record<string, ElectionSettings>>;
 }
 
-/** Settings with everything said, and checked. */
-export interface Election {
+/** Validated settings with defaults applied. */
+export interface ResolvedElection {
   readonly candidate: boolean;
   readonly ttlMs: number;
   readonly retryMs: number;
-  /** When no more than that is left of the lease, the renew deadline has passed. */
-  readonly spareMs: number;
+  /** The lease time that remains at the renew deadline. */
+  readonly marginMs: number;
   readonly stepDownMs: number;
 }
 
 const TTL = { minMs: 100, maxMs: 86_400_000 };
-const PART = { minMs: 5, maxMs: 86_400_000 };
+const INTERVAL = { minMs: 5, maxMs: 86_400_000 };
 const STEP_DOWN = { minMs: 0, maxMs: 600_000 };
 const ELECTION: readonly string[] = ['candidate', 'ttl', 'renewDeadline', 'retry', 'stepDownTimeout'];
 const NAMES: ReadonlySet<string> = new Set([...ELECTION, 'address', 'groups']);
 const GROUP_NAMES: ReadonlySet<string> = new Set(ELECTION);
-/** Less would leave no room for a renewal that is late. */
-const LEAST_RATIO = 1.2;
-/** Of the 128 characters of an owner: less the number by which each is unique. */
-const LONGEST_NAME = 93;
+/** The minimum of `renewDeadline / retry`; less leaves no room for a late renewal. */
+const MIN_DEADLINE_RATIO = 1.2;
+/** The 128 characters of an owner id, minus its unique suffix. */
+const MAX_NAME_LENGTH = 93;
 
-/** The group that is meant when none is named. */
 export const DEFAULT_GROUP = 'default';
 
-/** All settings, checked at the start, before anybody stands for anything. */
-export class ElectionPlan {
+/** The settings of all groups, validated at startup before any election. */
+export class ElectionConfig {
   /**
-   * What the owner of a leader's lock begins with: who it is and, behind the first slash, where. A key of its own for the
-   * address could be missing, or another leader's.
+   * The prefix of the leader lock's owner id: `identity` or `identity/address`. A separate key for the address could be
+   * missing or belong to another leader.
    */
   readonly candidateName: string;
-  /** The groups that were named, apart from those of decorators. */
+  /** The groups named in the settings. */
   readonly groups: readonly string[];
-  private readonly usual: ElectionSettings;
-  private readonly special: Readonly<Record<string, ElectionSettings>>;
+  private readonly defaults: ElectionSettings;
+  private readonly overrides: Readonly<Record<string, ElectionSettings>>;
 
-  /** @throws LockConfigurationError that says which setting is wrong, and how */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(settings: LeadershipSettings, identity: string) {
     refuseUnknown('leadership setting', settings, NAMES);
-    const { address, groups = {}, ...usual } = settings;
+    const { address, groups = {}, ...defaults } = settings;
     this.candidateName = candidateName(identity, address);
-    this.usual = usual;
-    this.special = checkGroups(groups);
+    this.defaults = defaults;
+    this.overrides = checkGroups(groups);
     this.groups = Object.keys(groups);
-    electionOf(usual, 'leadership');
-    for (const group of this.groups) this.of(group);
+    resolveElection(defaults, 'leadership');
+    for (const group of this.groups) this.forGroup(group);
   }
 
-  /** @throws LockConfigurationError when the name is none */
-  of(group: string): Election {
-    const own = Object.hasOwn(this.special, checkGroup(group)) ? this.special[group] : {};
-    return electionOf({ ...this.usual, ...own }, `leadership of "${group}"`);
+  /** @throws LockConfigurationError if the name is invalid */
+  forGroup(group: string): ResolvedElection {
+    const own = Object.hasOwn(this.overrides, checkGroup(group)) ? this.overrides[group] : {};
+    return resolveElection({ ...this.defaults, ...own }, `leadership of "${group}"`);
   }
 }
 
@@ -94,7 +94,7 @@ export function leaderKey(group: string): string {
   return `leader:${checkGroup(group)}`;
 }
 
-/** @throws LockConfigurationError when the name is none */
+/** @throws LockConfigurationError if the name is invalid */
 export function checkGroup(group: unknown): string {
   if (typeof group === 'string' && /^[\w.:@/-]{1,100}$/.test(group)) return group;
   throw new LockConfigurationError(
@@ -102,8 +102,8 @@ export function checkGroup(group: unknown): string {
   );
 }
 
-/** The other way round: what an owner says about its replica. */
-export function replicaOf(owner: string): {
+/** Extracts the identity and address from a leader's owner id. */
+export function parseLeaderOwner(owner: string): {
   readonly identity: string;
   readonly address: string | undefined;
 } {
@@ -131,33 +131,33 @@ function candidateName(identity: string, address: unknown): string {
     );
   }
   const name = `${identity}/${address}`;
-  if (name.length <= LONGEST_NAME) return name;
+  if (name.length <= MAX_NAME_LENGTH) return name;
   throw new LockConfigurationError(
-    `address of leadership (${address.length} characters) and identity (${identity.length}) are together longer than ${LONGEST_NAME - 1}; shorten one of them.`,
+    `address of leadership (${address.length} characters) and identity (${identity.length}) are together longer than ${MAX_NAME_LENGTH - 1}; shorten one of them.`,
   );
 }
 
-function electionOf(settings: ElectionSettings, whose: string): Election {
+function resolveElection(settings: ElectionSettings, label: string): ResolvedElection {
   const { candidate = true, ttl = 15_000 } = settings;
   if (typeof candidate !== 'boolean')
-    throw new LockConfigurationError(`candidate of ${whose} is ${show(candidate)}; expected true or false.`);
-  const ttlMs = durationMs(`ttl of ${whose}`, ttl, TTL);
+    throw new LockConfigurationError(`candidate of ${label} is ${show(candidate)}; expected true or false.`);
+  const ttlMs = durationMs(`ttl of ${label}`, ttl, TTL);
   const { renewDeadline = Math.round((ttlMs * 2) / 3) } = settings;
-  const renewDeadlineMs = durationMs(`renewDeadline of ${whose}`, renewDeadline, PART);
-  const { retry = Math.max(PART.minMs, Math.round(renewDeadlineMs / 5)) } = settings;
-  const retryMs = durationMs(`retry of ${whose}`, retry, PART);
-  const spareMs = deadlineOf(0, ttlMs) - renewDeadlineMs;
-  if (spareMs <= 0) {
+  const renewDeadlineMs = durationMs(`renewDeadline of ${label}`, renewDeadline, INTERVAL);
+  const { retry = Math.max(INTERVAL.minMs, Math.round(renewDeadlineMs / 5)) } = settings;
+  const retryMs = durationMs(`retry of ${label}`, retry, INTERVAL);
+  const marginMs = deadlineOf(0, ttlMs) - renewDeadlineMs;
+  if (marginMs <= 0) {
     throw new LockConfigurationError(
-      `renewDeadline of ${whose} (${renewDeadlineMs} ms) is not shorter than its ttl (${ttlMs} ms) minus a clock drift margin of 1% and 2 ms, so two replicas could lead at once. Set it to about two thirds of ttl.`,
+      `renewDeadline of ${label} (${renewDeadlineMs} ms) is not shorter than its ttl (${ttlMs} ms) minus a clock drift margin of 1% and 2 ms, so two replicas could lead at once. Set it to about two thirds of ttl.`,
     );
   }
-  if (renewDeadlineMs <= retryMs * LEAST_RATIO) {
+  if (renewDeadlineMs <= retryMs * MIN_DEADLINE_RATIO) {
     throw new LockConfigurationError(
-      `renewDeadline of ${whose} (${renewDeadlineMs} ms) leaves no room for a late renewal: it must be longer than ${LEAST_RATIO} times retry (${retryMs} ms). Make it several times as long.`,
+      `renewDeadline of ${label} (${renewDeadlineMs} ms) leaves no room for a late renewal: it must be longer than ${MIN_DEADLINE_RATIO} times retry (${retryMs} ms). Make it several times as long.`,
     );
   }
-  const { stepDownTimeout = Math.round(spareMs) } = settings;
-  const stepDownMs = durationMs(`stepDownTimeout of ${whose}`, stepDownTimeout, STEP_DOWN);
-  return { candidate, ttlMs, retryMs, spareMs, stepDownMs };
+  const { stepDownTimeout = Math.round(marginMs) } = settings;
+  const stepDownMs = durationMs(`stepDownTimeout of ${label}`, stepDownTimeout, STEP_DOWN);
+  return { candidate, ttlMs, retryMs, marginMs, stepDownMs };
 }

@@ -5,7 +5,7 @@ import { NotLeaderError, type LockError } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
 import { settledWithin } from '../common/timeouts.js';
-import type { Election } from './leadership-settings.js';
+import type { ResolvedElection } from './leadership-settings.js';
 
 /** One leadership term of this replica. */
 export interface Leadership {
@@ -17,24 +17,22 @@ export interface Leadership {
   readonly signal: AbortSignal;
 }
 
-/** What a term needs of the service whose lease it is. */
+/** The lock service operations that a term needs. */
 export interface TermHost {
   readonly clock: Clock;
   within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T>;
 }
 
-/** No looking at the clock faster than this. */
-const SHORTEST_PAUSE_MS = 1;
+const MIN_TIMER_MS = 1;
 
 /**
- * The time in which a replica leads. It ends when the replica resigns, when the lock is lost, or at the renew deadline:
- * when no renewal has been confirmed for so long, while the server still keeps everybody else out.
+ * A period of leadership and the work running in it. It ends on resignation, on lock loss, or at the renew deadline,
+ * which passes while the server still excludes other candidates.
  */
 export class Term implements Leadership {
   readonly term: bigint;
   readonly signal: AbortSignal;
-  /** Resolves when it has ended. */
-  readonly over: Promise<void>;
+  readonly ended: Promise<void>;
   private readonly ending = new AbortController();
   private readonly work = new Set<Promise<unknown>>();
   private timer: Timer | undefined;
@@ -43,12 +41,12 @@ export class Term implements Leadership {
     readonly group: string,
     private readonly lease: HeldLease,
     private readonly host: TermHost,
-    private readonly election: Election,
+    private readonly election: ResolvedElection,
   ) {
     this.term = lease.fence;
     lease.limitBy(this.ending.signal);
     this.signal = lease.signal;
-    this.over = new Promise((resolve) => {
+    this.ended = new Promise((resolve) => {
       const end = (): void => {
         this.timer?.clear();
         resolve();
@@ -56,15 +54,15 @@ export class Term implements Leadership {
       if (this.signal.aborted) end();
       else this.signal.addEventListener('abort', end, { once: true });
     });
-    this.tend();
+    this.watchDeadline();
   }
 
   /** Reads the clock: after a blocked event loop no timer has ended the term yet. */
-  get holds(): boolean {
+  get isActive(): boolean {
     if (this.signal.aborted) return false;
     // a lost lease has aborted the signal by now
     const leftMs = this.lease.expiresInMs;
-    if (leftMs > this.election.spareMs) return true;
+    if (leftMs > this.election.marginMs) return true;
     this.end(
       new NotLeaderError(
         `This replica does not lead "${this.group}" (term ${this.term}) any more: the lock server has confirmed no renewal within the renew deadline, so it stepped down.`,
@@ -74,17 +72,17 @@ export class Term implements Leadership {
     return false;
   }
 
-  /** Whether the caller is part of its work. */
-  get isAroundCaller(): boolean {
+  /** Whether the caller runs inside this term's work. */
+  get enclosesCaller(): boolean {
     return isInScopeOf(this.lease);
   }
 
-  /** Ends it, once. */
+  /** Idempotent. */
   end(reason: LockError): void {
     outsideOfScopes(() => this.ending.abort(reason));
   }
 
-  /** Runs something in the scope of the term's lease; what comes after the term waits for it, within bounds. */
+  /** Runs the body in the scope of the term's lease. Stepping down waits for it, up to a timeout. */
   async run<T>(body: () => Promise<T> | T): Promise<T> {
     const work = this.host.within(this.lease, body);
     this.work.add(work);
@@ -95,7 +93,7 @@ export class Term implements Leadership {
     }
   }
 
-  /** The same for a stream, until it ends or nobody listens to it any more. */
+  /** Like {@link run}, for an Observable, until it ends or is unsubscribed. */
   observe<T>(make: () => Observable<T>): Observable<T> {
     return new Observable((subscriber) => {
       const done = new Promise<void>((resolve) => {
@@ -108,20 +106,19 @@ export class Term implements Leadership {
     });
   }
 
-  /** Resolves when nothing of the term runs any more, or after `limitMs`. */
-  async settle(limitMs: number): Promise<void> {
+  /** Resolves when the term's work has finished, or after `limitMs`. */
+  async drain(limitMs: number): Promise<void> {
     if (this.work.size > 0) await settledWithin(this.host.clock, limitMs, Promise.allSettled(this.work));
   }
 
-  /** Gives the lock back. */
-  async giveBack(): Promise<void> {
+  async release(): Promise<void> {
     await this.lease[Symbol.asyncDispose]();
   }
 
-  /** Ends the term at the renew deadline, which each renewal moves on. */
-  private tend(): void {
-    if (!this.holds) return;
-    const leftMs = this.lease.expiresInMs - this.election.spareMs;
-    this.timer = this.host.clock.setTimer(() => this.tend(), Math.max(SHORTEST_PAUSE_MS, leftMs), true);
+  /** Ends the term at the renew deadline, which each renewal extends. */
+  private watchDeadline(): void {
+    if (!this.isActive) return;
+    const leftMs = this.lease.expiresInMs - this.election.marginMs;
+    this.timer = this.host.clock.setTimer(() => this.watchDeadline(), Math.max(MIN_TIMER_MS, leftMs), true);
   }
 }

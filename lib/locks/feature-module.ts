@@ -1,3 +1,4 @@
+/** Builds the dynamic module of a feature (queues, signals, latches) on top of a lock service. */
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigurationError, show } from '../common/errors.js';
@@ -14,30 +15,29 @@ export interface FeatureExtras {
   readonly global?: boolean;
 }
 
-/** A service of a feature. */
 export interface FeatureService {
-  /** Its token, by the name of the lock service. */
+  /** Returns the service's token for a lock service name. */
   readonly token: (locks?: string) => symbol;
-  /** @param providers all that the application is made of; to be looked through from `onModuleInit` on */
-  readonly make: (locks: LockService, providers: NestProviders) => object;
+  /** @param providers the application's providers, complete from `onModuleInit` on */
+  readonly create: (locks: LockService, providers: NestProviders) => object;
 }
 
-/** What a feature is made of that has one service. */
+/** A feature with a single service. */
 export interface Feature extends FeatureService {
   /** The class that is decorated with `@Module({})`. */
   readonly module: Type;
 }
 
 /**
- * The module of a feature: one service for each lock service, which is found by its class as well.
+ * Provides the feature's service for one lock service. The unnamed one can also be injected by class.
  *
- * @throws LockConfigurationError when an extra is wrong
+ * @throws LockConfigurationError if an option is invalid
  */
 export function featureModule(feature: Feature, extras: FeatureExtras): DynamicModule {
   return featureModuleOf(feature.module, [feature], extras);
 }
 
-/** The same for one with several services. */
+/** Like {@link featureModule}, with several services. */
 export function featureModuleOf(
   module: Type,
   services: readonly FeatureService[],
@@ -46,17 +46,17 @@ export function featureModuleOf(
   const { locks, global = true } = extras;
   if (typeof global !== 'boolean')
     throw new LockConfigurationError(`global is ${show(global)}; expected true or false.`);
-  const parts = services.map(({ token, make }): Exclude<Provider, Type> => ({
+  const parts = services.map(({ token, create }): Exclude<Provider, Type> => ({
     provide: token(locks),
     inject: [lockServiceToken(locks), ModulesContainer],
-    useFactory: (given: LockService, modules: ModulesContainer) => make(given, new NestProviders(modules)),
+    useFactory: (given: LockService, modules: ModulesContainer) => create(given, new NestProviders(modules)),
   }));
   const aliases = (): Exclude<Provider, Type>[] =>
     locks === undefined ? parts.flatMap(({ provide }) => aliasesOf(provide as symbol)) : [];
   return {
     module,
     global,
-    // getters: Nest reads them when the application starts, and all copies of this package have been loaded
+    // getters, because Nest reads them at startup, when all copies of this package are loaded
     get providers() {
       return [...parts, ...aliases()];
     },

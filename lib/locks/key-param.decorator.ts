@@ -1,5 +1,5 @@
 import { LockConfigurationError, show } from '../common/errors.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 
 const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
 
@@ -12,7 +12,7 @@ const KEY_PARAMS = Symbol.for('nestjs-interlock.key-params');
  */
 export function KeyParam(name: string): ParameterDecorator {
   return (target, property, index) => {
-    const site = siteOf(target, property ?? 'constructor');
+    const site = methodLabel(target, property ?? 'constructor');
     if (typeof name !== 'string' || !/^[^<>.\s\d][^<>.\s]*$/.test(name)) {
       throw new LockConfigurationError(
         `@KeyParam on ${site} has the name ${show(name)}; expected a placeholder name: no leading digit, dot or space.`,

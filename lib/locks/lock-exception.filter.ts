@@ -1,3 +1,4 @@
+/** Maps lock errors to HTTP, RPC and WebSocket responses. */
 import {
   Catch,
   HttpException,
@@ -45,14 +46,14 @@ export class LockExceptionFilter implements ExceptionFilter {
 
   catch(error: LockError, host: ArgumentsHost): void | Observable<never> {
     const refusal = this.refusalOf(error);
-    // the client is told nothing of a mistake in the program, so somebody else has to be
+    // the response hides programming errors, so they must be logged
     if (refusal.statusCode === HttpStatus.INTERNAL_SERVER_ERROR)
       this.logger.error(error.message, error.stack);
     const kind = host.getType();
     if (kind === 'http') return this.reply(host, refusal);
-    if (kind === 'ws') return tell(host.switchToWs().getClient<WsClient>(), refusal);
+    if (kind === 'ws') return sendWsError(host.switchToWs().getClient<WsClient>(), refusal);
     if (kind === 'rpc') return throwError(() => refusal);
-    // elsewhere, as in resolvers of GraphQL, what a filter returns would be the result of the call
+    // in other contexts, such as GraphQL, a filter's return value would become the call's result
     throw new HttpException(refusal, refusal.statusCode, { cause: error });
   }
 
@@ -65,10 +66,10 @@ export class LockExceptionFilter implements ExceptionFilter {
         message: 'This is in use right now; try again.',
       };
     }
-    const isPassing = [LockUnavailableError, LockLostError, StaleFenceError, NotLeaderError].some(
+    const isRetryable = [LockUnavailableError, LockLostError, StaleFenceError, NotLeaderError].some(
       (kind) => error instanceof kind,
     );
-    if (isPassing) {
+    if (isRetryable) {
       return {
         statusCode: HttpStatus.SERVICE_UNAVAILABLE,
         error: error.name,
@@ -97,7 +98,7 @@ export class LockExceptionFilter implements ExceptionFilter {
   }
 }
 
-/** A leader advertises its address for those who were refused; nothing else of it is told. */
+/** Exposes only the address that the leader advertises. */
 function addressOf(error: LockError): { leader?: string } {
   const address = error instanceof NotLeaderError ? error.leader?.address : undefined;
   return address === undefined ? {} : { leader: address };
@@ -110,7 +111,7 @@ interface WsClient {
   send(data: string): void;
 }
 
-function tell(client: WsClient, refusal: Refusal): void {
+function sendWsError(client: WsClient, refusal: Refusal): void {
   if (client.readyState === undefined) client.emit('exception', refusal);
   else client.send(JSON.stringify({ event: 'exception', data: refusal }));
 }

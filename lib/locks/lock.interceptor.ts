@@ -1,3 +1,4 @@
+/** An interceptor that holds a lock, keyed by the request, while a handler runs. */
 import {
   Inject,
   Injectable,
@@ -13,7 +14,7 @@ import { LockConfigurationError, show } from '../common/errors.js';
 import { KeyTemplate } from '../core/key-template.js';
 import type { Keys } from '../common/key.js';
 import {
-  answerBusy,
+  applyOnBusy,
   splitOptions,
   type GuardedCall,
   type LockedOptions,
@@ -49,7 +50,7 @@ export abstract class LockInterceptor implements NestInterceptor {
   static on(key: RequestKey, options: LockedOptions = {}): Type<LockInterceptor> {
     const site = `the interceptor on ${typeof key === 'function' ? 'a key function' : JSON.stringify(key)}`;
     const { options: lock, onBusy = 'throw', locks, atMostMs } = splitOptions(site, options, key);
-    const make = requestKeys(key, site);
+    const keyFactory = requestKeys(key, site);
 
     @Injectable()
     class ConfiguredLockInterceptor extends LockInterceptor {
@@ -58,17 +59,17 @@ export abstract class LockInterceptor implements NestInterceptor {
       }
 
       override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-        if (!this.service) throw missing(locks);
+        if (!this.service) throw missingServiceError(locks);
         const call: GuardedCall = {
           site: `${context.getClass().name}.${context.getHandler().name}`,
           skips: onBusy === 'skip',
-          keys: () => make(context),
+          keys: () => keyFactory(context),
           options: lock,
           atMostMs,
           handler: context.getHandler(),
           disconnected: disconnectSignal(context),
           body: () => next.handle(),
-          whenBusy: (error) => answerBusy(onBusy, error, context.getArgs()),
+          whenBusy: (error) => applyOnBusy(onBusy, error, context.getArgs()),
         };
         return runnerOf(this.service).observe(call, !isStream(context));
       }
@@ -98,7 +99,7 @@ function requestKeys(key: RequestKey, site: string): (context: ExecutionContext)
 /** What `@Sse` leaves on a handler. */
 const SSE = '__sse__';
 
-/** Whether the handler stops when nobody listens: an Observable does, the work behind a Promise goes on. */
+/** Whether unsubscribing stops the handler: true for an Observable, false for a Promise. */
 export function isStream(context: ExecutionContext): boolean {
   const handler = context.getHandler();
   const prototype = context.getClass().prototype as object;
@@ -108,7 +109,7 @@ export function isStream(context: ExecutionContext): boolean {
   );
 }
 
-/** What placeholders can name: the HTTP request itself, or the client with the message as `data`. */
+/** The object that placeholders read: the HTTP request, or the client with the message as `data`. */
 function requestOf(context: ExecutionContext): Record<string, unknown> {
   const kind = context.getType();
   if (kind === 'http') return context.switchToHttp().getRequest<Record<string, unknown>>();
@@ -117,7 +118,7 @@ function requestOf(context: ExecutionContext): Record<string, unknown> {
   return { ...client, data: message.getData<unknown>() };
 }
 
-function missing(name: string | undefined): LockConfigurationError {
+function missingServiceError(name: string | undefined): LockConfigurationError {
   const module = name === undefined ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}' })`;
   return new LockConfigurationError(
     `A handler is guarded by LockInterceptor, but there is no lock service for it: import ${module}. Nothing has run.`,

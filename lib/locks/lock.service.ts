@@ -1,3 +1,4 @@
+/** The injectable lock service: the core `Locks` with Nest's lifecycle and logging. */
 import {
   Injectable,
   type OnApplicationShutdown,
@@ -8,24 +9,24 @@ import type { Cluster } from 'node:cluster';
 import { Locks } from '../core/locks.js';
 import type { LockSettings } from '../core/settings.js';
 import type { LockBackend } from '../spi/lock-backend.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { GuardRunner, RUNNER, type GuardHost } from '../nest/invocation/guard-runner.js';
-import { LockLog } from '../nest/logging/lock.log.js';
+import { LockEventLogger } from '../nest/logging/lock-event-logger.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 
-/** Somebody may have meant seconds. */
+/** A shorter TTL was probably meant in seconds. */
 const SHORT_TTL_MS = 1_000;
 
 /**
  * Distributed locks on the backend configured in `LockModule`. The application does not start without it. It
  * shuts down last, after jobs and then handlers.
  */
-@StandsFor(lockServiceToken())
+@AliasFor(lockServiceToken())
 @Injectable()
 export class LockService extends Locks implements OnModuleInit, OnModuleDestroy, OnApplicationShutdown {
   /** @internal */
   readonly [RUNNER]: GuardRunner;
-  private readonly log: LockLog;
+  private readonly log: LockEventLogger;
 
   /**
    * Created by `LockModule`. Construct it directly only in tests.
@@ -36,9 +37,9 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   constructor(backend: LockBackend, settings: LockSettings = {}, name?: string) {
     super(backend, settings, name);
     const context = name === undefined ? LockService.name : `${LockService.name} ${name}`;
-    this.log = new LockLog(this.settings.clock, context);
+    this.log = new LockEventLogger(this.settings.clock, context);
     this.events.log = this.log;
-    // itself, and not functions that lead to it: each would cost every guarded call something
+    // passed directly, because forwarding functions would slow down every guarded call
     this[RUNNER] = new GuardRunner(this as unknown as GuardHost);
   }
 
@@ -46,10 +47,10 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   async onModuleInit(): Promise<void> {
     await this.start();
     const { remote } = this.backend.traits;
-    const company = remote ? undefined : signOfOthers();
-    if (company !== undefined) this.log.alone(company);
+    const evidence = remote ? undefined : multiProcessEvidence();
+    if (evidence !== undefined) this.log.warnLocalBackend(evidence);
     const { ttlMs } = this.settings;
-    if (remote && ttlMs < SHORT_TTL_MS) this.log.short(ttlMs);
+    if (remote && ttlMs < SHORT_TTL_MS) this.log.warnShortTtl(ttlMs);
   }
 
   /** Stops starting jobs and lets running ones finish. Locks stay available for handlers. */
@@ -74,10 +75,10 @@ export class LockService extends Locks implements OnModuleInit, OnModuleDestroy,
   }
 }
 
-/** Why there are probably other processes that take the same locks. */
-function signOfOthers(): string | undefined {
+/** Describes evidence that other processes use the same locks, if there is any. */
+function multiProcessEvidence(): string | undefined {
   if (process.env['NODE_ENV'] === 'production') return 'NODE_ENV is production';
-  // only a child has a channel; nobody else has to load the module
+  // only a child process has an IPC channel; others need not load the module
   const cluster = process.connected
     ? (process.getBuiltinModule('node:cluster') as object as Cluster)
     : undefined;

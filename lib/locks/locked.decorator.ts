@@ -1,21 +1,22 @@
+/** `@Locked`: runs a method while holding a lock. */
 import { defer } from 'rxjs';
 import { currentLease } from '../core/context.js';
 import type { GuardOptions } from '../core/options.js';
 import {
-  answerBusy,
+  applyOnBusy,
   splitOptions,
   type GuardedCall,
   type LockedOptions,
 } from '../nest/invocation/guarded-call.js';
 import { hasClaimedRuns, recordGuard } from '../nest/discovery/guard-record.js';
-import { runOrHandOver } from '../nest/invocation/handover.js';
+import { runWithDeferredRelease } from '../nest/invocation/deferred-release.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
 import { keyOfClass, keysOf, methodKeys, type KeySource } from './method-key.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { scheduleOfMethod, type ScheduledCall } from '../nest/discovery/schedule.js';
-import { requestLocks, runnerFor } from '../nest/tokens/service-property.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { scheduleOfMethod, type ScheduledCall } from '../nest/internals/schedule.js';
+import { injectLockService, runnerFor } from '../nest/tokens/service-property.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 
 const DECORATOR = "@Locked('key')";
@@ -75,19 +76,19 @@ export function Locked<A extends readonly unknown[] = [], T extends object = obj
 ): KeyedDecorator<A, [T][T extends unknown ? 0 : never]>;
 export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecorator {
   return (target, property, descriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     const { options: lock, onBusy, locks, atMostMs } = splitOptions(site, options, key);
-    const make = methodKeys(key, method, target, property, site);
+    const keyFactory = methodKeys(key, method, target, property, site);
     const observable = returnsObservable(method, target, property);
-    requestLocks(target, locks);
-    const subject = subjectIn(key);
+    injectLockService(target, locks);
+    const subject = describeKey(key);
     const subjectOf = keyOfClass(subject, target, property);
     recordGuard(target, { kind: 'locked', property, subject, ...(subjectOf && { subjectOf }), locks, lock });
 
     const wrapper = wrapMethod(method, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
-      // its own guards as well: an override may have the schedule, and call it
+      // also checks the declaring class, because a scheduled override may call this method
       const isClaimed =
         schedule !== undefined && [self, target].some((owner) => hasClaimedRuns(owner, property));
       const busy = onBusy ?? (schedule && !isClaimed ? 'skip' : 'throw');
@@ -96,11 +97,11 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
       const call: GuardedCall = {
         site,
         skips: busy === 'skip',
-        keys: () => keysOf(make, args, self, site),
-        options: schedule && lock.wait === undefined ? waitOfJob(lock, isClaimed) : lock,
+        keys: () => keysOf(keyFactory, args, self, site),
+        options: schedule && lock.wait === undefined ? withJobWait(lock, isClaimed) : lock,
         atMostMs,
         body,
-        whenBusy: (error) => answerBusy(busy, error, args),
+        whenBusy: (error) => applyOnBusy(busy, error, args),
       };
       if (observable) return defer(() => runnerFor(self, locks, site).observe(call));
       const result = run(self, locks, call, schedule && { site, self, guard: wrapper, schedule });
@@ -110,23 +111,23 @@ export function Locked(key: KeySource, options: LockedOptions = {}): MethodDecor
   };
 }
 
-/** Whoever has claimed a run waits for as long as it takes, or the `atMost` of the claim allows: nobody else will do it. */
-function waitOfJob(lock: GuardOptions, isClaimed: boolean): GuardOptions {
+/** No other instance will execute a claimed run, so it waits indefinitely, or until the claim's `atMost`. */
+function withJobWait(lock: GuardOptions, isClaimed: boolean): GuardOptions {
   if (!isClaimed) return { ...lock, wait: 0 };
   const signal = lock.signal ?? currentLease()?.signal;
   return { ...lock, wait: Infinity, ...(signal && { signal }) };
 }
 
-function subjectIn(key: unknown): string {
+function describeKey(key: unknown): string {
   return typeof key === 'function' ? 'a function of the arguments' : [key].flat().join(', ');
 }
 
-/** Also what is wrong with the instance is told by the Promise. */
+/** Async, so that a missing lock service causes a rejection instead of a synchronous throw. */
 async function run(
   self: object,
   name: string | undefined,
   call: GuardedCall,
   scheduled: ScheduledCall | undefined,
 ): Promise<unknown> {
-  return runOrHandOver(runnerFor(self, name, call.site), call, scheduled);
+  return runWithDeferredRelease(runnerFor(self, name, call.site), call, scheduled);
 }

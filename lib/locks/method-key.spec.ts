@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { KeyParam } from './key-param.decorator.js';
 import { Locked } from './locked.decorator.js';
 
-it('a position beyond the parameters is refused, when the class is defined', () => {
+it('rejects an out-of-range position at class definition', () => {
   expect(() => {
     class Seats {
       @Locked('seat:<2>')
@@ -14,7 +14,7 @@ it('a position beyond the parameters is refused, when the class is defined', () 
   );
 });
 
-it('a position among the parameters is not, nor one of a rest', () => {
+it('accepts a position within the parameters or a rest parameter', () => {
   class Seats {
     @Locked('seat:<1>')
     sell(_seat: string, _buyer = 'nobody'): void {}
@@ -30,23 +30,20 @@ it.each([
   ['seat:{0}', '{0}', '<0>'],
   ['seat:{0.id}', '{0.id}', '<0.id>'],
   ['seat:{who}', '{who}', '<who>'],
-])(
-  'a placeholder that is written %s is refused, because all calls would have one key',
-  (text, wrong, right) => {
-    const define = () => {
-      class Seats {
-        @Locked(text)
-        sell(_seat: object, @KeyParam('who') _buyer: string): void {}
-      }
-      return Seats;
-    };
-    expect(define).toThrow(
-      `${wrong} in the key "${text}" of the lock on Seats.sell is literal text, so all calls would share one key; a placeholder is written ${right}.`,
-    );
-  },
-);
+])('rejects the placeholder syntax %s, which would give all calls one key', (text, wrong, right) => {
+  const define = () => {
+    class Seats {
+      @Locked(text)
+      sell(_seat: object, @KeyParam('who') _buyer: string): void {}
+    }
+    return Seats;
+  };
+  expect(define).toThrow(
+    `${wrong} in the key "${text}" of the lock on Seats.sell is literal text, so all calls would share one key; a placeholder is written ${right}.`,
+  );
+});
 
-it('braces around anything else are part of the key', () => {
+it('treats other braces as literal text', () => {
   class Seats {
     @Locked('{hall}:{2}:<0>')
     sell(_seat: string, _buyer: string): void {}

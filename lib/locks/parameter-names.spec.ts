@@ -4,7 +4,7 @@ import { parametersOf } from './parameter-names.js';
 
 type Fn = (...args: never[]) => unknown;
 
-/** A function with just this source text, whatever the compiler of the tests would make of it. */
+/** Creates a function with exactly this source text, bypassing the test compiler. */
 const written = (source: string): Fn => runInThisContext(`(${source})`) as Fn;
 const method = (source: string): Fn => {
   const holder = written(`{ ${source} }`) as unknown as object;
@@ -13,7 +13,7 @@ const method = (source: string): Fn => {
 };
 const names = (fn: Fn): unknown => parametersOf(fn)?.names;
 
-describe('the parameters of a function are read from', () => {
+describe('parametersOf', () => {
   it.each([
     ['a() {}', []],
     ['a( ) {}', []],
@@ -31,7 +31,7 @@ describe('the parameters of a function are read from', () => {
     ['[`computed ${"(a, b)"}`](x) {}', ['x']],
     ['[(() => Symbol("()"))()](x) {}', ['x']],
     ['12(x) {}', ['x']],
-  ])('the method %s', (source, expected) => {
+  ])('parses the method %s', (source, expected) => {
     expect(names(method(source))).toEqual(expected);
   });
 
@@ -45,7 +45,7 @@ describe('the parameters of a function are read from', () => {
     ['(x, y) => x', ['x', 'y']],
     ['async (x) => (x, 1)', ['x']],
     ['() => (1, 2)', []],
-  ])('the function %s', (source, expected) => {
+  ])('parses the function %s', (source, expected) => {
     expect(names(written(source))).toEqual(expected);
   });
 
@@ -63,7 +63,7 @@ describe('the parameters of a function are read from', () => {
     ['a(x = /\\/,\\)/g, y = 4 / 2, z = 1 / 2) {}', ['x', 'y', 'z']],
     ['a(x = 8 / 4 / 2, y) {}', ['x', 'y']],
     ['a(x = class { m(a, b) {} }, y) {}', ['x', 'y']],
-  ])('defaults: %s', (source, expected) => {
+  ])('skips default values: %s', (source, expected) => {
     expect(names(method(source))).toEqual(expected);
   });
 
@@ -72,7 +72,7 @@ describe('the parameters of a function are read from', () => {
     ['a([x, y], z) {}', [undefined, 'z']],
     ['a({ x: { y }, ...more } = {}, z) {}', [undefined, 'z']],
     ['a(z, { x = ",)" } = { x: 1 }) {}', ['z', undefined]],
-  ])('destructuring, which has no name: %s', (source, expected) => {
+  ])('leaves destructured parameters unnamed: %s', (source, expected) => {
     expect(names(method(source))).toEqual(expected);
   });
 
@@ -83,30 +83,30 @@ describe('the parameters of a function are read from', () => {
     ['a(x = "// no comment", y) {}', ['x', 'y']],
     ['/* (a, b) */ a /* ( */ (x) {}', ['x']],
     ['a(// only a comment\n) {}', []],
-  ])('between comments: %s', (source, expected) => {
+  ])('ignores comments: %s', (source, expected) => {
     expect(names(method(source))).toEqual(expected);
   });
 
   it.each([
     ['a($, _, été, x1, ñ) {}', ['$', '_', 'été', 'x1', 'ñ']],
     ['a(变量, ℮) {}', ['变量', '℮']],
-  ])('unusual names: %s', (source, expected) => {
+  ])('accepts unusual names: %s', (source, expected) => {
     expect(names(method(source))).toEqual(expected);
   });
 
-  it('and it says where the rest begins', () => {
+  it('reports the position of a rest parameter', () => {
     expect(parametersOf(method('a(...all) {}'))).toMatchObject({ names: ['all'], rest: 0 });
     expect(parametersOf(method('a(x, ... more) {}'))).toMatchObject({ names: ['x', 'more'], rest: 1 });
     expect(parametersOf(method('a(x, ...[p, q]) {}'))).toMatchObject({ names: ['x', undefined], rest: 1 });
     expect(parametersOf(method('a(x) {}'))).toMatchObject({ names: ['x'], rest: undefined });
   });
 
-  it('but not from functions that do not show them', () => {
+  it('returns null for native and bound functions', () => {
     expect(parametersOf(Array.prototype.push)).toBeNull();
     expect(parametersOf(((x: unknown) => x).bind(null))).toBeNull();
   });
 
-  it('of a class with many methods, each its own', () => {
+  it('parses each method of a class separately', () => {
     class Seats {
       sell(seatId: string, { buyer }: { buyer: string } = { buyer: '(' }): string {
         return seatId + buyer;
@@ -126,7 +126,7 @@ it.each([
   ['a(x, { id, name: n = "}", order: { no }, ...others } = {}, [y]) {}', [[], ['id', 'name', 'order'], []]],
   ['a({}, { "quoted": x, [computed]: y }) {}', [[], []]],
   ['a(x = { id: 1 }) {}', [[]]],
-])('the properties that are taken out of the parameters of %s', (source, expected) => {
+])('lists the destructured properties of %s', (source, expected) => {
   expect(parametersOf(method(source))?.properties).toEqual(expected);
 });
 
@@ -139,6 +139,6 @@ it.each([
     Array(6).fill(null),
   ],
   ['a(x = (p) => "eu", { y = "eu" }, ...z) {}', [null, undefined, undefined]],
-])('what the parameters are by default, in %s', (source, expected) => {
+])('reads the default values of %s', (source, expected) => {
   expect(parametersOf(method(source))?.defaults).toEqual(expected);
 });

@@ -1,38 +1,37 @@
-/**
- * The parameters of a function, in order, as its source text names them; `undefined` for one that has no name
- * of its own, like `{ id }`. Null when the text does not show them, as for native functions.
- */
+/** Parses parameter names and literal defaults from a function's source text. */
+
+/** A function's parameters, in order. A destructured parameter, such as `{ id }`, has the name `undefined`. */
 export interface Parameters {
   readonly names: readonly (string | undefined)[];
-  /** What each is taken apart into: `id` for `{ id }`, nothing for one with a name. */
+  /** The destructured properties of each parameter: `id` for `{ id }`, none for a named one. */
   readonly properties: readonly (readonly string[])[];
   /** The position of `...rest`, which takes all arguments from there on. */
   readonly rest: number | undefined;
-  /** What each is by default, as a text; undefined without a default, null for one that only running it would tell. */
+  /** Each default value as a string; undefined if there is none, null if it is not a literal. */
   readonly defaults: readonly (string | null | undefined)[];
-  /** Whether it may take more arguments than it names: by `...rest`, or by `arguments`. */
-  readonly isOpen: boolean;
+  /** Whether it reads additional arguments, through `...rest` or `arguments`. */
+  readonly isVariadic: boolean;
 }
 
 const IDENTIFIER = /^[\p{ID_Start}$_][\p{ID_Continue}$\u200c\u200d]*/u;
-/** Of a parameter with a name of its own; Istanbul counts how often it is used. */
+/** Matches the default value of a named parameter, skipping Istanbul's coverage counter. */
 const DEFAULT = /^\s*[^\s={[]+\s*=\s*(?:\(cov_\w+\(\)[^,]*,)?\s*(.*?)\s*$/s;
-const PLAIN = /^(?:(["'`])([^"'`\\$]*)\1|(true|false|-?\d+(?:\.\d+)?))\)?$/;
+const LITERAL = /^(?:(["'`])([^"'`\\$]*)\1|(true|false|-?\d+(?:\.\d+)?))\)?$/;
 const LONE_ARROW = /^(?:async\s+)?([\p{ID_Start}$_][\p{ID_Continue}$\u200c\u200d]*)\s*=>/u;
 const OPENING = '([{';
 const CLOSING = ')]}';
 
-/** Reads the source text of a function; it must be the function as written, not a wrapper around it. */
+/** Expects the original function, not a wrapper. Returns null if the source is unavailable, as for native functions. */
 export function parametersOf(fn: (...args: never[]) => unknown): Parameters | null {
   const source = withoutComments(Function.prototype.toString.call(fn)).trim();
   if (/\{\s*\[native code\]\s*\}$/.test(source)) return null;
   const lone = LONE_ARROW.exec(source);
-  if (lone) return { names: [lone[1]], properties: [[]], defaults: [], rest: undefined, isOpen: false };
+  if (lone) return { names: [lone[1]], properties: [[]], defaults: [], rest: undefined, isVariadic: false };
   const pieces = firstParentheses(source);
-  return pieces && nameAll(pieces, /\barguments\b/.test(source));
+  return pieces && parseParameters(pieces, /\barguments\b/.test(source));
 }
 
-function nameAll(pieces: readonly string[], readsArguments: boolean): Parameters {
+function parseParameters(pieces: readonly string[], readsArguments: boolean): Parameters {
   let rest: number | undefined;
   const names = pieces.map((piece, index) => {
     const text = piece.trim();
@@ -41,29 +40,29 @@ function nameAll(pieces: readonly string[], readsArguments: boolean): Parameters
   });
   const properties = pieces.map((piece) => propertiesOf(piece.trim()));
   const defaults = pieces.map(defaultOf);
-  return { names, properties, defaults, rest, isOpen: readsArguments || rest !== undefined };
+  return { names, properties, defaults, rest, isVariadic: readsArguments || rest !== undefined };
 }
 
 function defaultOf(parameter: string): string | null | undefined {
   const source = DEFAULT.exec(parameter)?.[1];
   if (source === undefined) return undefined;
-  const [, , text, word = null] = PLAIN.exec(source) ?? [];
+  const [, , text, word = null] = LITERAL.exec(source) ?? [];
   return text ?? (word && String(JSON.parse(word)));
 }
 
 function propertiesOf(parameter: string): string[] {
-  const pieces = parameter.startsWith('{') ? piecesFrom(parameter, 1) : null;
+  const pieces = parameter.startsWith('{') ? splitAtCommas(parameter, 1) : null;
   return (pieces ?? []).flatMap((piece) => IDENTIFIER.exec(piece.trim())?.[0] ?? []);
 }
 
-/** The pieces between the commas of the first parentheses that are not part of a computed method name. */
+/** Splits the content of the first parentheses that are not part of a computed method name. */
 function firstParentheses(source: string): string[] | null {
   const open = positionOf(source, '(');
-  return open < 0 ? null : piecesFrom(source, open + 1);
+  return open < 0 ? null : splitAtCommas(source, open + 1);
 }
 
-/** The pieces between the commas from there to the end of the brackets. */
-function piecesFrom(source: string, from: number): string[] | null {
+/** Splits at top-level commas, up to the closing bracket. */
+function splitAtCommas(source: string, from: number): string[] | null {
   const pieces: string[] = [];
   let start = from;
   for (let depth = 0, at = from; at < source.length;) {
@@ -72,7 +71,7 @@ function piecesFrom(source: string, from: number): string[] | null {
     if (isEnd || (depth === 0 && char === ',')) {
       pieces.push(source.slice(start, at));
       start = at + 1;
-      // also without a piece behind a trailing comma, and for no parameters at all
+      // drops the empty piece of a trailing comma or an empty list
       if (isEnd) return pieces.filter((piece, index) => index < pieces.length - 1 || piece.trim() !== '');
     }
     if (OPENING.includes(char)) depth++;
@@ -92,7 +91,7 @@ function positionOf(source: string, wanted: string): number {
   return -1;
 }
 
-/** Comments replaced by a space each; those inside of texts and patterns are none. */
+/** Replaces each comment with a space, leaving strings and regular expressions intact. */
 function withoutComments(source: string): string {
   let bare = '';
   for (let at = 0; at < source.length;) {
@@ -118,12 +117,12 @@ function endOf(source: string, mark: string, from: number): number {
   return at < 0 ? source.length : at + mark.length;
 }
 
-/** Where the next token begins: one character further, or behind a text, template or pattern as a whole. */
+/** Returns the offset after one character, or after a whole string, template or regular expression. */
 function afterToken(source: string, at: number): number {
   const char = source.charAt(at);
   if (char === '"' || char === "'") return afterQuoted(source, at, char);
   if (char === '`') return afterTemplate(source, at);
-  if (char === '/' && beginsPattern(source, at)) return afterPattern(source, at);
+  if (char === '/' && beginsRegExp(source, at)) return afterRegExp(source, at);
   return at + 1;
 }
 
@@ -155,14 +154,14 @@ function closingBrace(source: string, from: number): number {
 }
 
 /** A slash begins a regular expression where a value is expected, and divides where one has just ended. */
-function beginsPattern(source: string, at: number): boolean {
+function beginsRegExp(source: string, at: number): boolean {
   if (source.charAt(at + 1) === '/' || source.charAt(at + 1) === '*') return false;
   return /(?:^|[=(,:[{;!&|?+\-*%~^<>]|\b(?:return|typeof|void|in|of))\s*$/.test(
     source.slice(Math.max(0, at - 40), at),
   );
 }
 
-function afterPattern(source: string, at: number): number {
+function afterRegExp(source: string, at: number): number {
   let inClass = false;
   for (let next = at + 1; next < source.length; next++) {
     const char = source.charAt(next);

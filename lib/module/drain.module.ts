@@ -1,3 +1,4 @@
+/** The module that shuts down first, to drain jobs, leaderships and shards. */
 import {
   Inject,
   Module,
@@ -13,7 +14,7 @@ import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { unservedHandlers } from '../nest/discovery/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
 import { ShardService } from '../jobs/shard.service.js';
-import { LastModule, placeAt } from './last.module.js';
+import { LastModule, setModuleDistance } from './last.module.js';
 import { NEST_10_MODULES } from './nest-10.modules.js';
 
 /** Nest closes modules in the order of their distance from the root, which has 1. */
@@ -28,7 +29,7 @@ const BEFORE_ALL = -1;
 export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
   /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    placeAt(BEFORE_ALL, DrainModule, modules);
+    setModuleDistance(BEFORE_ALL, DrainModule, modules);
   }
 
   onModuleInit(): void {
@@ -45,7 +46,7 @@ export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModu
     for (const { features } of runners) features.endBootstrap();
   }
 
-  /** Nest calls these services again in their turn; they end once. */
+  /** Nest calls these hooks again later; they are idempotent. */
   async onModuleDestroy(): Promise<void> {
     await Promise.all([...this.services()].map((service) => service.onModuleDestroy()));
     // in case a bootstrap hook failed
@@ -60,12 +61,12 @@ export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModu
   private *services(): Iterable<LockService | LeaderService | ShardService | JobService> {
     for (const { providers } of this.modules.values()) {
       for (const { instance } of providers.values()) {
-        const isOne =
+        const isDrainable =
           instance instanceof LockService ||
           instance instanceof LeaderService ||
           instance instanceof ShardService ||
           instance instanceof JobService;
-        if (isOne) yield instance;
+        if (isDrainable) yield instance;
       }
     }
   }

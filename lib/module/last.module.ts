@@ -1,3 +1,4 @@
+/** The module that shuts down last, to keep locks available to other modules' shutdown hooks. */
 import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
@@ -9,22 +10,22 @@ import type { NestModule } from '../nest/discovery/nest-providers.js';
 const AFTER_ALL = Infinity;
 
 /**
- * Closes the locks when nobody is left who could need them. Workers of a queue end in `onApplicationShutdown`, and of two
- * global modules Nest closes the one that was imported later first.
+ * Stops the lock services after their last possible user. Queue workers stop in `onApplicationShutdown`, and Nest
+ * closes global modules in reverse import order.
  */
 @Module({})
 export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
   /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    placeAt(AFTER_ALL, LastModule, modules);
+    setModuleDistance(AFTER_ALL, LastModule, modules);
   }
 
   onModuleDestroy(): void {
-    for (const [instance, home] of this.instances())
-      if (instance instanceof LockService) instance[RUNNER].closesLast ||= this.isUsedAfter(home);
+    for (const [instance, owner] of this.instances())
+      if (instance instanceof LockService) instance[RUNNER].closesLast ||= this.isUsedAfter(owner);
   }
 
-  /** What Nest's own call in their turn was too early for. */
+  /** Performs the shutdown that the services deferred. */
   async onApplicationShutdown(): Promise<void> {
     const instances = [...this.instances()].map(([instance]) => instance);
     for (const instance of instances)
@@ -33,17 +34,17 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
   }
 
   /**
-   * Whether anything that Nest closes after that module may work until then. What the locks are made of does not: it may
-   * be the client by which they are given back.
+   * Whether a module that closes after `owner` may still use locks. The lock service's own dependencies do not count:
+   * one may be the client needed to release them.
    */
-  private isUsedAfter(home: NestModule): boolean {
-    const sources = [...home.providers.values()].flatMap(({ inject }) => inject ?? []);
+  private isUsedAfter(owner: NestModule): boolean {
+    const sources = [...owner.providers.values()].flatMap(({ inject }) => inject ?? []);
     const tokens = sources.map((source) => (typeof source === 'object' ? source.token : source));
     const others = [...this.modules.values()].filter(({ distance }) => distance < AFTER_ALL);
     const order = others.sort((a, b) => b.distance - a.distance);
     return order
-      .slice(0, order.indexOf(home))
-      .some((module) => !tokens.some((token) => module.exports.has(token)) && mayWork(module));
+      .slice(0, order.indexOf(owner))
+      .some((module) => !tokens.some((token) => module.exports.has(token)) && hasForeignShutdownHook(module));
   }
 
   private *instances(): Iterable<readonly [LockService | LockInventory, NestModule]> {
@@ -54,12 +55,12 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
 }
 
 /** Not documented: a Nest that refuses it closes that module in its turn. */
-export function placeAt(distance: number, type: unknown, modules: ModulesContainer): void {
+export function setModuleDistance(distance: number, type: unknown, modules: ModulesContainer): void {
   for (const module of modules.values())
     if (module.metatype === type) Reflect.set(module, 'distance', distance);
 }
 
-function mayWork({ providers }: NestModule): boolean {
+function hasForeignShutdownHook({ providers }: NestModule): boolean {
   return [...providers.values()].some(({ instance }) => {
     const { onApplicationShutdown } = Object(instance) as Partial<OnApplicationShutdown>;
     const isOurs = instance instanceof LockService || instance instanceof LockInventory;

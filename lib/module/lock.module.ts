@@ -1,3 +1,4 @@
+/** The root module: validates the options and provides a lock service with its companion services. */
 import { randomUUID } from 'node:crypto';
 import {
   Inject,
@@ -16,11 +17,11 @@ import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { flag, refuseUnknown } from '../core/options.js';
 import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
-import { withdrawRequests } from '../nest/tokens/service-property.js';
+import { removePropertyInjections } from '../nest/tokens/service-property.js';
 import { DrainModule } from './drain.module.js';
-import { ElectionPlan, type LeadershipSettings } from '../leadership/leadership-settings.js';
+import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
-import { lockParts, type PartSettings } from './lock.parts.js';
+import { companionProviders, type CompanionSettings } from './companion-providers.js';
 import { LockService } from '../locks/lock.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
 import { checkName, isLockServiceToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
@@ -81,7 +82,7 @@ const BACKEND_METHODS: readonly Exclude<keyof LockBackend, 'traits'>[] = [
   'stop',
 ];
 
-const LONGEST_VERSION = 50;
+const MAX_VERSION_LENGTH = 50;
 
 const SETTINGS: ReadonlySet<string> = new Set([
   'backend',
@@ -103,30 +104,34 @@ const ASYNC_OPTIONS: ReadonlySet<string> = new Set([
   'useExisting',
 ]);
 
-/** Options that nobody asks for before a lock service is made of them: one that a test overrides needs none. */
-class OptionsSource implements PartSettings {
+/**
+ * Resolves the options lazily, so that the user's factory never runs if a test overrides the lock service.
+ *
+ * `ConfigurableModuleBuilder` does not fit: it runs the factory eagerly and accepts several `use*` options at once.
+ */
+class OptionsSource implements CompanionSettings {
   private readonly id = randomUUID();
 
   constructor(
-    private readonly make: () => LockModuleOptions | Promise<LockModuleOptions>,
-    private given?: LockModuleOptions,
+    private readonly create: () => LockModuleOptions | Promise<LockModuleOptions>,
+    private options?: LockModuleOptions,
   ) {}
 
   get leadership(): LeadershipSettings | undefined {
-    return this.given?.leadership;
+    return this.options?.leadership;
   }
 
   get records(): boolean | undefined {
-    return this.given?.records;
+    return this.options?.records;
   }
 
   get requestScope(): boolean | undefined {
-    return this.given?.requestScope;
+    return this.options?.requestScope;
   }
 
   get version(): string | undefined {
     return (
-      this.given?.version ?? (process.env['npm_package_version']?.slice(0, LONGEST_VERSION) || undefined)
+      this.options?.version ?? (process.env['npm_package_version']?.slice(0, MAX_VERSION_LENGTH) || undefined)
     );
   }
 
@@ -135,8 +140,8 @@ class OptionsSource implements PartSettings {
     return this.id;
   }
 
-  async take(): Promise<LockModuleOptions> {
-    return (this.given ??= await this.make());
+  async resolve(): Promise<LockModuleOptions> {
+    return (this.options ??= await this.create());
   }
 }
 
@@ -145,7 +150,7 @@ class OptionsSource implements PartSettings {
 export class LockModule {
   /** @internal */
   constructor(@Optional() @Inject(ModulesContainer) modules?: ModulesContainer) {
-    if (modules) refuseTwins(modules);
+    if (modules) rejectDuplicateServices(modules);
   }
 
   /** @throws LockConfigurationError immediately if an option is invalid */
@@ -183,7 +188,7 @@ export class LockModule {
     }
     const optionsToken = optionsTokenOf(name);
     const services = [lockServiceToken(name), leaderServiceToken(name), shardServiceToken(name)];
-    for (const type of neededBy(options)) withdrawRequests(type, services);
+    for (const type of dependenciesOf(options)) removePropertyInjections(type, services);
     return moduleOf({ name, global, imports }, optionsProviders(options, optionsToken), optionsToken);
   }
 }
@@ -198,18 +203,18 @@ function moduleOf(
   const service: Provider = {
     provide: token,
     inject: [optionsToken],
-    useFactory: async (source: OptionsSource) => makeService(await source.take(), name),
+    useFactory: async (source: OptionsSource) => createService(await source.resolve(), name),
   };
   return {
     module: LockModule,
     global,
     imports,
-    // getters: Nest reads them when the application starts, and all copies of this package have been loaded
+    // getters, because Nest reads them at startup, when all copies of this package are loaded
     get providers() {
-      return [...options, service, ...lockParts(name, optionsToken).providers];
+      return [...options, service, ...companionProviders(name, optionsToken).providers];
     },
     get exports() {
-      return [token, ...lockParts(name, optionsToken).exports];
+      return [token, ...companionProviders(name, optionsToken).exports];
     },
   };
 }
@@ -236,16 +241,16 @@ function optionsProviders(options: LockModuleAsyncOptions, token: symbol): Provi
     return [{ provide: token, inject, useFactory: source as (...args: unknown[]) => OptionsSource }];
   }
   const factory = useClass ?? (useExisting as InjectionToken<LockOptionsFactory>);
-  const made: Provider = {
+  const provider: Provider = {
     provide: token,
     inject: [factory],
-    useFactory: (maker: LockOptionsFactory) => new OptionsSource(() => maker.createLockOptions()),
+    useFactory: (instance: LockOptionsFactory) => new OptionsSource(() => instance.createLockOptions()),
   };
-  return useClass ? [made, useClass] : [made];
+  return useClass ? [provider, useClass] : [provider];
 }
 
-/** What has to be there before the options are. */
-function neededBy({ inject = [], useClass, useExisting }: LockModuleAsyncOptions): readonly unknown[] {
+/** The providers that must exist before the options can be created. */
+function dependenciesOf({ inject = [], useClass, useExisting }: LockModuleAsyncOptions): readonly unknown[] {
   const tokens = inject.map((item) => (typeof item === 'object' && 'token' in item ? item.token : item));
   return [useClass, useExisting, ...tokens];
 }
@@ -275,13 +280,13 @@ function checkOptions(options: LockModuleOptions): void {
   flag('requestScope', requestScope, true);
   if (records !== undefined && typeof records !== 'boolean')
     throw new LockConfigurationError(`records is ${show(records)}; expected true or false.`);
-  const isVersion = typeof version === 'string' && version.length > 0 && version.length <= LONGEST_VERSION;
+  const isVersion = typeof version === 'string' && version.length > 0 && version.length <= MAX_VERSION_LENGTH;
   if (version !== undefined && !isVersion)
     throw new LockConfigurationError(
       `version is ${show(version)}; expected your application's version, such as '2.3.1'.`,
     );
   const { identity } = settingsOf(settings);
-  if (leadership !== undefined) new ElectionPlan(leadership, identity);
+  if (leadership !== undefined) new ElectionConfig(leadership, identity);
   if (backend === undefined) return;
   const isBackend = typeof backend === 'object' && backend !== null;
   const missing = BACKEND_METHODS.find((method) => !isBackend || typeof backend[method] !== 'function');
@@ -292,7 +297,7 @@ function checkOptions(options: LockModuleOptions): void {
 }
 
 /** @throws LockConfigurationError if an option is invalid */
-function makeService(options: LockModuleOptions, name: string | undefined): LockService {
+function createService(options: LockModuleOptions, name: string | undefined): LockService {
   checkOptions(options);
   const {
     backend = memory(),
@@ -305,8 +310,8 @@ function makeService(options: LockModuleOptions, name: string | undefined): Lock
   return new LockService(backend, settings, name);
 }
 
-/** Of two services by one name that all modules see, nobody could say which one a class gets. */
-function refuseTwins(modules: ModulesContainer): void {
+/** Rejects two global lock services with the same name, because injection would be ambiguous. */
+function rejectDuplicateServices(modules: ModulesContainer): void {
   const owners = new Map<unknown, string>();
   for (const { metatype, isGlobal, providers } of modules.values()) {
     if (!isGlobal) continue;
@@ -322,7 +327,7 @@ function refuseTwins(modules: ModulesContainer): void {
   }
 }
 
-/** Who imports the modules that provide it, as far as their decorators say. */
+/** Names the modules whose `@Module` metadata imports a provider of the token. */
 function importers(modules: ModulesContainer, token: symbol): string {
   const names = [...modules.values()].flatMap(({ metatype }) => {
     const imports = [Reflect.getMetadata('imports', metatype)].flat() as readonly Partial<DynamicModule>[];

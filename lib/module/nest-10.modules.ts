@@ -8,8 +8,8 @@
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { NestModule } from '../nest/discovery/nest-providers.js';
-import { IS_NEST_10 } from '../nest/nest-version.js';
-import { LastModule, placeAt } from './last.module.js';
+import { IS_NEST_10 } from '../nest/internals/nest-version.js';
+import { LastModule, setModuleDistance } from './last.module.js';
 
 type Hook = 'onModuleDestroy' | 'beforeApplicationShutdown' | 'onApplicationShutdown';
 type Hooks = Partial<Record<Hook, () => unknown>>;
@@ -19,10 +19,10 @@ class ShutdownOrder {
   private readonly restorers: (() => unknown)[] = [];
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    placeAt(Infinity, PhaseStartModule, modules);
-    placeAt(-Infinity, PhaseEndModule, modules);
+    setModuleDistance(Infinity, PhaseStartModule, modules);
+    setModuleDistance(-Infinity, PhaseEndModule, modules);
     for (const module of modules.values())
-      if (servicesOf(module).length > 0) placeAt(Number.MAX_VALUE, module.metatype, modules);
+      if (servicesOf(module).length > 0) setModuleDistance(Number.MAX_VALUE, module.metatype, modules);
   }
 
   /** Runs the hook of the module that must close first, then hides the package's hooks from Nest. */

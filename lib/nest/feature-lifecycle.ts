@@ -1,3 +1,4 @@
+/** Orders the startup and shutdown of features relative to the application and the lock service. */
 import type { Clock, Timer } from '../common/clock.js';
 
 /** A bootstrap hook may itself wait for a handler, so handlers cannot wait for it indefinitely. */

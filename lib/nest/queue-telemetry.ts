@@ -1,3 +1,5 @@
+/** The interface between queues and their OpenTelemetry instrumentation. */
+
 /** Carries trace context from a push to its handler. Each method calls its callback once and returns its result. */
 export interface MessageTracer {
   /** `send` stores `metadata` with each of the messages. */

@@ -1,3 +1,4 @@
+/** Attaches OpenTelemetry metrics and spans to a lock service. */
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { VERSION } from '../common/version.js';
@@ -66,7 +67,7 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
     queues = true,
   } = checkTelemetryOptions(options);
   const about = locks.about;
-  const measured = wantsMetrics
+  const lockMetrics = wantsMetrics
     ? new LockMetrics(locks, meterProvider.getMeter(SCOPE, VERSION), about, nodes)
     : undefined;
   const spans = wantsSpans
@@ -76,27 +77,27 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
   const { queueTelemetry } = runnerOf(locks);
   const samplers = queues ? queueTelemetry.samplers : undefined;
   const queueMetrics =
-    measured && new QueueMetrics(meterProvider.getMeter(SCOPE, VERSION), labelsOf(about), samplers);
+    lockMetrics && new QueueMetrics(meterProvider.getMeter(SCOPE, VERSION), labelsOf(about), samplers);
   const queueSpans = spans && new QueueSpans(tracerProvider.getTracer(SCOPE, VERSION), labelsOf(about));
   if (queueSpans) queueTelemetry.tracer = queueSpans;
-  let isOver = false;
+  let isStopped = false;
   const stop = (): void => {
-    if (isOver) return;
-    isOver = true;
-    listening.unsubscribe();
+    if (isStopped) return;
+    isStopped = true;
+    subscription.unsubscribe();
     stopTracing?.();
-    measured?.stop();
+    lockMetrics?.stop();
     spans?.stop();
     queueMetrics?.stop();
     if (queueTelemetry.tracer === queueSpans) queueTelemetry.tracer = undefined;
   };
-  const listening = locks.events$.subscribe({
+  const subscription = locks.events$.subscribe({
     next: (event) => {
-      measured?.count(event);
+      lockMetrics?.count(event);
       queueMetrics?.count(event);
-      spans?.notice(event);
+      spans?.onEvent(event);
     },
   });
-  listening.add(stop);
+  subscription.add(stop);
   return stop;
 }

@@ -1,18 +1,19 @@
+/** OpenTelemetry metrics for locks, elections and jobs. */
 import type { Attributes, BatchObservableResult, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { LockEvent, LockMessage, LockSubject } from '../core/events.js';
 import type { LockService } from '../locks/lock.service.js';
 import { serverAttributes } from './server-attributes.js';
 
-/** In seconds: from a hand-off on the same machine to a job of an hour. */
+/** In seconds, from a local handoff to an hour-long job. */
 export const BUCKETS = [
   0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600,
 ];
 
-/** Patterns are few; whoever puts keys into them gets no more labels than that, and the rest in one. */
-const MOST_LABELS = 1_000;
+/** Bounds cardinality if patterns contain keys. Further patterns share the label `other`. */
+const MAX_LABELS = 1_000;
 const OTHER = 'other';
 
-/** What the locks of one service do, as counters, histograms and gauges. Labels are patterns, never keys. */
+/** Records one service's events and state as counters, histograms and gauges. Labels are patterns, never keys. */
 export class LockMetrics {
   private readonly base: Attributes;
   private readonly acquisitions: Counter;
@@ -24,18 +25,18 @@ export class LockMetrics {
   private readonly jobFailures: Counter;
   private readonly cleanups: Counter;
   private readonly errors: Counter;
-  /** By mode and pattern, of all that were ever seen: a gauge of which nothing is left says 0. */
+  /** Every label set seen, by mode and pattern, so that idle gauges report 0. */
   private readonly labels = new Map<string, Attributes>();
-  /** The groups that were ever led, and whether they are now. */
+  /** For each group that this instance has led, whether it still does. */
   private readonly leads = new Map<string, boolean>();
   private readonly stopObserving: () => void;
 
-  /** @param asksHealth whether each collection asks the servers how they are, by way of the cached health check */
+  /** @param checksHealth whether each collection runs the cached health check */
   constructor(
     private readonly locks: LockService,
     meter: Meter,
     about: LockMessage['locks'],
-    asksHealth: boolean,
+    checksHealth: boolean,
   ) {
     this.base = labelsOf(about);
     const seconds = { unit: 's', advice: { explicitBucketBoundaries: BUCKETS } };
@@ -75,7 +76,7 @@ export class LockMetrics {
       unit: '{error}',
       description: 'Background backend errors not reported to any caller',
     });
-    this.stopObserving = this.observe(meter, asksHealth);
+    this.stopObserving = this.observe(meter, checksHealth);
   }
 
   stop(): void {
@@ -135,12 +136,12 @@ export class LockMetrics {
       case 'congested':
       case 'node-down':
       case 'node-up':
-        // the gauges tell, or the log
+        // covered by the gauges or the log
         return;
     }
   }
 
-  /** Whatever it came to: those who gave up have waited longest. */
+  /** Records every outcome, because callers that timed out have waited longest. */
   private countWait(event: LockSubject & { readonly waitedMs: number }, outcome: string): void {
     const attributes = { ...this.label(event), 'interlock.outcome': outcome };
     this.waits.record(event.waitedMs / 1000, attributes);
@@ -151,7 +152,7 @@ export class LockMetrics {
     const id = idOf(subject);
     let label = this.labels.get(id);
     if (!label) {
-      if (this.labels.size >= MOST_LABELS && subject.pattern !== OTHER)
+      if (this.labels.size >= MAX_LABELS && subject.pattern !== OTHER)
         return this.label({ mode: subject.mode, pattern: OTHER });
       const { mode, pattern = 'none' } = subject;
       label = { ...this.base, 'interlock.mode': mode, 'interlock.pattern': pattern };
@@ -160,7 +161,7 @@ export class LockMetrics {
     return label;
   }
 
-  private observe(meter: Meter, asksHealth: boolean): () => void {
+  private observe(meter: Meter, checksHealth: boolean): () => void {
     // never '1': that is for fractions, and Prometheus would call the metric a ratio
     const gauge = (name: string, unit: string, description: string) =>
       meter.createObservableGauge(name, { unit, description });
@@ -170,9 +171,9 @@ export class LockMetrics {
     const unsent = gauge('interlock.unsent', '{step}', 'Requests queued in this process for a lock server');
     const leader = gauge('interlock.leader', '{leader}', 'Whether this replica leads the group');
     const up = gauge('interlock.node.up', '{server}', 'Whether a lock server is up');
-    const gauges = [held, waiting, owed, unsent, leader, ...(asksHealth ? [up] : [])];
+    const gauges = [held, waiting, owed, unsent, leader, ...(checksHealth ? [up] : [])];
 
-    const look = async (result: BatchObservableResult): Promise<void> => {
+    const collect = async (result: BatchObservableResult): Promise<void> => {
       const { census } = this.locks;
       const counts = new Map<Attributes, { held: number; waiting: number }>();
       for (const found of census) {
@@ -189,7 +190,7 @@ export class LockMetrics {
       result.observe(unsent, this.locks.unsent, this.base);
       for (const [group, isLeader] of this.leads)
         result.observe(leader, isLeader ? 1 : 0, { ...this.base, 'interlock.group': group });
-      if (!asksHealth) return;
+      if (!checksHealth) return;
       const { nodes } = await this.locks.serverHealth();
       for (const { node, role, state } of nodes)
         result.observe(up, state === 'up' ? 1 : 0, {
@@ -199,8 +200,8 @@ export class LockMetrics {
           'interlock.role': role,
         });
     };
-    meter.addBatchObservableCallback(look, gauges);
-    return () => meter.removeBatchObservableCallback(look, gauges);
+    meter.addBatchObservableCallback(collect, gauges);
+    return () => meter.removeBatchObservableCallback(collect, gauges);
   }
 }
 
@@ -208,7 +209,7 @@ function idOf({ mode, pattern }: Pick<LockSubject, 'mode' | 'pattern'>): string 
   return pattern === undefined ? mode : `${mode} ${pattern}`;
 }
 
-/** Of everything that is said about one service. */
+/** The attributes common to all telemetry of one service. */
 export function labelsOf({ name, backend }: LockMessage['locks']): Attributes {
   return { 'interlock.backend': backend, ...(name !== undefined && { 'interlock.name': name }) };
 }

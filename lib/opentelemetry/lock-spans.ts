@@ -1,3 +1,4 @@
+/** OpenTelemetry spans for acquiring and holding locks. */
 import {
   context,
   SpanStatusCode,
@@ -17,21 +18,21 @@ import type { Refusal } from '../core/acquire/refusal.js';
 import type { LockTracer } from '../core/tracer.js';
 import { serverAttributes } from './server-attributes.js';
 
-/** The span of one lease, open until all of its keys have come to an end. */
+/** The span of one lease, open until all its keys are released or lost. */
 interface HoldSpan {
   readonly span: Span;
   readonly open: Set<string>;
 }
 
 /**
- * A span for each acquisition, and one for each lease from its grant to its end, in the trace of the caller. What
- * runs under `using` and `@Locked` has the second for its parent.
+ * Creates an acquire span and a hold span in the caller's trace. The hold span is the parent of work inside `using` and
+ * `@Locked`.
  */
 export class LockSpans implements LockTracer {
   private readonly holds = new Map<string, HoldSpan>();
   private readonly contexts = new WeakMap<Lease, Context>();
 
-  /** @param withKeys whether spans have the keys as well, and not only their pattern */
+  /** @param withKeys whether spans record the keys as well as their pattern */
   constructor(
     private readonly tracer: Tracer,
     private readonly base: Attributes,
@@ -49,7 +50,7 @@ export class LockSpans implements LockTracer {
     const span = this.tracer.startSpan(nameOf('acquire', terms), { attributes }, caller);
     try {
       const result = await context.with(trace.setSpan(caller, span), acquire);
-      // not by its class: this entry point may have been loaded as another kind of module than the locks
+      // no `instanceof`: this entry point and the locks may be loaded in different module formats
       const isLease = !('verdict' in result);
       span.setAttribute('interlock.outcome', isLease ? 'acquired' : outcomeOf(result.verdict));
       if (isLease) this.hold(result, terms, attributes, caller);
@@ -68,8 +69,8 @@ export class LockSpans implements LockTracer {
     return inside ? context.with(inside, run) : run();
   }
 
-  /** Ends the span of what has come to its end. */
-  notice(event: LockEvent): void {
+  /** Ends a hold span when its last key is released or lost. */
+  onEvent(event: LockEvent): void {
     if (event.type !== 'released' && event.type !== 'lost') return;
     const id = idOf(event.key, event.fence);
     const hold = this.holds.get(id);
@@ -83,7 +84,7 @@ export class LockSpans implements LockTracer {
     if (hold.open.size === 0) hold.span.end();
   }
 
-  /** Nobody will tell of their ends any more. */
+  /** Ends the open spans, because no further events will arrive. */
   stop(): void {
     for (const { span } of new Set(this.holds.values())) span.end();
     this.holds.clear();
@@ -91,7 +92,7 @@ export class LockSpans implements LockTracer {
 
   private hold(lease: HeldLease, terms: Terms, attributes: Attributes, caller: Context): void {
     const ids = [...lease.fences].map(([key, fence]) => idOf(key, fence));
-    // the others are held around this one, by re-entry, and have a span already
+    // reentered keys already have a span
     const open = new Set(ids.filter((id) => !this.holds.has(id)));
     if (open.size === 0 || !lease.held) return;
     const span = this.tracer.startSpan(nameOf('hold', terms), { attributes }, caller);
@@ -99,11 +100,11 @@ export class LockSpans implements LockTracer {
     for (const id of open) this.holds.set(id, { span, open });
   }
 
-  /** Errors name the keys that they are about, which may be somebody's, and servers name the user that they refuse. */
+  /** Redacts keys, which may hold personal data, and server messages, which may name a user. */
   private fail(span: Span, error: unknown, wanted: readonly NamedKey[]): void {
     const keys = this.withKeys ? [] : wanted.flatMap(({ key, name }) => [key, quote(name), name]);
     let message = errorMessage(error);
-    for (const secret of [...saidIn(error), ...keys]) message = message.replaceAll(secret, '…');
+    for (const secret of [...serverMessagesOf(error), ...keys]) message = message.replaceAll(secret, '…');
     span.setAttribute('error.type', error instanceof Error ? error.name : typeof error);
     span.setStatus({ code: SpanStatusCode.ERROR, message });
   }
@@ -122,11 +123,11 @@ function outcomeOf(verdict: Refusal['verdict']): string {
   return verdict.kind === 'busy' && verdict.unsent ? 'unsent' : verdict.kind;
 }
 
-/** What servers said, in the message of an error, or in that of its cause. */
-function saidIn(error: unknown): string[] {
+/** Collects the server messages quoted by an error and its causes. */
+function serverMessagesOf(error: unknown): string[] {
   if (!(error instanceof Error)) return [];
   const { said, cause } = error as Partial<BackendError>;
-  return [...(said ? [said] : []), ...saidIn(cause)];
+  return [...(said ? [said] : []), ...serverMessagesOf(cause)];
 }
 
 function nameOf(what: 'acquire' | 'hold', { pattern }: Terms): string {

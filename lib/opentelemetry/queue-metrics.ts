@@ -1,3 +1,4 @@
+/** OpenTelemetry metrics for queues. */
 import type { Attributes, BatchObservableResult, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { LockEvent } from '../core/events.js';
 import type { QueueTelemetry } from '../nest/queue-telemetry.js';

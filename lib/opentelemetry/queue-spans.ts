@@ -1,3 +1,4 @@
+/** OpenTelemetry spans and trace propagation for queue messages. */
 import {
   context,
   createTraceState,

@@ -1,9 +1,9 @@
+/** Converts a server name to OpenTelemetry's `server.*` attributes. */
 import type { Attributes } from '@opentelemetry/api';
 
-/** `host:port`, or the path of a socket; whatever else somebody calls a server may have more in it than its address. */
+/** `host:port` or a socket path. Other formats are ignored, because they may contain more than an address. */
 const ADDRESS = /^(\/[\w./-]+|\[?[\w.:%-]+\]?(?=:\d))(?::(\d+))?$/;
 
-/** Where a server is, by the names that OpenTelemetry has for that; none where its backend does not say it. */
 export function serverAttributes(server: unknown): Attributes {
   const [, host, port] = (typeof server === 'string' && ADDRESS.exec(server)) || [];
   if (host === undefined) return {};

@@ -19,7 +19,7 @@ export class QueueModule {
       {
         module: QueueModule,
         token: queueServiceToken,
-        make: (service, providers) => new QueueService(service, settings, providers, locks),
+        create: (service, providers) => new QueueService(service, settings, providers, locks),
       },
       { ...(locks !== undefined && { locks }), ...(global !== undefined && { global }) },
     );

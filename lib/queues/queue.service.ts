@@ -10,7 +10,7 @@ import { pause } from '../common/timeouts.js';
 import { Calls } from '../core/outcome.js';
 import { refuseUnknown } from '../core/options.js';
 import { RootClock } from '../common/root-clock.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
@@ -80,7 +80,7 @@ const REST_MS = 1;
  * Work queues on the lock server, shared between processes. Each message is delivered to one consumer at a
  * time.
  */
-@StandsFor(queueServiceToken())
+@AliasFor(queueServiceToken())
 @Injectable()
 export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApplicationShutdown {
   private readonly runner: GuardRunner;

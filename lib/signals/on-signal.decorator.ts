@@ -1,7 +1,7 @@
 import { refuseUnknown } from '../core/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
-import { siteOf } from '../nest/discovery/site.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { LockConfigurationError, quote } from '../common/errors.js';
 import { checkPattern, PLACE } from './signal-name.js';
@@ -35,7 +35,7 @@ export interface OnSignalOptions {
  */
 export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    refuseUnknown(`option of @OnSignal on ${siteOf(target, property)}`, options, OPTIONS);
+    refuseUnknown(`option of @OnSignal on ${methodLabel(target, property)}`, options, OPTIONS);
     const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) => noteOf(name, options, site, descriptor.value));
     mark(target, property, descriptor);
     requireModule({ ...MODULE, locks: options.locks })(target, property, descriptor);

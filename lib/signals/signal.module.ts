@@ -25,7 +25,7 @@ export class SignalModule {
       {
         module: SignalModule,
         token: signalServiceToken,
-        make: (locks, providers) => new SignalService(locks).serve(providers, options.locks),
+        create: (locks, providers) => new SignalService(locks).serve(providers, options.locks),
       },
       options,
     );

@@ -6,7 +6,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { checkSignal, refuseUnknown } from '../core/options.js';
-import { StandsFor } from '../nest/tokens/class-tokens.js';
+import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { RUNNER, type GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
@@ -51,7 +51,7 @@ const BROADCAST_OPTIONS: ReadonlySet<string> = new Set(['remember']);
  * Publish/subscribe between processes, by signal name. Delivery is at most once and reaches only current
  * waiters, unless the signal is retained with `remember`. Use a queue for messages that must not be lost.
  */
-@StandsFor(signalServiceToken())
+@AliasFor(signalServiceToken())
 @Injectable()
 export class SignalService
   implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown

@@ -1,3 +1,5 @@
+/** The `nestjs-interlock/terminus` entry point. */
+
 export {
   LockHealthIndicator,
   type LockHealthDetails,

@@ -1,3 +1,4 @@
+/** A Terminus health indicator for the lock servers. */
 import { Injectable } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
@@ -35,7 +36,7 @@ const { HealthIndicatorService, HealthCheckError } = { ...terminus } as {
 };
 
 /** Terminus 11 omits entries that are neither up nor down. */
-const KNOWS_DEGRADED =
+const SUPPORTS_DEGRADED =
   HealthIndicatorService !== undefined && 'degraded' in new HealthIndicatorService().check('locks');
 
 /**
@@ -74,7 +75,7 @@ export class LockHealthIndicator {
       const service = this.modules.get<LockService>(lockServiceToken(locks), { strict: false });
       return entry(key, await service.health(rest));
     } catch (error) {
-      // a wrong option, or no lock service: a probe is no place to throw
+      // an invalid option or a missing service; a health probe must not throw
       return result(key, 'down', { message: errorMessage(error) });
     }
   }
@@ -83,7 +84,7 @@ export class LockHealthIndicator {
 function entry<Key extends string>(key: Key, health: LockHealth): HealthIndicatorResult<Key> {
   const { status, backend, latencyMs, nodes, error } = health;
   const details = { backend, latencyMs, ...(error !== undefined && { message: error }), nodes };
-  if (status !== 'degraded' || KNOWS_DEGRADED) return result(key, status, details);
+  if (status !== 'degraded' || SUPPORTS_DEGRADED) return result(key, status, details);
   return result(key, 'up', { degraded: true, ...details });
 }
 

@@ -2,7 +2,7 @@ import { Module, type DynamicModule, type InjectionToken, type Provider, type Ty
 import { settingsOf } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
-import { lockParts } from '../module/lock.parts.js';
+import { companionProviders } from '../module/companion-providers.js';
 import { checkName, lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { LockDriver, type LockDriverSettings } from './lock-driver.js';
 import { passThroughLocks } from './pass-through.js';
@@ -68,10 +68,13 @@ function moduleOf(
     global: true,
     // getters, as in LockModule
     get providers() {
-      return [...services, settings, ...lockParts(name, settings.provide).providers];
+      return [...services, settings, ...companionProviders(name, settings.provide).providers];
     },
     get exports() {
-      return [...services.map(({ provide }) => provide), ...lockParts(name, settings.provide).exports];
+      return [
+        ...services.map(({ provide }) => provide),
+        ...companionProviders(name, settings.provide).exports,
+      ];
     },
   };
 }

@@ -1,20 +1,20 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockModule, type LeadershipSettings } from 'nestjs-interlock';
-import { ElectionPlan, replicaOf } from '../../lib/leadership/leadership-settings.js';
+import { ElectionConfig, parseLeaderOwner } from '../../lib/leadership/leadership-settings.js';
 
-const plan = (settings: LeadershipSettings, identity = 'me'): ElectionPlan =>
-  new ElectionPlan(settings, identity);
+const plan = (settings: LeadershipSettings, identity = 'me'): ElectionConfig =>
+  new ElectionConfig(settings, identity);
 
 describe('the settings of an election', () => {
   it('follow from one another', () => {
-    expect(plan({}).of('any')).toEqual({
+    expect(plan({}).forGroup('any')).toEqual({
       candidate: true,
       ttlMs: 15_000,
       retryMs: 2_000,
       spareMs: 4_848,
       stepDownMs: 4_848,
     });
-    expect(plan({ ttl: '3s', groups: { slow: { ttl: '30s' } } }).of('slow')).toMatchObject({
+    expect(plan({ ttl: '3s', groups: { slow: { ttl: '30s' } } }).forGroup('slow')).toMatchObject({
       ttlMs: 30_000,
       retryMs: 4_000,
     });
@@ -50,11 +50,11 @@ describe('the settings of an election', () => {
   });
 
   it('let an owner say who and where, so that nothing else can say otherwise', () => {
-    expect(replicaOf('host:12/http://10.0.0.1:80/path~abc-1')).toEqual({
+    expect(parseLeaderOwner('host:12/http://10.0.0.1:80/path~abc-1')).toEqual({
       identity: 'host:12',
       address: 'http://10.0.0.1:80/path',
     });
-    expect(replicaOf('host:12~abc-1')).toEqual({ identity: 'host:12', address: undefined });
+    expect(parseLeaderOwner('host:12~abc-1')).toEqual({ identity: 'host:12', address: undefined });
     const longest = plan({ address: 'h'.repeat(90) }).candidateName;
     // the seam takes owners of 128 characters: the name, "~", 24 of a nonce, "-" and a number
     expect(longest.length + 1 + 24 + 1 + 8).toBeLessThanOrEqual(128);

@@ -1,3 +1,4 @@
+/** Class metadata that records which of this package's decorators guard which methods. */
 import type { GuardOptions } from '../../core/options.js';
 
 const RECORDS = Symbol.for('nestjs-interlock.guards');
@@ -10,20 +11,22 @@ export interface Eligibility {
   wait(cancel: AbortSignal): Promise<AbortSignal>;
 }
 
-/** What a decorator of ours left on a method. */
+/** One decorator on one method. Shared between loaded copies of this package, so member names must stay. */
 export interface GuardRecord {
   /** The kind of decorator. */
   readonly kind: string;
   readonly property: string | symbol;
-  /** The key, the group or the job, as people would write it. */
+  /** The key, group or job name, for display. */
   readonly subject: string;
-  /** The subject in a class that may have inherited the method, by its prototype; absent when it is the same in all. */
+  /** Returns the subject for a subclass's prototype; absent if it is the same in all classes. */
   readonly subjectOf?: (prototype: object) => string;
-  /** The `name` of the lock service; undefined for the one without. */
+  /** The `name` of the lock service; undefined for the default one. */
   readonly locks: string | undefined;
-  /** What the lock is acquired with, where there is one. */
+  /** The lock options, if the decorator acquires a lock. */
   readonly lock?: GuardOptions;
-  /** True when nobody else does a run that has come past it, so that a lock below waits for its turn. */
+  /**
+   * True if no other instance executes a run that passes this guard, so an inner lock must wait instead of skipping.
+   */
   readonly claimsRuns?: true;
   /**
    * Lets a feature avoid receiving work that the guard would refuse.
@@ -33,12 +36,12 @@ export interface GuardRecord {
   readonly eligibility?: (findService: (token: symbol) => unknown) => Eligibility;
 }
 
-/** Notes what guards a method, for the inventory at the start. */
+/** Records a guard for the startup inventory. */
 export function recordGuard(target: object, record: GuardRecord): void {
   Reflect.defineMetadata(RECORDS, [...ownRecords(target), record], target);
 }
 
-/** What guards the methods of a class, those that it inherits included, but for those that it has overridden. */
+/** Lists the guards of a class, including inherited methods that it does not override. */
 export function guardsOf(prototype: object): readonly GuardRecord[] {
   const found: GuardRecord[] = [];
   const overridden = new Set<string | symbol>();
@@ -49,7 +52,7 @@ export function guardsOf(prototype: object): readonly GuardRecord[] {
   return found;
 }
 
-/** Whether a guard of the method, as the class of that instance has it, claims each of its runs. */
+/** Whether the method has a guard with `claimsRuns` in the instance's class. */
 export function hasClaimedRuns(instance: object, method: string | symbol): boolean {
   return guardsOf(instance).some(({ claimsRuns, property }) => claimsRuns && property === method);
 }

@@ -1,13 +1,14 @@
+/** Marks, discovers and calls feature handlers, such as `@Consumes` and `@OnSignal` methods. */
 import { ContextIdFactory, ModuleRef } from '@nestjs/core';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
 import { serviceOf } from '../tokens/service-property.js';
-import { siteOf } from './site.js';
+import { methodLabel } from './method-label.js';
 import { RequestScope } from '../../core/request-scope.js';
 import { invoke } from '../invocation/invoke.js';
 
-/** A method of a provider that a decorator of a feature has marked. */
+/** A discovered handler. `note` is the data that its decorator recorded. */
 export interface MarkedMethod<T> {
   /** For messages: `Mails.send`. */
   readonly site: string;
@@ -29,12 +30,12 @@ interface Mark<T> {
 }
 
 /**
- * Notes that a feature is to call a method; it stays as it is.
+ * Marks a method as a feature's handler without wrapping it.
  *
- * @param feature a `Symbol.for`, by which {@link markedMethods} finds it
- * @param decorator as in '@OnSignal'
- * @param note made with the name of the method, for errors
- * @throws LockConfigurationError when it is no method of an instance
+ * @param feature the `Symbol.for` key under which {@link markedMethods} finds it
+ * @param decorator for messages, such as '@OnSignal'
+ * @param note creates the recorded data; receives the method's label for errors
+ * @throws LockConfigurationError if the target is not an instance method
  */
 export function markMethod<T>(
   feature: symbol,
@@ -42,7 +43,7 @@ export function markMethod<T>(
   note: (site: string) => T,
 ): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    const site = siteOf(target, property);
+    const site = methodLabel(target, property);
     if (typeof descriptor.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(
         `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider.`,
@@ -72,9 +73,9 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
         const guards = guardsOf(prototype).filter((guard) => guard.property === property);
         const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
         yield {
-          site: siteOf(prototype, property),
+          site: methodLabel(prototype, property),
           note,
-          call: callerOf(provider, mark, siteOf(level, property)),
+          call: callerOf(provider, mark, methodLabel(level, property)),
           eligibility: () => guards.flatMap((guard) => guard.eligibility?.(findService) ?? []),
         };
       }

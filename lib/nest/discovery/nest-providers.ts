@@ -1,29 +1,29 @@
+/** Enumerates the providers and controllers of an application. */
 import type { InjectionToken } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { isFired, SCHEDULE_OPTIONS, type Schedule } from './schedule.js';
+import { isFired, SCHEDULE_OPTIONS, type Schedule } from '../internals/schedule.js';
 
 export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
 
-/** What Nest knows of a provider or controller. */
+/** A provider or controller. */
 export interface NestProvider {
-  /** That has it. */
   readonly module: NestModule;
-  /** Of the class that it is, or will be when a request comes; undefined for what is no object. */
+  /** The prototype of its current or future instances; undefined if it is not an object. */
   readonly prototype: object | undefined;
   readonly instance: unknown;
-  /** Whether there is one instance, for as long as the application runs. */
+  /** Whether it is a singleton. */
   readonly isStatic: boolean;
   readonly token: InjectionToken;
 }
 
-/** Everything that an application is made of. */
+/** A live view of the application's providers and controllers. */
 export class NestProviders {
   constructor(readonly modules: ModulesContainer) {}
 
   *[Symbol.iterator](): Iterator<NestProvider> {
     for (const module of this.modules.values()) {
       for (const wrapper of [...module.providers.values(), ...module.controllers.values()]) {
-        const { metatype, inject, instance } = wrapper as Made;
+        const { metatype, inject, instance } = wrapper as ProviderDefinition;
         yield {
           module,
           token: wrapper.token,
@@ -50,7 +50,7 @@ export class NestProviders {
     for (const { providers } of this.modules.values()) yield* providers.keys();
   }
 
-  /** Whether something in this process calls methods with such a schedule. */
+  /** Whether a `ScheduleModule` in this application runs methods with this schedule. */
   fires(schedule: Schedule): boolean {
     return [...this.modules.values()].some(({ providers }) => {
       const options = providers.get(SCHEDULE_OPTIONS);
@@ -64,15 +64,15 @@ export class NestProviders {
   }
 }
 
-interface Made {
+interface ProviderDefinition {
   readonly metatype: unknown;
-  /** What a factory asks for; nothing for a class. */
+  /** A factory's dependencies; absent for a class. */
   readonly inject?: unknown;
   readonly instance: unknown;
 }
 
-function prototypeOf({ metatype, inject, instance }: Made): object | undefined {
-  // one that Nest keeps may be of another class than its token; one for each request is not there yet
+function prototypeOf({ metatype, inject, instance }: ProviderDefinition): object | undefined {
+  // a singleton's class may differ from its token; a request-scoped instance does not exist yet
   if (typeof instance === 'object' && instance !== null) {
     return (Object.getPrototypeOf(instance) ?? undefined) as object | undefined;
   }

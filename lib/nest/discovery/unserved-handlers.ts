@@ -1,3 +1,4 @@
+/** Detects decorated handlers whose feature module is not imported. */
 import { show } from '../../common/errors.js';
 import { markedMethods, markMethod } from './marked-method.js';
 import type { NestProviders } from './nest-providers.js';

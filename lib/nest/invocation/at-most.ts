@@ -1,24 +1,24 @@
+/** Implements `atMost`, the time limit of a guarded run. */
 import type { Clock } from '../../common/clock.js';
 import { onceAborted } from '../../common/abort.js';
 import { LockError, quote } from '../../common/errors.js';
 import type { HeldLease } from '../../core/lease/lease.js';
 
-/** How long any run may be allowed to take. */
+/** The valid range of `atMost`. */
 export const AT_MOST = { minMs: 1, maxMs: 30 * 86_400_000 };
 
-/** What a limit on a run needs of its surroundings. */
 export interface LimitHost {
   readonly clock: Clock;
   warn(message: string): void;
 }
 
 /**
- * Does the work under a lease whose signal aborts after `atMostMs`. The lock is kept all the same until the work has
- * ended: work that does not look at its signal must not meet its successor.
+ * Runs the work and aborts the lease's signal after `atMostMs`. The lock stays held until the work ends, so work that
+ * ignores the signal cannot overlap the next holder.
  *
- * @param cancelled aborts it before that
+ * @param cancelled aborts the signal earlier
  */
-export async function withLimit<T>(
+export async function withTimeLimit<T>(
   host: LimitHost,
   lease: HeldLease,
   atMostMs: number | undefined,

@@ -1,23 +1,28 @@
+/** Tracks running jobs so that graceful shutdown can drain them. */
 import { settledWithin } from '../../common/timeouts.js';
 import type { Clock } from '../../common/clock.js';
 import { LockError } from '../../common/errors.js';
-import type { ScheduledCall } from '../discovery/schedule.js';
+import type { ScheduledCall } from '../internals/schedule.js';
 
-/** A run that was claimed, so that nobody else will do it. */
+/** A run that this instance has claimed, so no other instance will execute it. */
 export interface ClaimedRun {
-  /** For a lock of its own. */
+  /** Whether it is waiting for an inner lock. */
   isWaiting: boolean;
 }
 
-/** Work that nobody outside waits for: at the end of the application no more of it begins, and what runs may end. */
+/**
+ * Tracks work that has no external caller. States: open → draining (`closing` has aborted, nothing new starts) →
+ * drained (`over` has aborted). The jobs feature installs the four hooks. Reachable from `GuardRunner`, so public
+ * member names must stay.
+ */
 export class BackgroundWork {
-  /** Why else a scheduled call must not run; for whoever knows who runs it instead. */
+  /** Hook: returns a reason to skip a scheduled call, for example because it runs elsewhere. */
   objection: (call: ScheduledCall) => string | undefined = () => undefined;
-  /** The one that the caller is part of. */
+  /** Hook: returns the claimed run that encloses the caller. */
   claimedRun: () => ClaimedRun | undefined = () => undefined;
-  /** Around each run of a schedule that may begin; for whoever keeps account of them, and may turn one away. */
+  /** Hook: wraps each admitted scheduled run to record it, and may skip it. */
   account: (call: ScheduledCall, run: () => Promise<unknown>) => Promise<unknown> = (_, run) => run();
-  /** Hears that something did not run, and why. */
+  /** Hook: called for each skipped call, with the reason. */
   leftOut: (site: string, why: string) => void = () => undefined;
   private readonly running = new Set<Promise<unknown>>();
   private readonly controller = new AbortController();
@@ -29,23 +34,23 @@ export class BackgroundWork {
     private readonly limitMs: number,
   ) {}
 
-  /** Aborts when no more may begin. */
+  /** Aborts when draining starts. */
   get closing(): AbortSignal {
     return this.controller.signal;
   }
 
-  /** Aborts when what runs has ended, or has had its time. */
+  /** Aborts when draining has finished or timed out. */
   get over(): AbortSignal {
     return this.ending.signal;
   }
 
-  /** Why a call must not run, by a schedule or by hand; undefined when it may. */
+  /** Returns the reason to skip a scheduled or manual call; undefined if it may run. */
   refusal(scheduled: ScheduledCall | undefined): string | undefined {
     if (this.closing.aborted) return 'the application is closing';
     return scheduled && this.objection(scheduled);
   }
 
-  /** Runs something that the end of the application waits for. */
+  /** Runs work that shutdown waits for. */
   async run<T>(work: () => Promise<T>): Promise<T> {
     const running = work();
     this.running.add(running);
@@ -56,7 +61,7 @@ export class BackgroundWork {
     }
   }
 
-  /** Nothing begins from here on. Resolves when what runs has ended, or when it has had its time. */
+  /** Stops admitting work. Resolves when running work has finished, or at the shutdown timeout. */
   drain(): Promise<void> {
     return (this.draining ??= this.close());
   }

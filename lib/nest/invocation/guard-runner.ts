@@ -1,3 +1,4 @@
+/** Executes guarded calls, and gives decorators and features access to a lock service's internals. */
 import { from, isObservable, Observable } from 'rxjs';
 import { EitherSignal } from '../../common/abort.js';
 import type { BackendLife } from '../../core/backend-life.js';
@@ -13,17 +14,17 @@ import type { Clock } from '../../common/clock.js';
 import { LockError, LockTimeoutError } from '../../common/errors.js';
 import type { Keys } from '../../common/key.js';
 import type { BackendTraits, LockBackend } from '../../spi/lock-backend.js';
-import { withLimit } from './at-most.js';
+import { withTimeLimit } from './at-most.js';
 import { BackgroundWork } from './background-work.js';
 import { FeatureLifecycle } from '../feature-lifecycle.js';
 import type { GuardedCall } from './guarded-call.js';
-import { pass, type Reading } from './pass.js';
+import { forwardObservable, type AwaitRead } from './forward-observable.js';
 import type { QueueTelemetry } from '../queue-telemetry.js';
-import { whileRead } from './returned-stream.js';
-import type { ScheduledCall } from '../discovery/schedule.js';
+import { awaitStreamRead } from './returned-stream.js';
+import type { ScheduledCall } from '../internals/schedule.js';
 import { findRequestScope } from '../../core/request-scope.js';
 
-/** What a runner needs of its lock service, which keeps most of it from everybody else. */
+/** The members of the lock service, mostly protected, that the runner uses. */
 export interface GuardHost {
   readonly settings: ResolvedSettings;
   readonly backend: Pick<LockBackend, 'traits' | 'link'>;
@@ -32,35 +33,35 @@ export interface GuardHost {
   readonly log: { warn(message: string, cause?: unknown): void };
   terms(options: GuardOptions): Terms;
   request(keys: Keys, terms: Terms): Promise<Reply>;
-  /** Runs the body in the scope of the lease, and ends both. */
+  /** Runs the body in the scope of the lease, then releases it. */
   guard(lease: HeldLease, terms: Terms, body: (lease: Lease) => unknown): Promise<unknown>;
-  /** Runs the body in the scope of the lease, which goes on after it. */
+  /** Runs the body in the scope of the lease without releasing it. */
   within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T>;
 }
 
 /**
- * Where a lock service has its runner. `Symbol.for`: the service may be of another copy of this package, and subclasses
- * are free in the names of their members.
+ * The property that holds a lock service's runner. A registered symbol works across loaded copies of this package and
+ * cannot collide with the members of a subclass.
  */
 export const RUNNER: unique symbol = Symbol.for('nestjs-interlock.runner');
 
-/** A lock service, as those see it who guard something by it. */
-export interface Guarding {
+/** A lock service as seen by decorators and features. */
+export interface RunnerOwner {
   readonly [RUNNER]: GuardRunner;
 }
 
 /**
- * Runs guarded calls under the locks of one service: those of decorators and interceptors here, and whatever features
- * above the locks are made of.
+ * Runs the calls of decorators and interceptors under the locks of one service. A body never runs without its lock.
+ * Another loaded copy of this package may use the public members, so their names must stay.
  */
 export class GuardRunner {
-  /** Whether nothing is excluded, as in tests of what is guarded: jobs run whenever they are called then. */
+  /** True for pass-through test locks, which exclude nothing: jobs then run on every call. */
   grantsAll = false;
-  /** Whether the locks are needed for longer than Nest knows of. */
+  /** Whether `LastModule` stops the service, instead of its own shutdown hook. */
   closesLast = false;
-  /** Chance, from 0 to 1: by it replicas keep apart what they would do at one moment. */
+  /** The source of jitter, from 0 to 1. */
   random: () => number = Math.random;
-  /** Work whose end the application waits for before it closes anything. */
+  /** The work that is drained at the start of shutdown. */
   readonly work: BackgroundWork;
   readonly features: FeatureLifecycle;
   readonly queueTelemetry: QueueTelemetry = { tracer: undefined, samplers: new Set() };
@@ -86,7 +87,7 @@ export class GuardRunner {
     return this.host.backend.traits;
   }
 
-  /** The server that the locks are on, for features that keep more than locks there. */
+  /** Access to the lock server for features that store their own data there. */
   get server(): ServerAccess {
     const { backend, life, settings } = this.host;
     return new ServerAccess(
@@ -96,12 +97,12 @@ export class GuardRunner {
     );
   }
 
-  /** A pause of that length at most and half of it at least, another one each time. */
-  spread(longestMs: number): number {
-    return longestMs * (1 - this.random() / 2);
+  /** Applies jitter: returns a random delay between half of `maxMs` and `maxMs`. */
+  spread(maxMs: number): number {
+    return maxMs * (1 - this.random() / 2);
   }
 
-  /** Whatever the end of the application waits for; in tests time has to pass for it. */
+  /** Wraps shutdown work, so that a test clock can advance while it is awaited. */
   windDown: (work: () => Promise<void>) => Promise<void> = (work) => work();
 
   async run(call: GuardedCall): Promise<unknown> {
@@ -112,27 +113,29 @@ export class GuardRunner {
     if (lease instanceof HeldLease) {
       const { atMostMs, site, body } = call;
       if (atMostMs === undefined) return host.guard(lease, terms, body);
-      return withLimit(this, lease, atMostMs, site, () => host.guard(lease, terms, body));
+      return withTimeLimit(this, lease, atMostMs, site, () => host.guard(lease, terms, body));
     }
     const error = errorOf(lease);
-    // only our own refusal: one that the body throws is the body's, and one that a signal aborts with that of another lock
+    // `onBusy` applies only to this acquisition, not to a timeout error thrown by the body or used as an abort reason
     if (lease.verdict.kind !== 'busy' || !(error instanceof LockTimeoutError)) throw error;
-    if (call.skips) this.skip(call.site, error.key ?? '', whyBusy(error, lease.verdict.unsent !== undefined));
+    if (call.skips)
+      this.skip(call.site, error.key ?? '', busyReason(error, lease.verdict.unsent !== undefined));
     return call.whenBusy(error);
   }
 
   /**
-   * The same for a method that a schedule calls, unless the application is closing or somebody objects. What is part of a
-   * claimed run may begin while the application closes, too, but does not wait for its lock any more.
+   * Like {@link run}, for a scheduled method; skips it during shutdown or on an `objection`. A claimed run may still
+   * start during shutdown, but no longer waits for its lock.
    */
   async runScheduled(call: GuardedCall, scheduled: ScheduledCall): Promise<unknown> {
     const { work } = this;
     const { closing } = work;
     const claimed = work.claimedRun();
-    const skip = (why = 'the application is closing'): undefined => this.skip(call.site, firstOf(call), why);
+    const skip = (why = 'the application is closing'): undefined =>
+      this.skip(call.site, firstKeyOf(call), why);
     const refusal = claimed ? work.objection(scheduled) : work.refusal(scheduled);
     if (refusal !== undefined) return skip(refusal);
-    // granted at the very moment of the closing, it is a new job all the same
+    // a lock granted just as shutdown begins must not start a new job
     const body = (lease: Lease): unknown => {
       if (claimed) claimed.isWaiting = false;
       if (closing.aborted && !claimed) return skip();
@@ -155,27 +158,36 @@ export class GuardRunner {
   }
 
   /**
-   * A guarded call whose body makes an Observable: each subscription takes the lock, and gives it back at completion,
-   * error or unsubscription. One that ends while it waits for the lock stops waiting.
+   * Guards a body that returns an Observable. Each subscription acquires the lock and releases it on completion, error
+   * or unsubscription. Unsubscribing also cancels the wait.
    *
-   * @param worksOn that the work may go on when nobody is subscribed any more, as that of a Promise does; the
-   *   lock is kept until the first result then, which is the last one of a Promise
+   * @param isUncancellable whether the work continues after unsubscription, like a Promise; the lock is then held until
+   *   the first value
    */
-  observe(call: GuardedCall, worksOn = false): Observable<unknown> {
+  observe(call: GuardedCall, isUncancellable = false): Observable<unknown> {
     return new Observable((subscriber) => {
-      const gone = new AbortController();
-      const relay = (result: unknown, keeps: boolean, reading?: Reading): Promise<void> | undefined =>
-        gone.signal.aborted
+      const unsubscribed = new AbortController();
+      const relay = (
+        result: unknown,
+        untilFirstValue: boolean,
+        awaitRead?: AwaitRead,
+      ): Promise<void> | undefined =>
+        unsubscribed.signal.aborted
           ? undefined
-          : pass(isObservable(result) ? result : from([result]), subscriber, gone.signal, { keeps, reading });
+          : forwardObservable(
+              isObservable(result) ? result : from([result]),
+              subscriber,
+              unsubscribed.signal,
+              { untilFirstValue, awaitRead },
+            );
       const body = async (lease: Lease): Promise<void> => {
         if (subscriber.closed) return;
-        const reading: Reading = (last) => whileRead(last, this.clock, lease, call.options.onLost);
+        const awaitRead: AwaitRead = (last) => awaitStreamRead(last, this.clock, lease, call.options.onLost);
         const running = new Set<Promise<unknown>>();
         const scope = currentScope();
         if (scope && call.handler) scope.handler = { method: call.handler, started: false, running };
         try {
-          await relay(await call.body(lease), worksOn, reading);
+          await relay(await call.body(lease), isUncancellable, awaitRead);
           if (running.size > 0) subscriber.complete();
         } catch (error) {
           if (running.size === 0) throw error;
@@ -185,21 +197,21 @@ export class GuardRunner {
         if (running.size > 0) await Promise.allSettled(running);
       };
       const whenBusy = async (error: LockTimeoutError): Promise<void> => {
-        // undefined as well: Nest takes a result without any value for a failure
+        // emits undefined too, because Nest treats an empty Observable as an error
         await relay(await call.whenBusy(error), false);
       };
-      this.runUntil(gone.signal, { ...call, body, whenBusy }).then(
+      this.runUntil(unsubscribed.signal, { ...call, body, whenBusy }).then(
         () => subscriber.complete(),
         (error: unknown) => subscriber.error(error),
       );
-      return () => gone.abort(new LockError('The subscriber has unsubscribed.'));
+      return () => unsubscribed.abort(new LockError('The subscriber has unsubscribed.'));
     });
   }
 
   /**
-   * Takes part in an election, or claims something; not re-entrant, and the lease is the caller's.
+   * Acquires a long-lived, non-reentrant lease for an election or claim. The caller must release it.
    *
-   * @param renewEveryMs when a third of the ttl is too seldom
+   * @param renewEveryMs a renewal interval shorter than the default third of the TTL
    * @param keyAgeMs see `Claim.keyAgeMs`; not among the options, which an older copy of the library validates
    */
   async contest(
@@ -216,12 +228,12 @@ export class GuardRunner {
     );
   }
 
-  /** Runs the body in the scope of a lease, which goes on after it. */
+  /** Runs the body in the scope of a lease without releasing it. */
   within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T> {
     return this.host.within(lease, body);
   }
 
-  /** Tells that something did not run, and why. */
+  /** Reports a skipped call and the reason. */
   skip(site: string, key: string, why: string): undefined {
     if (this.work.closing.aborted) leaveWorkOut();
     findRequestScope()?.onSkip?.(site, why);
@@ -240,12 +252,12 @@ export class GuardRunner {
     this.host.events.alert(event);
   }
 
-  /** @param cause what it comes from: an outage of the lock server is told of once */
+  /** @param cause the underlying error, used to log an outage only once */
   warn(message: string, cause?: unknown): void {
     this.host.log.warn(message, cause);
   }
 
-  /** Runs a guarded call that gives up waiting also when that aborts. */
+  /** Runs a guarded call whose wait is also cancelled by `end`. */
   private async runUntil(end: AbortSignal, call: GuardedCall): Promise<unknown> {
     const { options } = call;
     if (!options.signal && !call.disconnected)
@@ -261,12 +273,12 @@ export class GuardRunner {
   }
 }
 
-function firstOf({ keys }: GuardedCall): string {
-  const made = keys();
-  return typeof made === 'string' ? made : (made[0] ?? '');
+function firstKeyOf({ keys }: GuardedCall): string {
+  const result = keys();
+  return typeof result === 'string' ? result : (result[0] ?? '');
 }
 
-function whyBusy({ holder }: LockTimeoutError, isUnsent: boolean): string {
+function busyReason({ holder }: LockTimeoutError, isUnsent: boolean): string {
   if (isUnsent) return 'the wait timed out before the request was sent';
   return holder === undefined ? 'another waiter is ahead' : `it is held by ${identityOf(holder)}`;
 }

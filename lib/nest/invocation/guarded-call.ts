@@ -1,3 +1,4 @@
+/** The options and call description shared by `@Locked` and `LockInterceptor`. */
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show, type LockTimeoutError } from '../../common/errors.js';
 import type { Lease } from '../../core/lease/lease.js';
@@ -42,15 +43,15 @@ export interface LockedOptions extends GuardOptions {
 
 /** One call of a guarded method or handler. */
 export interface GuardedCall {
-  /** What is guarded, for messages: `Seats.sell`. */
+  /** The method's label for messages: `Seats.sell`. */
   readonly site: string;
   readonly keys: () => Keys;
   readonly options: GuardOptions;
   readonly atMostMs?: number | undefined;
   readonly body: (lease: Lease) => unknown;
-  /** What to answer for a key that is busy; throws, or returns the answer. */
+  /** Returns the call's result, or throws, when the key is busy. */
   readonly whenBusy: (error: LockTimeoutError) => unknown;
-  /** Whether that answer is nothing at all, so that only an event tells of the refusal. */
+  /** Whether a busy key skips the call, which only an event reports. */
   readonly skips: boolean;
   /** The handler behind an interceptor. The lock is held until its Promise has settled. */
   readonly handler?: unknown;
@@ -71,9 +72,9 @@ const NAMES: ReadonlySet<string> = new Set([...LOCK_OPTION_NAMES, 'onBusy', 'atM
 const ANY_DEFAULTS = { ttlMs: 86_400_000, waitMs: 0, turnsMs: 0 };
 
 /**
- * Checks the options where they are written down, and takes apart those of the lock and those of the call.
+ * Validates the options at declaration, and separates lock options from call options.
  *
- * @param key a template, several, or a function: what the keys have in common, unless the options say so
+ * @param key one or more templates, or a function; supplies the default `pattern`
  * @throws LockConfigurationError that names the site
  */
 export function splitOptions(site: string, options: LockedOptions, key: unknown): SplitOptions {
@@ -102,14 +103,13 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
   return { options: { pattern: patternOf(key, site), ...rest }, onBusy, locks, atMostMs };
 }
 
-/** Of several templates all: none of their keys is acquired without the others. */
+/** Joins multiple templates, because their keys are always acquired together. */
 function patternOf(key: unknown, site: string): string {
   const texts = [key].flat().filter((part) => typeof part === 'string');
   return texts.join(', ').slice(0, LONGEST_PATTERN) || site;
 }
 
-/** Carries out what `onBusy` says. */
-export function answerBusy(onBusy: OnBusy, error: LockTimeoutError, args: readonly unknown[]): unknown {
+export function applyOnBusy(onBusy: OnBusy, error: LockTimeoutError, args: readonly unknown[]): unknown {
   if (onBusy === 'throw') throw error;
   return onBusy === 'skip' ? undefined : onBusy({ error, args });
 }

@@ -1,12 +1,13 @@
+/** Rejects methods and results that a decorator cannot guard. */
 import { isObservable, type Connectable } from 'rxjs';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { Method } from './method-wrapper.js';
 
 /**
- * The method that a decorator stands on.
+ * Returns the decorated method.
  *
- * @param decorator how it is written: `@Locked('key')`
- * @throws LockConfigurationError when it is none that could be guarded
+ * @param decorator its usage, for messages: `@Locked('key')`
+ * @throws LockConfigurationError if it cannot be guarded
  */
 export function guardedMethod(
   decorator: string,
@@ -23,14 +24,14 @@ export function guardedMethod(
   }
   if (typeof target === 'function') {
     throw new LockConfigurationError(
-      `${name} is on ${site}, but Nest injects services only into instances; make it an instance method, or use ${byHand(name)}.`,
+      `${name} is on ${site}, but Nest injects services only into instances; make it an instance method, or use ${imperativeApiFor(name)}.`,
     );
   }
   refuseGenerator(decorator, value, site);
   return value as Method;
 }
 
-/** Its work would begin when somebody iterates, long after the lock was given back. */
+/** A generator would run only when iterated, after the lock is released. */
 export function refuseGenerator<T>(decorator: string, value: T, site: string): T {
   if (typeof value !== 'object' && typeof value !== 'function') return value;
   if (!/Generator/.test(Object.prototype.toString.call(value)) && !isAsyncGenerator(value)) return value;
@@ -40,9 +41,9 @@ export function refuseGenerator<T>(decorator: string, value: T, site: string): T
 }
 
 /**
- * Of those that were compiled for engines without them, as TypeScript does below ES2018: an object with three functions of
- * its own that take a value each. Rows of databases, events and subscriptions can be iterated as well, but they are there
- * without that, and nobody sends them anything by `next`.
+ * Detects async generators that TypeScript compiled for targets below ES2018: objects with own unary `next`, `throw`
+ * and `return`. Database cursors, event iterators and subscriptions do not match; they run without being iterated, and
+ * their `next` takes no value.
  */
 function isAsyncGenerator(value: unknown): boolean {
   const object = Object(value) as Partial<AsyncGenerator>;
@@ -53,7 +54,7 @@ function isAsyncGenerator(value: unknown): boolean {
   });
 }
 
-/** The same of an Observable, where nobody would subscribe to it under the guard. */
+/** Also rejects a cold Observable, for guards that do not subscribe to it. */
 export function refuseLazy<T>(decorator: string, value: T, site: string): T {
   if (!isObservable(value)) return refuseGenerator(decorator, value, site);
   if (isConnectable(value)) return value;
@@ -62,7 +63,7 @@ export function refuseLazy<T>(decorator: string, value: T, site: string): T {
   );
 }
 
-/** Those work without subscribers, like what `emit()` of a client of `@nestjs/microservices` returns: it is on its way. */
+/** A connectable Observable, such as the result of `ClientProxy.emit()`, runs without subscribers. */
 function isConnectable(value: object): boolean {
   return typeof (value as Partial<Connectable<unknown>>).connect === 'function';
 }
@@ -71,6 +72,6 @@ function nameOf(decorator: string): string {
   return decorator.replace(/\(.*$/, '');
 }
 
-function byHand(name: string): string {
+function imperativeApiFor(name: string): string {
   return name === '@Locked' ? 'LockService.using' : 'LockService and LeaderService';
 }

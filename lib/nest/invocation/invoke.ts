@@ -1,3 +1,4 @@
+/** Calls a decorated method and applies the decorator's policy to lazy results. */
 import { finished } from 'node:stream/promises';
 import { Logger } from '@nestjs/common';
 import { fromEvent, lastValueFrom, NEVER, takeUntil } from 'rxjs';

@@ -1,6 +1,7 @@
+/** Supports methods that return an Observable when the compiler emits no return type metadata. */
 import { concatAll, defer, isObservable, Observable, of } from 'rxjs';
 
-/** By what RxJS knows what can be observed. */
+/** RxJS's interop key. */
 const OBSERVABLE = (Reflect.get(Symbol, 'observable') ?? '@@observable') as PropertyKey;
 
 /**
@@ -19,7 +20,7 @@ export function returnsObservable(
   return isKnown ? false : undefined;
 }
 
-/** The result of a method that may be declared to return an Observable: whoever takes it for one can use it as such. */
+/** A Promise that can also be used as an Observable. */
 class LateObservable extends Promise<unknown> {
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
@@ -36,7 +37,7 @@ class LateObservable extends Promise<unknown> {
   }
 
   observe(): Observable<unknown> {
-    // an error is for the subscriber, who may come later
+    // the error belongs to the subscriber, which may subscribe later
     this.catch(() => undefined);
     return defer(() => this.then((result) => (isObservable(result) ? result : of(result)))).pipe(concatAll());
   }

@@ -1,3 +1,4 @@
+/** Holds a lock while a stream returned by a guarded method is being read. */
 import { AsyncResource } from 'node:async_hooks';
 import { finished, type Readable, type Transform } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
@@ -6,7 +7,7 @@ import type { Lease } from '../../core/lease/lease.js';
 import type { GuardOptions } from '../../core/options.js';
 import type { Clock, Timer } from '../../common/clock.js';
 
-/** How long a stream that nobody reads keeps its lock. */
+/** How long a stream without a reader keeps its lock. */
 const UNREAD_MS = 1_000;
 
 type Stream = Readable | ReadableStream;
@@ -17,10 +18,10 @@ interface NodeStream extends Partial<Readable> {
 }
 
 /**
- * Whether a result is a stream, whose work goes on after the method has returned it. If so, it resolves when the lock is
- * needed no longer: the stream has closed or failed, nobody reads it any more or has begun to, or the lock is lost.
+ * Returns undefined unless the result is an unfinished stream. Otherwise resolves when the lock can be released: the
+ * stream has closed, failed or has no reader, or the lock is lost.
  */
-export function whileRead(
+export function awaitStreamRead(
   result: unknown,
   clock: Clock,
   lease: Lease,
@@ -34,49 +35,49 @@ export function whileRead(
     let timer: Timer | undefined;
     const end = (): void => {
       timer?.clear();
-      forgetAbort(signal, tell);
-      forget();
+      forgetAbort(signal, onAbort);
+      removeListeners();
       resolve();
     };
-    const tell = (): void => {
+    const onAbort = (): void => {
       if (lease.held) return;
       if (onLost === 'throw') fail(stream, signal.reason as Error);
       end();
     };
     const watch = (): void => {
-      timer = clock.setTimer(() => (isRead(stream) ? watch() : end()), UNREAD_MS, true);
+      timer = clock.setTimer(() => (hasReader(stream) ? watch() : end()), UNREAD_MS, true);
     };
-    // an error that nobody listens to stays one; Node takes the streams of the web as well, which its types do not know
-    const forget = finished(stream as Readable, { error: false, writable: false }, end);
+    // `error: false` leaves unhandled errors unhandled; Node accepts web streams too, although its types do not
+    const removeListeners = finished(stream as Readable, { error: false, writable: false }, end);
     watch();
-    if (signal.aborted) tell();
-    else onceAborted(signal, tell);
+    if (signal.aborted) onAbort();
+    else onceAborted(signal, onAbort);
   });
 }
 
-/** The stream that a result is or carries; undefined for one whose work is done, as that of a buffer. */
+/** Extracts the stream from a result; undefined if it has already produced all its data. */
 function streamIn(result: unknown): Stream | undefined {
   if (typeof result !== 'object' || result === null) return undefined;
   const isFile = result instanceof StreamableFile;
-  // a file may have been made of anything
+  // a StreamableFile may wrap any value
   const stream = Object(isFile ? result.getStream() : result) as object;
   const { pipe, pipeTo, _readableState: state } = stream as NodeStream & Partial<ReadableStream>;
   if (pipeTo) return stream instanceof ReadableStream ? stream : undefined;
   if (!pipe || !state || state.ended) return undefined;
-  // a connection, to which somebody writes as well, outlives the work that has opened it
+  // a duplex connection outlives the work that opened it
   const { writable, _transform } = stream as Partial<Transform>;
   return isFile || !writable || _transform ? (stream as Readable) : undefined;
 }
 
-/** Or is at work still, though its reader has closed it. */
-function isRead(stream: Stream): boolean {
+/** A destroyed stream counts until it has finished closing. */
+function hasReader(stream: Stream): boolean {
   if ('locked' in stream) return stream.locked;
   if (stream.destroyed) return stream.closed === false;
   const listeners = stream.listenerCount('data') + stream.listenerCount('readable');
   return stream.readableFlowing === true || listeners > 0;
 }
 
-/** Whoever reads it is told, and nobody else has to listen. */
+/** Fails the stream for its reader without causing an unhandled error. */
 function fail(stream: Stream, reason: Error): void {
   if ('locked' in stream) return;
   stream.once('error', () => undefined);

@@ -2,8 +2,8 @@ import { HealthProblems } from '../../core/health/health-problems.js';
 import { settingsOf } from '../../core/settings.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { BackendTraits } from '../../spi/lock-backend.js';
-import { GuardRunner, RUNNER, type Guarding } from './guard-runner.js';
-import { LockLog } from '../logging/lock.log.js';
+import { GuardRunner, RUNNER, type RunnerOwner } from './guard-runner.js';
+import { LockEventLogger } from '../logging/lock-event-logger.js';
 
 const NO_BACKEND: BackendTraits = {
   name: 'none',
@@ -15,10 +15,10 @@ const NO_BACKEND: BackendTraits = {
 };
 
 /**
- * The runner of a lock service. Tests put objects with a method or two in the place of one: an application comes up with
- * them, and whatever is guarded is refused.
+ * Returns a lock service's runner. For a partial test double, returns one that lets the application start but rejects
+ * every guarded call.
  */
-export function runnerOf(locks: Partial<Guarding>): GuardRunner {
+export function runnerOf(locks: Partial<RunnerOwner>): GuardRunner {
   return locks[RUNNER] ?? refusingRunner();
 }
 
@@ -29,7 +29,7 @@ function refusingRunner(): GuardRunner {
     );
   };
   const settings = settingsOf({});
-  const log = new LockLog(settings.clock, 'LockService');
+  const log = new LockEventLogger(settings.clock, 'LockService');
   return new GuardRunner({
     settings,
     backend: { traits: NO_BACKEND },

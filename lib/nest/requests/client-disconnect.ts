@@ -1,3 +1,4 @@
+/** Turns an HTTP client's disconnect into an AbortSignal. */
 import type { ServerResponse } from 'node:http';
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 

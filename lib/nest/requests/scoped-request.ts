@@ -1,3 +1,4 @@
+/** Ties the lifetime of a request scope to the request's handler and interceptors. */
 import { isPromise } from 'node:util/types';
 import type { NestInterceptor } from '@nestjs/common';
 import { isObservable, Observable, Subject, takeUntil } from 'rxjs';

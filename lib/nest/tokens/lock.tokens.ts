@@ -18,13 +18,13 @@ export function serviceToken(service: string, name: string | undefined): symbol 
   return Symbol.for(`nestjs-interlock.${service}${name === undefined ? '' : `:${checkName(name)}`}`);
 }
 
-/** Whether it is one that {@link lockServiceToken} makes. */
+/** Whether the token comes from {@link lockServiceToken}. */
 export function isLockServiceToken(token: unknown): token is symbol {
   const name = typeof token === 'symbol' ? Symbol.keyFor(token) : undefined;
   return name === DEFAULT || name?.startsWith(`${DEFAULT}:`) === true;
 }
 
-/** @throws LockConfigurationError when it cannot name a lock service */
+/** @throws LockConfigurationError if the lock service name is invalid */
 export function checkName(name: unknown): string {
   if (typeof name === 'string' && /^[\w.-]{1,64}$/.test(name)) return name;
   throw new LockConfigurationError(

@@ -1,32 +1,33 @@
+/** Gives decorated instances their services through hidden property injection. */
 import { Inject, Optional } from '@nestjs/common';
 import { LockConfigurationError } from '../../common/errors.js';
-import { RUNNER, type GuardRunner, type Guarding } from '../invocation/guard-runner.js';
+import { RUNNER, type GuardRunner, type RunnerOwner } from '../invocation/guard-runner.js';
 import { lockServiceToken } from './lock.tokens.js';
 
 /** What is injected into the properties of a class, by its name in Nest. */
 const PROPERTIES = 'self:properties_metadata';
 
-/** The property of decorated instances by which Nest hands them their lock service; the token is its key too. */
-type Bearer = { [token: symbol]: unknown };
+/** A decorated instance, which stores each injected service under its token. */
+type InjectionTarget = { [token: symbol]: unknown };
 
-/** Where a service wants to hear of the instances that it is handed to. */
-export const WELCOME: unique symbol = Symbol.for('nestjs-interlock.welcome');
+/** A service's optional callback for each instance that it is injected into. */
+export const ON_INJECTED: unique symbol = Symbol.for('nestjs-interlock.welcome');
 
-/** Asks Nest to hand a lock service to every instance of the class. */
-export function requestLocks(prototype: object, name: string | undefined): void {
-  requestService(prototype, lockServiceToken(name));
+/** Injects a lock service into every instance of the class. */
+export function injectLockService(prototype: object, name: string | undefined): void {
+  injectService(prototype, lockServiceToken(name));
 }
 
-/** Asks Nest to hand a service to every instance of the class, however it is scoped; once a class and service. */
-export function requestService(prototype: object, token: symbol): void {
+/** Injects a service into every instance of the class, in any scope. Idempotent. */
+export function injectService(prototype: object, token: symbol): void {
   if (Object.hasOwn(prototype, token)) return;
   Object.defineProperty(prototype, token, {
     configurable: true,
     get: () => undefined,
-    // Nest assigns; a plain property would be in the way of everybody who prints or compares instances
+    // Nest's plain assignment would create an enumerable property, visible when instances are printed or compared
     set(this: object, service: unknown) {
       setService(this, token, service);
-      (service as { [WELCOME]?: (instance: object) => void } | undefined)?.[WELCOME]?.(this);
+      (service as { [ON_INJECTED]?: (instance: object) => void } | undefined)?.[ON_INJECTED]?.(this);
     },
   });
   Inject(token)(prototype, token);
@@ -34,10 +35,10 @@ export function requestService(prototype: object, token: symbol): void {
 }
 
 /**
- * Takes such requests back from a class that a service needs before there is one, and from those that this class takes in
- * turn: Nest 11 would wait for ever. `LockInventory` hands them the services later.
+ * Removes property injections from a dependency of the services and from its transitive dependencies, because Nest 11
+ * would hang on the cycle. `LockInventory` assigns the services later.
  */
-export function withdrawRequests(
+export function removePropertyInjections(
   type: unknown,
   tokens: readonly symbol[],
   seen: Set<unknown> = new Set(),
@@ -48,7 +49,7 @@ export function withdrawRequests(
   const properties = known.filter(({ key }) => !tokens.some((token) => token === key));
   if (properties.length < known.length) Reflect.defineMetadata(PROPERTIES, properties, type);
   const needed = [...metadataOf('design:paramtypes', type), ...properties.map((property) => property.type)];
-  for (const other of needed) withdrawRequests(other, tokens, seen);
+  for (const other of needed) removePropertyInjections(other, tokens, seen);
 }
 
 function metadataOf<T>(key: string, type: object): readonly T[] {
@@ -56,33 +57,37 @@ function metadataOf<T>(key: string, type: object): readonly T[] {
 }
 
 export function setService(instance: object, token: symbol, service: unknown): void {
-  // writable: Nest 11 assigns once more for each subclass with locks of its own, and to what it resolves anew
+  // writable, because Nest 11 assigns again for each subclass with its own locks, and on each new resolution
   Object.defineProperty(instance, token, { value: service, configurable: true, writable: true });
 }
 
-/** The service that has reached an instance; undefined when none has. */
+/** Returns the injected service, or undefined. */
 export function serviceOf(instance: unknown, token: symbol): unknown {
-  return typeof instance === 'object' && instance !== null ? (instance as Bearer)[token] : undefined;
+  return typeof instance === 'object' && instance !== null ? (instance as InjectionTarget)[token] : undefined;
 }
 
 /**
- * The runner of the lock service that has reached an instance.
+ * Returns the runner of the injected lock service.
  *
- * @throws LockConfigurationError that says why there is none: nothing guarded may run then
+ * @throws LockConfigurationError if there is none, so that guarded code does not run
  */
 export function runnerFor(instance: unknown, name: string | undefined, site: string): GuardRunner {
   const token = lockServiceToken(name);
   const service = serviceOf(instance, token);
-  if (service === undefined || service === null) throw missing(instance, name, site);
-  const runner = (service as Partial<Guarding>)[RUNNER];
+  if (service === undefined || service === null) throw missingServiceError(instance, name, site);
+  const runner = (service as Partial<RunnerOwner>)[RUNNER];
   if (runner) return runner;
   throw new LockConfigurationError(
     `${site} is guarded by a lock, but the provider ${String(token)} is not a LockService. In tests, use LockTestingModule from nestjs-interlock/testing. Nothing has run.`,
   );
 }
 
-/** Why no service has reached an instance. */
-export function missing(instance: unknown, name: string | undefined, site: string): LockConfigurationError {
+/** Explains why an instance has no injected service. */
+export function missingServiceError(
+  instance: unknown,
+  name: string | undefined,
+  site: string,
+): LockConfigurationError {
   if (typeof instance !== 'object' || instance === null) {
     return new LockConfigurationError(
       `${site} is guarded by a lock, but was called without its instance as "this", so there is no lock service. Call it as a method, or bind it. Nothing has run.`,

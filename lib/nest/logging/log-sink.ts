@@ -1,15 +1,15 @@
 import { Logger } from '@nestjs/common';
 import { printable } from '../../common/errors.js';
 
-/** Where the lines of a log go, by how much they matter. */
-export interface LogLines {
+/** The output of the loggers in this folder. */
+export interface LogSink {
   log(line: string): void;
   warn(line: string): void;
   debug(line: string): void;
 }
 
-/** To Nest's logger. Keys, and errors that name them, may have anything in them. */
-export function linesTo(context: string): LogLines {
+/** Writes to Nest's logger, escaping the control characters that keys and errors may contain. */
+export function nestLogSink(context: string): LogSink {
   const logger = new Logger(context);
   return {
     log: (line) => logger.log(printable(line)),

@@ -1,4 +1,6 @@
-/** What `@nestjs/schedule` leaves on the methods that it runs. It is no dependency, so these are known by their names. */
+/**
+ * Reads the private metadata and options of `@nestjs/schedule`. It is not a dependency, so its keys are repeated here.
+ */
 const TYPE = 'SCHEDULER_TYPE';
 const NAME = 'SCHEDULER_NAME';
 const CRON = 'SCHEDULE_CRON_OPTIONS';
@@ -25,15 +27,15 @@ export type Schedule =
 export interface ScheduledCall {
   readonly site: string;
   readonly self: object;
-  /** The guarded method, as the decorator made it: one method may have several guards. */
+  /** The decorator's wrapper, which distinguishes several guards on one method. */
   readonly guard: object;
   readonly schedule: Schedule;
 }
 
-/** Stands for any enabled cron job. */
+/** Represents any enabled cron job. */
 export const ANY_CRON: Schedule = { kind: 'cron', name: undefined, options: {} };
 
-/** What fires each kind, by its name in the options of `ScheduleModule`. */
+/** The `ScheduleModule` option that enables each kind. */
 const SWITCHES = { cron: 'cronJobs', interval: 'intervals', timeout: 'timeouts' } as const;
 
 /** In the order of `SchedulerType`, which begins with 1. */
@@ -55,15 +57,15 @@ export function scheduleOf(method: unknown): Schedule | undefined {
   return { kind, name: typeof name === 'string' ? name : undefined, options };
 }
 
-/** Whether a `ScheduleModule` with those options fires a method by itself; none has no options. */
+/** Whether a `ScheduleModule` with these options runs the schedule. */
 export function isFired(schedule: Schedule, options: unknown): boolean {
   if (schedule.kind === 'cron' && schedule.options.disabled === true) return false;
   return Boolean(Reflect.get(Object(options) as object, SWITCHES[schedule.kind]));
 }
 
 /**
- * The schedule of a guarded method: by its own guard, or by the method that its instance has in the end. `@Cron` may stand
- * above a decorator that carries nothing over, or on an override that calls the guarded method.
+ * Reads the schedule from the guard's wrapper, or else from the instance's final method. `@Cron` may be above a
+ * decorator that copies no metadata, or on an override that calls the guarded method.
  */
 export function scheduleOfMethod(
   guard: unknown,
@@ -73,7 +75,7 @@ export function scheduleOfMethod(
   return scheduleOf(guard) ?? scheduleOf(methodOf(instance, property));
 }
 
-/** What an instance has by that name; nothing when the method was called without its instance. */
+/** Returns undefined if the method was called without `this`. */
 export function methodOf(instance: object, property: string | symbol): unknown {
   return Reflect.get(Object(instance) as object, property);
 }

@@ -12,16 +12,16 @@ import { jobServiceToken } from '../jobs/job.tokens.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ShardService } from '../jobs/shard.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
-import { HandlerHook } from '../nest/requests/handler-hook.js';
+import { HandlerHook } from '../nest/internals/handler-hook.js';
 
-/** What stands beside a lock service in its module, and is known outside of it. */
-export interface LockParts {
+/** The providers that accompany each lock service: elections, shards, inventory, jobs and the request hook. */
+export interface CompanionProviders {
   readonly providers: Provider[];
   readonly exports: InjectionToken[];
 }
 
-/** Has the settings of elections and records, if there are any, as soon as the lock service is made. */
-export interface PartSettings {
+/** The settings of these providers, available once the lock service has been created. */
+export interface CompanionSettings {
   readonly leadership: LeadershipSettings | undefined;
   readonly records?: boolean | undefined;
   readonly requestScope?: boolean | undefined;
@@ -29,10 +29,13 @@ export interface PartSettings {
 }
 
 /**
- * @param name that of the lock service
- * @param source the token of the settings of what stands beside it
+ * @param name the name of the lock service
+ * @param source the token of the settings
  */
-export function lockParts(name: string | undefined, source: InjectionToken<PartSettings>): LockParts {
+export function companionProviders(
+  name: string | undefined,
+  source: InjectionToken<CompanionSettings>,
+): CompanionProviders {
   const locks = lockServiceToken(name);
   const leaders = leaderServiceToken(name);
   const shards = shardServiceToken(name);
@@ -46,13 +49,13 @@ export function lockParts(name: string | undefined, source: InjectionToken<PartS
       useFactory: (
         creator: ExternalContextCreator,
         modules: ModulesContainer,
-        { requestScope = true }: PartSettings,
+        { requestScope = true }: CompanionSettings,
       ) => new HandlerHook(creator, new NestProviders(modules), requestScope),
     },
     {
       provide: leaders,
       inject: [locks, source],
-      useFactory: (service: LockService, { leadership }: PartSettings) =>
+      useFactory: (service: LockService, { leadership }: CompanionSettings) =>
         new LeaderService(service, leadership),
     },
     { provide: shards, inject: [locks], useFactory: (service: LockService) => new ShardService(service) },
@@ -72,7 +75,7 @@ export function lockParts(name: string | undefined, source: InjectionToken<PartS
       useFactory: (
         modules: ModulesContainer,
         service: LockService,
-        { records = true, version }: PartSettings,
+        { records = true, version }: CompanionSettings,
       ) => new JobService(service, new NestProviders(modules), name, records, version),
     },
   ];

@@ -1,41 +1,42 @@
+/** Writes lock events to the application log. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/clock.js';
 import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
 import type { EventLog, LockEvent } from '../../core/events.js';
-import { Crowds } from './crowds.js';
-import { linesTo, type LogLines } from './log-lines.js';
-import { Losses } from './losses.js';
-import { MessageLog } from './message-log.js';
-import { Outage } from './outage.js';
+import { ContentionLogger } from './contention-logger.js';
+import { nestLogSink, type LogSink } from './log-sink.js';
+import { LockLossLogger } from './lock-loss-logger.js';
+import { MessageLogger } from './message-logger.js';
+import { OutageLogger } from './outage-logger.js';
 
-/** A lock server that is down may fail every few milliseconds, and says the same each time. */
-const SAME_MESSAGE_MS = 30_000;
-const MOST_MESSAGES = 100;
+/** An unreachable server may produce the same error every few milliseconds. */
+const REPEAT_INTERVAL_MS = 30_000;
+const MAX_MESSAGES = 100;
 
 /**
- * What of the events belongs in the log of an application: what somebody may have to act on, once. What comes in one
- * moment is one line, and what only follows from an outage is for the debug log.
+ * Logs each actionable event once. Simultaneous events share a line, and the consequences of an outage go to the debug
+ * level.
  */
-export class LockLog implements EventLog {
-  private readonly logger: LogLines;
-  private readonly outage: Outage;
-  private readonly losses: Losses;
-  private readonly crowds: Crowds;
-  private readonly messages: MessageLog;
-  /** Keys of which it was said that something may be left behind. */
-  private readonly owed = new Set<string>();
-  /** What was said, and when; the latest last. */
-  private readonly said = new Map<string, number>();
+export class LockEventLogger implements EventLog {
+  private readonly logger: LogSink;
+  private readonly outage: OutageLogger;
+  private readonly losses: LockLossLogger;
+  private readonly contention: ContentionLogger;
+  private readonly messages: MessageLogger;
+  /** Keys whose pending cleanup has been logged. */
+  private readonly pendingCleanups = new Set<string>();
+  /** When each warning was last logged, oldest first. */
+  private readonly lastLogged = new Map<string, number>();
 
   constructor(
     private readonly clock: Clock,
     context: string,
   ) {
-    this.logger = linesTo(context);
-    this.outage = new Outage(clock, this.logger);
-    this.losses = new Losses(clock, this.logger);
-    this.crowds = new Crowds(clock, this.logger);
-    this.messages = new MessageLog(clock, this.logger);
+    this.logger = nestLogSink(context);
+    this.outage = new OutageLogger(clock, this.logger);
+    this.losses = new LockLossLogger(clock, this.logger);
+    this.contention = new ContentionLogger(clock, this.logger);
+    this.messages = new MessageLogger(clock, this.logger);
   }
 
   write(event: LockEvent): void {
@@ -47,11 +48,11 @@ export class LockLog implements EventLog {
       case 'backend-error':
         return this.writeError(event.error);
       case 'cleanup-owed':
-        return this.writeOwed(event.key, event.error);
+        return this.writePendingCleanup(event.key, event.error);
       case 'cleanup-paid':
       case 'cleanup-expired':
-        this.owed.delete(event.key);
-        if (this.owed.size === 0) this.outage.settled();
+        this.pendingCleanups.delete(event.key);
+        if (this.pendingCleanups.size === 0) this.outage.settled();
         return;
       case 'node-down':
         return this.outage.nodeDown(event);
@@ -71,7 +72,7 @@ export class LockLog implements EventLog {
         );
       case 'crowded':
       case 'congested':
-        return this.crowds.add(event);
+        return this.contention.add(event);
       case 'cleanups-left':
         return this.warn(
           `The lock service shut down with ${event.count} cleanups pending; their entries on the lock server expire with their ttl.`,
@@ -81,7 +82,7 @@ export class LockLog implements EventLog {
       case 'deposed':
         return this.logger.log(`This replica no longer leads "${event.group}" (term ${event.term}).`);
       case 'job-failed':
-        // its schedule has logged what it threw
+        // the scheduler has already logged the error
         if (event.cause === 'cron' && event.outcome === 'failed') return;
         return this.warn(
           `The job ${event.outcome === 'missed' ? `${event.run} was due but did not run` : `${event.job} did not succeed (${event.outcome}, attempt ${event.attempt})`}: ${event.error}`,
@@ -101,12 +102,12 @@ export class LockLog implements EventLog {
       case 'unavailable':
       case 'aborted':
       case 'released':
-        // whoever called knows
+        // the caller already knows
         return;
     }
   }
 
-  /** @param cause what it comes from: of all that the lock server did not confirm, the first will do */
+  /** @param cause the underlying error; only the first warning of an outage is logged as one */
   warn(message: string, cause?: unknown): void {
     if (cause instanceof LockUnavailableError) this.outage.unconfirmed(message);
     else this.logger.warn(message);
@@ -118,7 +119,7 @@ export class LockLog implements EventLog {
 
   close(): void {
     this.losses.close();
-    this.crowds.close();
+    this.contention.close();
     this.messages.close();
   }
 
@@ -127,15 +128,14 @@ export class LockLog implements EventLog {
     this.warnOnce(message, message);
   }
 
-  /** Nobody else sees these locks. @param why there may be others */
-  alone(why: string): void {
+  /** @param why the evidence that other instances exist */
+  warnLocalBackend(why: string): void {
     this.warn(
       `The locks are stored in this process's memory, and ${why}: other replicas do not see them. Configure a backend on LockModule, such as redis(url), unless there is only one replica.`,
     );
   }
 
-  /** A lease that ends before a busy process, or the network, has drawn breath. */
-  short(ttlMs: number): void {
+  warnShortTtl(ttlMs: number): void {
     this.warn(
       `The ttl of the locks is ${ttlMs} ms, because numbers are milliseconds; for seconds write '${ttlMs}s'. Any event loop pause can expire such a short lease.`,
     );
@@ -143,28 +143,28 @@ export class LockLog implements EventLog {
 
   private writeError(error: Error): void {
     const { message } = error;
-    // what is certain is the server's word, and no outage
+    // a denial is a server response, not an outage
     if (!(error instanceof BackendError) || error.certainty === 'denied') this.warnOnce(message, message);
     else this.outage.broken(error);
   }
 
-  /** The same again only after a while. */
-  private warnOnce(what: string, message: string): void {
+  /** Suppresses repeats for `REPEAT_INTERVAL_MS`. */
+  private warnOnce(id: string, message: string): void {
     const atMs = this.clock.now();
-    const saidAtMs = this.said.get(what);
-    if (saidAtMs !== undefined && atMs - saidAtMs < SAME_MESSAGE_MS) return;
-    this.said.delete(what);
-    for (const oldest of this.said.size >= MOST_MESSAGES ? this.said.keys() : []) {
-      this.said.delete(oldest);
+    const loggedAtMs = this.lastLogged.get(id);
+    if (loggedAtMs !== undefined && atMs - loggedAtMs < REPEAT_INTERVAL_MS) return;
+    this.lastLogged.delete(id);
+    for (const oldest of this.lastLogged.size >= MAX_MESSAGES ? this.lastLogged.keys() : []) {
+      this.lastLogged.delete(oldest);
       break;
     }
-    this.said.set(what, atMs);
+    this.lastLogged.set(id, atMs);
     this.warn(message);
   }
 
-  private writeOwed(key: string, { message }: Error): void {
-    if (this.owed.has(key)) return;
-    this.owed.add(key);
+  private writePendingCleanup(key: string, { message }: Error): void {
+    if (this.pendingCleanups.has(key)) return;
+    this.pendingCleanups.add(key);
     this.outage.unconfirmed(
       `An entry for ${quote(key)} may remain on the lock server (${message.replace(/\.$/, '')}); it is cleaned up in the background, or expires with its ttl.`,
     );

@@ -1,7 +1,6 @@
-/** What Nest leaves on handlers of HTTP requests, of messages, of WebSockets and of GraphQL. */
+/** Recognizes HTTP, microservice, WebSocket and GraphQL handlers by Nest's private metadata keys. */
 const HANDLER_KEYS: readonly string[] = ['path', 'microservices:pattern', 'message', 'graphql:resolver_type'];
 
-/** Whether Nest calls a method to answer somebody. */
 export function isHandlerMethod(method: unknown): boolean {
   return typeof method === 'function' && HANDLER_KEYS.some((key) => Reflect.hasMetadata(key, method));
 }

@@ -1,5 +1,5 @@
-/** A decorated method as messages name it: `Seats.sell`, `Seats.static sell`, `Seats[Symbol(sell)]`. */
-export function siteOf(target: object, property: string | symbol): string {
+/** Labels a decorated method (a `site`) for messages: `Seats.sell`, `Seats.static sell`, `Seats[Symbol(sell)]`. */
+export function methodLabel(target: object, property: string | symbol): string {
   const isStatic = typeof target === 'function';
   const { name } = (isStatic ? target : target.constructor) as { readonly name?: string };
   const owner = name === undefined || name === '' ? '(anonymous class)' : name;

@@ -1,8 +1,8 @@
 import type { LockEvent } from '../../core/events.js';
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
-import type { LogLines } from './log-lines.js';
-import { Paced } from './paced.js';
+import type { LogSink } from './log-sink.js';
+import { LogThrottle } from './log-throttle.js';
 
 const WINDOW_MS = 5_000;
 const MAX_LINES = 10;
@@ -15,26 +15,26 @@ const SUMMARIES = {
 type LoggedEvent = Extract<LockEvent, { type: keyof typeof SUMMARIES }>;
 
 /** Logs problems with queue messages. Of a burst, it logs the first few and counts the rest. */
-export class MessageLog {
+export class MessageLogger {
   private readonly counts = new Map<LoggedEvent['type'], number>();
-  private readonly window: Paced;
+  private readonly window: LogThrottle;
 
   constructor(
     clock: Clock,
-    private readonly logger: LogLines,
+    private readonly logger: LogSink,
   ) {
-    this.window = new Paced(clock, WINDOW_MS, 0, () => this.summarize());
+    this.window = new LogThrottle(clock, WINDOW_MS, 0, () => this.summarize());
   }
 
   add(event: LoggedEvent): void {
     const count = (this.counts.get(event.type) ?? 0) + 1;
     this.counts.set(event.type, count);
     if (count <= MAX_LINES) this.logger.warn(describe(event));
-    this.window.due();
+    this.window.schedule();
   }
 
   close(): void {
-    this.window.tell();
+    this.window.flush();
   }
 
   private summarize(): void {

@@ -1,15 +1,16 @@
+/** One election group as seen by one instance: its candidate, known leader and listeners. */
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import { errorMessage } from '../common/errors.js';
 import { RootClock } from '../common/root-clock.js';
 import { outsideOfScopes } from '../core/scope-storage.js';
-import { Candidate, type ElectionHost, type Voters } from './candidate.js';
-import { LeaderWatch, type Leader } from './leader-watch.js';
-import { replicaOf, type Election } from './leadership-settings.js';
+import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
+import { LeaderWatcher, type Leader } from './leader-watcher.js';
+import { parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import { serializable } from '../common/serializable.js';
 
-/** A method that is told of elections. */
+/** A method decorated with `@OnElected` or `@OnDeposed`. */
 export interface ElectionListener {
   /** `Reports.open`, for messages. */
   readonly site: string;
@@ -18,11 +19,10 @@ export interface ElectionListener {
   call(leadership: Leadership): unknown;
 }
 
-/** What a group needs of its surroundings. */
 export interface GroupHost extends ElectionHost {
-  /** The owner of a leader's lock begins with it. */
+  /** The prefix of the leader lock's owner id. */
   readonly candidateName: string;
-  /** Something to act on, in a sentence. Never throws. */
+  /** Never throws. */
   warn(message: string): void;
   announce(event: {
     readonly type: 'elected' | 'deposed';
@@ -31,24 +31,24 @@ export interface GroupHost extends ElectionHost {
   }): void;
 }
 
-/** One group as one replica sees it: its own candidacy if it stands for election, who leads, and who is told. */
-export class Group implements Voters {
-  readonly watch: LeaderWatch;
+/** Dispatches election results to the leader watcher, waiters and listeners. Has at most one candidate. */
+export class ElectionGroup implements ElectionCallbacks {
+  readonly watcher: LeaderWatcher;
   readonly listeners: ElectionListener[] = [];
   candidate: Candidate | undefined;
-  private readonly hopeful = new Set<(term: Term) => void>();
+  private readonly termWaiters = new Set<(term: Term) => void>();
 
   constructor(
     readonly name: string,
     private readonly host: GroupHost,
-    readonly election: Election,
+    readonly election: ResolvedElection,
   ) {
     const inspect = (key: string): Promise<LockSnapshot | null> => host.inspect(key);
-    this.watch = new LeaderWatch(name, new RootClock(host.clock), inspect, election.retryMs);
+    this.watcher = new LeaderWatcher(name, new RootClock(host.clock), inspect, election.retryMs);
   }
 
-  /** Makes a candidate of this replica, unless it is to be an observer. */
-  stand(): Candidate | undefined {
+  /** Creates the candidate on first use; undefined for an observer. */
+  ensureCandidate(): Candidate | undefined {
     const { name, host, election } = this;
     if (!this.candidate && election.candidate) {
       this.candidate = new Candidate(name, host, election, host.candidateName, this);
@@ -56,10 +56,10 @@ export class Group implements Voters {
     return this.candidate;
   }
 
-  /** Resolves with the present or the next term of this replica; rejects with the reason of whatever aborts first. */
+  /** Resolves with this instance's current or next term. Rejects with the reason of the first signal to abort. */
   whenElected(...signals: readonly AbortSignal[]): Promise<Term> {
-    const present = this.candidate?.term;
-    if (present) return Promise.resolve(present);
+    const current = this.candidate?.term;
+    if (current) return Promise.resolve(current);
     return new Promise((resolve, reject) => {
       const listeners = signals.map((signal) => {
         const listener = (): void => {
@@ -73,15 +73,15 @@ export class Group implements Voters {
         resolve(term);
       };
       const end = (): void => {
-        this.hopeful.delete(onTerm);
+        this.termWaiters.delete(onTerm);
         for (const { signal, listener } of listeners) forgetAbort(signal, listener);
       };
-      this.hopeful.add(onTerm);
+      this.termWaiters.add(onTerm);
       for (const { signal, listener } of listeners) onceAborted(signal, listener);
     });
   }
 
-  /** Tells somebody who has come during a term of this replica. */
+  /** Replays `elected` to a listener that registered during a term. */
   catchUp(listener: ElectionListener): void {
     const term = this.candidate?.term;
     if (term && listener.when === 'elected')
@@ -89,19 +89,19 @@ export class Group implements Voters {
   }
 
   async elected(term: Term): Promise<void> {
-    this.watch.learn(this.describe(term));
+    this.watcher.recordLocal(this.describe(term));
     this.host.announce({ type: 'elected', group: this.name, term: term.term });
-    for (const tell of this.hopeful) tell(term);
-    await this.tell('elected', term);
+    for (const notify of this.termWaiters) notify(term);
+    await this.notify('elected', term);
   }
 
   async deposed(leadership: Leadership): Promise<void> {
     this.host.announce({ type: 'deposed', group: this.name, term: leadership.term });
-    await this.tell('deposed', leadership);
+    await this.notify('deposed', leadership);
   }
 
-  gone(): void {
-    this.watch.learn(null);
+  released(): void {
+    this.watcher.recordLocal(null);
   }
 
   failed(error: unknown): void {
@@ -111,13 +111,13 @@ export class Group implements Voters {
   }
 
   private describe({ term }: Leadership): Leader {
-    return serializable({ group: this.name, ...replicaOf(`${this.host.candidateName}~`), term });
+    return serializable({ group: this.name, ...parseLeaderOwner(`${this.host.candidateName}~`), term });
   }
 
-  /** All side by side; what one of them throws harms neither the others nor the leadership. */
-  private async tell(when: ElectionListener['when'], leadership: Leadership): Promise<void> {
-    const concerned = this.listeners.filter((listener) => listener.when === when);
-    await Promise.all(concerned.map((listener) => this.call(listener, leadership)));
+  /** Calls listeners concurrently. An error affects neither the other listeners nor the leadership. */
+  private async notify(when: ElectionListener['when'], leadership: Leadership): Promise<void> {
+    const matching = this.listeners.filter((listener) => listener.when === when);
+    await Promise.all(matching.map((listener) => this.call(listener, leadership)));
   }
 
   private async call({ site, when, call }: ElectionListener, leadership: Leadership): Promise<void> {

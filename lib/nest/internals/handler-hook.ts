@@ -1,8 +1,9 @@
+/** Opens a request scope around every handler by patching Nest's private InterceptorsConsumer. */
 import { Logger, type NestInterceptor } from '@nestjs/common';
 import type { ExternalContextCreator } from '@nestjs/core';
-import { trackHandler } from './handler-tracking.js';
+import { trackHandler } from '../requests/handler-tracking.js';
 import type { NestProviders } from '../discovery/nest-providers.js';
-import { ScopedRequest } from './scoped-request.js';
+import { ScopedRequest } from '../requests/scoped-request.js';
 
 const HOSTS = Symbol.for('nestjs-interlock.handler-hosts');
 

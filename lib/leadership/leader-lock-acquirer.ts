@@ -1,0 +1,97 @@
+/** Acquires a group's leader lock while limiting how many candidates queue on the server. */
+import type { Clock } from '../common/clock.js';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import { EitherSignal } from '../common/abort.js';
+import { pause } from '../common/timeouts.js';
+import type { HeldLease } from '../core/lease/lease.js';
+import type { LockOptions } from '../core/options.js';
+import { leaderKey, type ResolvedElection } from './leadership-settings.js';
+
+/** The lock service operations that the acquirer needs. */
+export interface AcquirerHost {
+  readonly clock: Clock;
+  acquire(
+    key: string,
+    options: LockOptions,
+    identity: string,
+    renewEveryMs: number,
+    onQueued?: () => void,
+  ): Promise<HeldLease>;
+  inspect(key: string): Promise<LockSnapshot | null>;
+  /** Whether polling at this interval costs less than the heartbeats of a wait queue entry. */
+  isPollingCheaper(everyMs: number): boolean;
+  /** Randomizes a delay, so that instances do not act in lockstep. */
+  jitter(maxMs: number): number;
+}
+
+/** Candidates that stay in the wait queue, so that one takes over within milliseconds. */
+const STANDBYS = 3;
+const QUEUE_FULL = new Error('Enough other candidates are already waiting.');
+
+/**
+ * Waits indefinitely for the leader lock. A queue entry needs several heartbeats per second, so only a few candidates
+ * queue. The others poll every `retry` interval for a vacancy.
+ */
+export class LeaderLockAcquirer {
+  private readonly key: string;
+
+  constructor(
+    group: string,
+    private readonly host: AcquirerHost,
+    private readonly election: ResolvedElection,
+    private readonly name: string,
+    private readonly onQueued?: () => void,
+  ) {
+    this.key = leaderKey(group);
+  }
+
+  /** Rejects with the reason of `end` when that aborts. */
+  async acquire(end: AbortSignal): Promise<HeldLease> {
+    const { clock } = this.host;
+    for (;;) {
+      const lease = await this.waitInQueue(end);
+      if (lease) return lease;
+      do await pause(clock, this.election.retryMs, end);
+      while (!end.aborted && (await this.isQueueFull(STANDBYS)) !== false);
+    }
+  }
+
+  /** Resolves with undefined if enough other candidates are queued. */
+  private async waitInQueue(end: AbortSignal): Promise<HeldLease | undefined> {
+    const leaving = new AbortController();
+    const { ttlMs, retryMs } = this.election;
+    const either = new EitherSignal([end, leaving.signal]);
+    void this.leaveWhenQueueFull(leaving);
+    try {
+      const options = { ttl: ttlMs, wait: Infinity, signal: either.signal, pattern: this.key };
+      return await this.host.acquire(this.key, options, this.name, retryMs, this.onQueued);
+    } catch (error) {
+      if (error === QUEUE_FULL) return undefined;
+      throw error;
+    } finally {
+      either.end();
+      leaving.abort();
+    }
+  }
+
+  /** Checks are staggered, so that later candidates see that others have left. */
+  private async leaveWhenQueueFull(leaving: AbortController): Promise<void> {
+    const { host, election } = this;
+    const { signal } = leaving;
+    while (!signal.aborted) {
+      await pause(host.clock, host.jitter(election.ttlMs), signal);
+      if (signal.aborted || !host.isPollingCheaper(election.retryMs)) continue;
+      if (await this.isQueueFull(STANDBYS + 1)) leaving.abort(QUEUE_FULL);
+    }
+  }
+
+  /** Undefined if the request fails. A queue without a leader is never full, because its waiters may be dead. */
+  private async isQueueFull(capacity: number): Promise<boolean | undefined> {
+    try {
+      const snapshot = await this.host.inspect(this.key);
+      return snapshot !== null && snapshot.holders.length > 0 && snapshot.waiting >= capacity;
+    } catch {
+      return undefined;
+    }
+  }
+}

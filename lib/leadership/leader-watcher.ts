@@ -1,0 +1,123 @@
+/** Tracks the current leader of a group, for `whoLeads` and `leader$`. */
+import { Observable, type Subscriber } from 'rxjs';
+import type { LockSnapshot } from '../spi/lock-backend.js';
+import type { Clock, Timer } from '../common/clock.js';
+import type { LeaderInfo } from '../common/errors.js';
+import { outsideOfScopes } from '../core/scope-storage.js';
+import { leaderKey, parseLeaderOwner } from './leadership-settings.js';
+import { serializable } from '../common/serializable.js';
+
+/** The leader of a group. */
+export interface Leader extends LeaderInfo {
+  /** The election group. */
+  readonly group: string;
+}
+
+const MIN_POLL_MS = 100;
+
+/**
+ * Caches the leader from local election results and from server polls. Polls only while there are subscribers, and
+ * never lets an older response overwrite a local result.
+ */
+export class LeaderWatcher {
+  /** Emits the current leader (null for none), then each change. Never errors. */
+  readonly changes: Observable<Leader | null>;
+  private readonly subscribers = new Set<Subscriber<Leader | null>>();
+  /** Subscribers that have not received a value yet. */
+  private readonly awaitingFirstValue = new Set<Subscriber<Leader | null>>();
+  private cached: { readonly leader: Leader | null; readonly atMs: number } | undefined;
+  private pendingRead: Promise<Leader | null> | undefined;
+  /** Incremented on each local change, to discard responses that predate it. */
+  private localVersion = 0;
+  private timer: Timer | undefined;
+  private readonly pollMs: number;
+
+  constructor(
+    private readonly group: string,
+    private readonly clock: Clock,
+    private readonly inspect: (key: string) => Promise<LockSnapshot | null>,
+    retryMs: number,
+  ) {
+    this.pollMs = Math.max(MIN_POLL_MS, retryMs);
+    this.changes = new Observable((subscriber) => {
+      const isFirst = this.subscribers.size === 0;
+      this.subscribers.add(subscriber);
+      if (this.cached && (!isFirst || this.isFresh)) subscriber.next(this.cached.leader);
+      else this.awaitingFirstValue.add(subscriber);
+      if (isFirst) this.poll();
+      return () => {
+        this.subscribers.delete(subscriber);
+        this.awaitingFirstValue.delete(subscriber);
+        if (this.subscribers.size === 0) this.timer?.clear();
+      };
+    });
+  }
+
+  /** Reads the leader from the server. Concurrent callers share one request. */
+  async read(): Promise<Leader | null> {
+    return (this.pendingRead ??= this.readFromServer());
+  }
+
+  /** Returns a fresh cached value or reads the server; undefined if that fails. */
+  async readCached(): Promise<Leader | null | undefined> {
+    if (this.isFresh) return this.cached?.leader;
+    return this.read().catch(() => undefined);
+  }
+
+  /** Records that this instance was elected or has stepped down. */
+  recordLocal(leader: Leader | null): void {
+    this.localVersion++;
+    this.update(leader);
+    if (!leader && this.subscribers.size > 0) this.poll();
+  }
+
+  close(): void {
+    this.timer?.clear();
+    for (const subscriber of this.subscribers) subscriber.complete();
+  }
+
+  private async readFromServer(): Promise<Leader | null> {
+    const { localVersion } = this;
+    try {
+      const snapshot = await this.inspect(leaderKey(this.group));
+      // a holder with a state no longer leads; its key is only blocked for a while
+      const holder = snapshot?.holders.find(({ state }) => state === undefined);
+      const leader = holder
+        ? serializable({ group: this.group, ...parseLeaderOwner(holder.owner), term: holder.fence })
+        : null;
+      if (localVersion === this.localVersion) this.update(leader);
+      return leader;
+    } finally {
+      this.pendingRead = undefined;
+    }
+  }
+
+  private update(leader: Leader | null): void {
+    const before = this.cached;
+    this.cached = { leader, atMs: this.clock.now() };
+    const hasChanged = !before || before.leader?.term !== leader?.term;
+    // copied, because a subscriber added during the loop gets the value on subscription
+    const subscribers = [...this.subscribers];
+    outsideOfScopes(() => {
+      for (const subscriber of subscribers) {
+        if (this.awaitingFirstValue.delete(subscriber) || hasChanged) subscriber.next(leader);
+      }
+    });
+  }
+
+  private get isFresh(): boolean {
+    return this.cached !== undefined && this.clock.now() - this.cached.atMs < this.pollMs;
+  }
+
+  private poll(): void {
+    this.timer?.clear();
+    // a failed poll says nothing about the leader
+    void this.read()
+      .catch(() => undefined)
+      .then(() => {
+        this.timer?.clear();
+        if (this.subscribers.size === 0) return;
+        this.timer = this.clock.setTimer(() => this.poll(), this.pollMs, true);
+      });
+  }
+}

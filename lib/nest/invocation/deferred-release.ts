@@ -1,0 +1,107 @@
+/** Keeps a lock held after a method has returned a stream or an undeclared Observable. */
+import { AsyncResource } from 'node:async_hooks';
+import { isObservable, Observable } from 'rxjs';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { Lease } from '../../core/lease/lease.js';
+import type { GuardRunner } from './guard-runner.js';
+import type { GuardedCall } from './guarded-call.js';
+import { forwardObservable, type AwaitRead } from './forward-observable.js';
+import { awaitStreamRead } from './returned-stream.js';
+import type { ScheduledCall } from '../internals/schedule.js';
+
+/** How long an undeclared Observable keeps its lock while waiting for a first subscriber. */
+const OFFER_MS = 1_000;
+
+/**
+ * Runs a call whose return type is unknown. A stream keeps the lock until it has been read. An Observable's first
+ * subscriber inherits the lock, so checks made by the method still hold; reacquiring would let another holder in
+ * between. Further or late subscriptions repeat the whole call under their own lock.
+ */
+export function runWithDeferredRelease(
+  runner: GuardRunner,
+  call: GuardedCall,
+  scheduled: ScheduledCall | undefined,
+): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const body = async (lease: Lease): Promise<unknown> => {
+      const { clock } = runner;
+      const { onLost } = call.options;
+      const result = await call.body(lease);
+      if (!isObservable(result)) {
+        const read = awaitStreamRead(result, clock, lease, onLost);
+        if (read) resolve(result);
+        return read ?? result;
+      }
+      const awaitRead: AwaitRead = (last) => awaitStreamRead(last, clock, lease, onLost);
+      const offer = new SubscriptionOffer(result, clock, lease, awaitRead);
+      resolve(offer.stream(ended, () => runner.observe(call)));
+      return offer.done;
+    };
+    const guarded = { ...call, body };
+    const ended = scheduled ? runner.runScheduled(guarded, scheduled) : runner.run(guarded);
+    ended.then(resolve, reject);
+  });
+}
+
+/**
+ * Offers an Observable and the lock under which it was created to one subscriber. States: offered → taken, or withdrawn
+ * on timeout or lock loss.
+ */
+class SubscriptionOffer {
+  /** Settles when the lock can be released. */
+  readonly done: Promise<void>;
+  private isOffered = true;
+  private end!: (outcome?: Promise<void>) => void;
+  private readonly timer: Timer;
+  /** The async context of the lock, which differs from the subscriber's. */
+  private readonly inScope = new AsyncResource('nestjs-interlock.handover');
+
+  constructor(
+    private readonly source: Observable<unknown>,
+    clock: Clock,
+    private readonly lease: Lease,
+    private readonly awaitRead: AwaitRead,
+  ) {
+    this.done = new Promise((resolve) => {
+      this.end = resolve;
+    });
+    this.timer = clock.setTimer(this.withdraw, OFFER_MS, true);
+    onceAborted(lease.signal, this.withdraw);
+  }
+
+  /** @param ended settles when the lock has been released */
+  stream(ended: Promise<unknown>, callAgain: () => Observable<unknown>): Observable<unknown> {
+    return new Observable((subscriber) => {
+      // the lock was lost before the offer, or the abort listener has not run yet
+      if (this.isOffered && this.lease.signal.aborted) this.withdraw();
+      if (!this.isOffered) return callAgain().subscribe(subscriber);
+      this.close();
+      ended.then(
+        () => subscriber.complete(),
+        (error: unknown) => subscriber.error(error),
+      );
+      const unsubscribed = new AbortController();
+      // added first, because the subscriber may unsubscribe on a synchronous first value
+      subscriber.add(() => unsubscribed.abort());
+      const { source, awaitRead } = this;
+      this.end(
+        this.inScope.runInAsyncScope(() =>
+          forwardObservable(source, subscriber, unsubscribed.signal, { awaitRead }),
+        ),
+      );
+      return undefined;
+    });
+  }
+
+  private readonly withdraw = (): void => {
+    this.close();
+    this.end();
+  };
+
+  private close(): void {
+    this.isOffered = false;
+    this.timer.clear();
+    forgetAbort(this.lease.signal, this.withdraw);
+  }
+}
