@@ -1,11 +1,11 @@
 import { disciplines } from './disciplines/index.js';
 
-/** All of them, unless some are named. */
+/** Selects the named items, or all if none is named. */
 export type Choice = <T extends { readonly name: string }>(all: readonly T[]) => readonly T[];
 
-/** @param lists of `--only` */
+/** @param lists the values of `--only` */
 export function choiceOf(lists: readonly string[]): Choice {
-  // a comma with a blank behind it is part of a name
+  // a comma followed by a space is part of a name
   const only = new Set(lists.flatMap((names) => names.split(/,(?! )/)));
   const names = [...disciplines, ...disciplines.flatMap(({ entries }) => entries)].map(({ name }) => name);
   for (const name of only) {

@@ -1,15 +1,14 @@
 import { Redis } from 'ioredis';
 
 /**
- * The commands and statements that this process has sent to a server, by whatever client. They are counted where they
- * leave the client: a server's own counters (`total_commands_processed`, `INFO commandstats`, `pg_stat_statements`) also
- * count what a script or a function runs inside of it, and so cannot tell one call from ten.
+ * The number of requests that this process has sent through any driver. Server statistics also count the commands
+ * inside a script or function, so they cannot tell one request from ten.
  */
 let sent = 0;
 
 countCalls(Redis.prototype, 'sendCommand');
 
-/** From now on each call of these methods counts. */
+/** Counts every later call of these methods. */
 export function countCalls(prototype: object, ...methods: readonly string[]): void {
   const clients = prototype as Record<string, (...given: unknown[]) => unknown>;
   for (const method of methods) {

@@ -2,15 +2,15 @@ import type { Discipline, Entry, Measurement, Results } from './disciplines/disc
 import { collectGarbage } from './garbage.js';
 import type { Rig } from './rig.js';
 
-/** What came out of a discipline: figures of some, a remark on each of the others. */
+/** The result of a scenario: samples for some entries, and a remark for each of the others. */
 export interface Comparison {
   readonly results: Results;
   readonly remarks: ReadonlyMap<string, string>;
 }
 
-/** In turns, round by round, each time from another entry on. */
+/** Interleaves the entries, rotating their order each time. */
 export async function compare<On extends Pick<Rig, 'quick'>>(
-  { turns: usualTurns = 1, rounds: most = Infinity, warmUp = true }: Discipline,
+  { samples: usualTurns = 1, rounds: most = Infinity, warmUp = true }: Discipline,
   field: readonly Entry<On>[],
   rounds: number,
   rig: On,

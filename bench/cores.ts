@@ -1,23 +1,19 @@
 import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 
-/** Of the machine; read before anything is bound, because a bound process sees only its own. */
+/** Read before pinning, because a pinned process sees only its own cores. */
 const CORES = availableParallelism();
 
 /**
- * Gives the server a core of its own, where the system can do that. Servers are elsewhere. Where client and server share
- * a core, no time is lost by waking each other up, all that counts is who computes less, and whether they share one
- * would be up to the scheduler, anew for each run.
+ * Pins the server to its own core, if possible, to imitate a remote server. On a shared core there is no wake-up
+ * latency and only CPU time counts, and the scheduler would decide this differently in each run.
  */
-export function setApart(serverProcessId: number): boolean {
+export function pinServer(serverProcessId: number): boolean {
   if (CORES < 2) return false;
   return bind(serverProcessId, `${CORES - 1}`) && bind(process.pid, `0-${CORES - 2}`);
 }
 
-/**
- * Lets a process of the bench have all cores, that of the server as well. Processes that wake each other up through the
- * server would else take turns on what is left: replicas of an application do not share a core.
- */
+/** Lets a worker use all cores. Otherwise workers would share one, which application instances do not. */
 export function spread(processId: number): void {
   bind(processId, `0-${CORES - 1}`);
 }

@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm';
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
 
-/** Collects all garbage now, so that nobody's turn pays for what was left behind in another one. */
+/** Runs a full collection, so that no sample pays for the garbage of another. */
 export function collectGarbage(): void {
   collect();
 }

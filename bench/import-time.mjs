@@ -1,7 +1,7 @@
 /** How long some imports take after others, in milliseconds: `node import-time.mjs [before…] -- [timed…]`. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Some go on for a while after they were imported. */
+/** Some packages keep initializing after their import. */
 const SETTLED_MS = 50;
 
 const args = process.argv.slice(2);
@@ -11,5 +11,5 @@ await sleep(SETTLED_MS);
 const startedAt = performance.now();
 for (const specifier of args.slice(between + 1)) await import(specifier);
 const tookMs = performance.now() - startedAt;
-// what some of them start would keep the process
+// some packages would keep the process alive
 process.stdout.write(String(tookMs), () => process.exit());

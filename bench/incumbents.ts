@@ -5,7 +5,7 @@ import { Mutex } from 'redis-semaphore';
 import Redlock from 'redlock';
 import type { ActorPlan, Contestant, Wish } from '../test/faults/matrix/contestant.js';
 
-/** How often those ask again who can only ask. */
+/** The poll interval. */
 const RETRY_MS = 50;
 
 type Use = Pick<Contestant, 'acquire'> & Required<Pick<Contestant, 'guard'>>;
@@ -16,10 +16,10 @@ const OPEN: Readonly<Record<string, (client: Redis) => Use>> = {
   verrou: openVerrou,
 };
 
-/** The lock libraries that people use today. */
+/** Other lock libraries that the fault matrix can run. */
 export const INCUMBENTS: readonly string[] = Object.keys(OPEN);
 
-/** One of them, as an application uses it that follows its manual. None has fences. */
+/** Opens a library as its manual recommends. None has fencing tokens. */
 export function openIncumbent({ library, backend }: ActorPlan): Contestant {
   const open = OPEN[library];
   if (!open) throw new Error(`There is no library ${library}.`);
@@ -39,7 +39,7 @@ export function openIncumbent({ library, backend }: ActorPlan): Contestant {
   };
 }
 
-/** Renewed by `using`, as its manual has it for work of unknown length. */
+/** Renews through `using`, as recommended for work of unknown length. */
 function openRedlock(client: Redis): Use {
   const locksFor = (ttlMs: number, waitMs: number): Redlock => {
     const redlock = new Redlock([client], {
@@ -102,7 +102,7 @@ function openRedisSemaphore(client: Redis): Use {
         },
       };
     },
-    // as the first example of its manual, which does not say what to do when it is lost
+    // follows its basic example, which does not handle a lost lock
     guard: async (wish, body) => {
       const mutex = new Mutex(client, wish.key, timesOf(wish));
       await mutex.acquire();
@@ -115,7 +115,7 @@ function openRedisSemaphore(client: Redis): Use {
   };
 }
 
-/** It does not renew by itself, and tells of no loss: whoever wants to know has to ask the clock. */
+/** It neither renews nor reports a loss; the holder must check the clock. */
 function openVerrou(client: Redis): Use {
   const locks = new LockFactory(redisStore({ connection: client }).factory(), { retry: { delay: RETRY_MS } });
   return {

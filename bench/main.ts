@@ -59,7 +59,7 @@ async function run(rig: Rig, title: string): Promise<Report> {
   const all = new Map<string, Results>();
   const sections = [];
   for (const discipline of chosen(disciplines)) {
-    await rig.quiet();
+    await rig.reset();
     const startedAt = performance.now();
     const { results, remarks } = await compare(discipline, chosen(discipline.entries), rounds, rig);
     all.set(discipline.name, results);
@@ -85,5 +85,5 @@ try {
   await rig.close();
   await servers.stop();
 }
-// what some of the others left behind would keep this process for half a minute
+// timers of other libraries would keep the process alive for half a minute
 process.exit();

@@ -1,8 +1,8 @@
-/** One of the processes that stand for replicas of an application; told what to do by `replica.ts`. */
-import type { Order, Word } from './replica.js';
+/** The entry point of a worker process, which runs the tasks that `replica.ts` sends. */
+import type { TaskRequest, TaskResponse } from './replica.js';
 import { tasks } from './tasks/index.js';
 
-async function follow({ task, terms }: Order): Promise<Word> {
+async function follow({ task, terms }: TaskRequest): Promise<TaskResponse> {
   try {
     const perform = tasks[task] as (terms: unknown) => Promise<unknown>;
     return { answer: await perform(terms) };
@@ -11,7 +11,7 @@ async function follow({ task, terms }: Order): Promise<Word> {
   }
 }
 
-process.on('message', (order: Order) => {
+process.on('message', (order: TaskRequest) => {
   void follow(order).then((word) => process.send?.(word));
 });
 process.on('disconnect', () => process.exit());

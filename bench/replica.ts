@@ -4,24 +4,22 @@ import { fileURLToPath } from 'node:url';
 import { spread } from './cores.js';
 import type { Tasks } from './tasks/index.js';
 
-/** To a process of the bench. */
-export interface Order {
+export interface TaskRequest {
   readonly task: keyof Tasks;
   readonly terms: unknown;
 }
 
-/** And from it. */
-export type Word = { readonly answer: unknown } | { readonly failure: string };
+export type TaskResponse = { readonly answer: unknown } | { readonly failure: string };
 
-/** Nobody is asked for anything that takes longer, in milliseconds. */
+/** The timeout of a task. */
 const LIMIT_MS = 120_000;
 
-/** One of the contestants would fill the screen with it. */
+/** One library would flood the output with this warning. */
 const QUIETER = '--disable-warning=MaxListenersExceededWarning';
 
 /**
- * While others have their turn, a process has nothing to do for longer than a busy replica ever has. The engine would take
- * that for the time to collect everything, and would still be at it, on the core of the server, when its turn comes.
+ * A worker idles while others are measured. V8 would start a full collection then, and still be running it on the
+ * server's core when the next sample begins.
  */
 const AWAKE = '--no-memory-reducer';
 
@@ -30,29 +28,30 @@ function startWorker(url: string): ChildProcess {
   return fork(worker, [url], { execArgv: [...process.execArgv, QUIETER, AWAKE] });
 }
 
-/** A process that stands for a replica of an application. It does what it is told, one task at a time. */
+/** A worker process that represents an application instance. Runs one task at a time. */
 export class Replica {
   private readonly child: ChildProcess;
 
   /**
-   * @param apart from the core of the server, which it else may run on as well
-   * @param start of one that is none of Node
+   * @param apart keeps it off the server's core
+   * @param start starts a worker in another runtime
    */
   constructor(url: string, apart = false, start = startWorker) {
     this.child = start(url);
     if (this.child.pid !== undefined && !apart) spread(this.child.pid);
   }
 
-  async ask<Name extends keyof Tasks>(
+  async run<Name extends keyof Tasks>(
     task: Name,
     terms: Parameters<Tasks[Name]>[0],
   ): Promise<Awaited<ReturnType<Tasks[Name]>>> {
-    const word = await this.wordOn({ task, terms });
-    if ('failure' in word) throw new Error(`A process of the bench failed in "${task}": ${word.failure}`);
-    return word.answer as Awaited<ReturnType<Tasks[Name]>>;
+    const response = await this.send({ task, terms });
+    if ('failure' in response)
+      throw new Error(`A process of the bench failed in "${task}": ${response.failure}`);
+    return response.answer as Awaited<ReturnType<Tasks[Name]>>;
   }
 
-  /** Does something while this process stands still. */
+  /** Runs `work` while this process is paused. */
   async whileFrozen<Result>(work: () => Promise<Result>): Promise<Result> {
     this.child.kill('SIGSTOP');
     try {
@@ -62,7 +61,6 @@ export class Replica {
     }
   }
 
-  /** At once, whatever it is about. */
   async kill(): Promise<void> {
     const { child } = this;
     if (this.hasEnded) return;
@@ -75,13 +73,13 @@ export class Replica {
     return this.child.exitCode !== null || this.child.signalCode !== null;
   }
 
-  private wordOn(order: Order): Promise<Word> {
+  private send(order: TaskRequest): Promise<TaskResponse> {
     const { child } = this;
     return new Promise((resolve) => {
-      const settle = (word: Word): void => {
+      const settle = (response: TaskResponse): void => {
         clearTimeout(timer);
         child.off('exit', ended).off('message', settle);
-        resolve(word);
+        resolve(response);
       };
       const ended = (): void => settle({ failure: 'it ended' });
       const timer = setTimeout(() => settle({ failure: `no answer within ${LIMIT_MS} ms` }), LIMIT_MS);

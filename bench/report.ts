@@ -1,5 +1,5 @@
 import { cpus, totalmem } from 'node:os';
-import type { Bar, Discipline, Results } from './disciplines/discipline.js';
+import type { Target, Discipline, Results } from './disciplines/discipline.js';
 import type { Servers } from './server.js';
 
 export interface Report {
@@ -7,18 +7,18 @@ export interface Report {
   readonly sections: readonly Section[];
 }
 
-/** What came out of one discipline. */
+/** The results of one scenario. */
 export interface Section {
   readonly name: string;
   readonly title: string;
   readonly tookMs: number;
   /** By entry, then by column. */
   readonly figures: Readonly<Record<string, Readonly<Record<string, number>>>>;
-  /** Of those that have no figures: why. */
+  /** Why an entry has no figures. */
   readonly remarks: Readonly<Record<string, string>>;
-  /** The same for the eye. */
+  /** The same, formatted. */
   readonly table: Table;
-  readonly bars: readonly Judgement[];
+  readonly bars: readonly TargetResult[];
 }
 
 export interface Table {
@@ -27,7 +27,7 @@ export interface Table {
   readonly rows: readonly (readonly string[])[];
 }
 
-export interface Judgement {
+export interface TargetResult {
   readonly title: string;
   readonly figure: number;
   readonly passes: boolean;
@@ -40,7 +40,7 @@ export function sectionOf(
   all: ReadonlyMap<string, Results>,
   tookMs: number,
 ): Section {
-  const { name, title, columns, bars, entries } = discipline;
+  const { name, title, columns, targets, entries } = discipline;
   const figures = [...results.keys()].map((entry) => [
     entry,
     Object.fromEntries(columns.map((column) => [column.title, column.figure(entry, results)])),
@@ -58,11 +58,11 @@ export function sectionOf(
     figures: Object.fromEntries(figures) as Section['figures'],
     remarks: Object.fromEntries(remarks),
     table: { head: ['', ...columns.map((column) => column.title)], rows },
-    bars: bars.map((bar) => judge(bar, results, all)).filter(({ figure }) => Number.isFinite(figure)),
+    bars: targets.map((bar) => evaluate(bar, results, all)).filter(({ figure }) => Number.isFinite(figure)),
   };
 }
 
-function judge(bar: Bar, results: Results, all: ReadonlyMap<string, Results>): Judgement {
+function evaluate(bar: Target, results: Results, all: ReadonlyMap<string, Results>): TargetResult {
   const figure = bar.figure(results, all);
   const passes = bar.side === 'at most' ? figure <= bar.limit : figure >= bar.limit;
   return { title: `${bar.title}: ${show(figure, bar.digits)} (${bar.side} ${bar.limit})`, figure, passes };
@@ -88,7 +88,7 @@ export function print({
   for (const { title: bar, passes } of bars) console.log(`  ${passes ? 'PASS' : 'miss'}  ${bar}`);
 }
 
-/** What all this ran on. */
+/** Describes the hardware and servers. */
 export function machine({ titles, areApart }: Servers): string {
   const [cpu, ...more] = cpus();
   const memory = Math.round(totalmem() / 2 ** 30);

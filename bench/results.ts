@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import type { Judgement, Report, Table } from './report.js';
+import type { TargetResult, Report, Table } from './report.js';
 
 export const RESULTS_FILE = fileURLToPath(new URL('./results.json', import.meta.url));
 
@@ -21,7 +21,7 @@ interface StoredScenario {
   /** Set by a partial update, which may have run elsewhere. */
   readonly environment?: Environment;
   readonly table: Table;
-  readonly targets: readonly Omit<Judgement, 'figure'>[];
+  readonly targets: readonly Omit<TargetResult, 'figure'>[];
 }
 
 export async function readResults(file = RESULTS_FILE): Promise<StoredResults> {

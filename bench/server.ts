@@ -8,7 +8,7 @@ import { RedisServer } from '../test/support/servers/redis-server.js';
 import { until } from '../test/support/until.js';
 import { ZookeeperServer } from '../test/support/servers/zookeeper-server.js';
 import type { ServerName } from './contestants/contestant.js';
-import { setApart } from './cores.js';
+import { pinServer } from './cores.js';
 import { cpuTimeMs } from './cpu-time.js';
 
 interface Server {
@@ -17,9 +17,8 @@ interface Server {
   readonly title: string;
   /** Whether it has a core of its own. */
   readonly apart: boolean;
-  /** Of all that work for it. */
   readonly processIds: readonly number[];
-  /** One of several that do the same stands still, or goes on; only where there are several. */
+  /** Pauses one node of a multi-node server. */
   freeze?(nth: number): void;
   thaw?(nth: number): void;
   stop(): Promise<void>;
@@ -36,16 +35,16 @@ const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   etcd: startEtcd,
 };
 
-/** Those that a discipline needs. */
+/** The servers that a scenario needs. */
 export function serversOf(needs: { server?: ServerName; moreServers?: readonly ServerName[] }): ServerName[] {
   return [needs.server ?? 'redis', ...(needs.moreServers ?? [])];
 }
 
-/** Servers of our own; stopped also when the bench is interrupted. */
+/** Starts the benchmark's servers, and stops them even on an interrupt. */
 export class Servers {
   private readonly running = new Map<ServerName, Server>();
 
-  /** Redis is always there. */
+  /** Always starts Redis. */
   static async start(names: Iterable<ServerName>): Promise<Servers> {
     await ensure();
     const servers = new Servers();
@@ -68,7 +67,7 @@ export class Servers {
     return server.url;
   }
 
-  /** Does something while so many of those that do the same stand still. */
+  /** Runs `work` while some nodes are paused. */
   async whileFrozen<Result>(name: ServerName, many: number, work: () => Promise<Result>): Promise<Result> {
     const server = this.running.get(name);
     const frozen = Array.from({ length: many }, (_, nth) => nth);
@@ -109,7 +108,7 @@ async function startRedis(): Promise<Server> {
     url: server.url,
     processIds: [processId],
     title: `Redis ${/redis_version:(\S+)/.exec(info)?.[1] ?? 'unknown'}`,
-    apart: setApart(processId),
+    apart: pinServer(processId),
     stop: () => server.stop(),
   };
 }
@@ -126,12 +125,12 @@ async function startReplicated(): Promise<Server> {
     url: primary.url,
     processIds: servers.map(({ processId }) => processId),
     title: 'one with a replica',
-    apart: servers.every(({ processId }) => setApart(processId)),
+    apart: servers.every(({ processId }) => pinServer(processId)),
     stop: () => pair.stop(),
   };
 }
 
-/** They log their writes, as those have to who are to vote at once, but wait for no disk. */
+/** The nodes use AOF, which lets them vote right after startup, but do not fsync. */
 async function startQuorum(): Promise<Server> {
   const quorum = await RedisQuorum.start(5, ['--appendonly', 'yes', '--appendfsync', 'no']);
   const { servers, urls } = quorum;
@@ -139,7 +138,7 @@ async function startQuorum(): Promise<Server> {
     url: urls.join(),
     processIds: servers.map(({ processId }) => processId),
     title: `${servers.length} more of them`,
-    apart: servers.every(({ processId }) => setApart(processId)),
+    apart: servers.every(({ processId }) => pinServer(processId)),
     freeze: (nth) => quorum.server(nth).freeze(),
     thaw: (nth) => quorum.server(nth).thaw(),
     stop: () => quorum.stop(),
@@ -148,7 +147,7 @@ async function startQuorum(): Promise<Server> {
 
 async function startPostgres(): Promise<Server> {
   const server = await PostgresServer.start();
-  const apart = server.processIds.map(setApart);
+  const apart = server.processIds.map(pinServer);
   const [row] = await server.query('SHOW server_version');
   return {
     url: server.url,
@@ -170,7 +169,7 @@ async function startMariadb(): Promise<Server> {
     url: server.url,
     processIds: [anyThread],
     title: `MariaDB ${String(row?.['version']).split('-', 1)[0]}`,
-    apart: setApart(anyThread),
+    apart: pinServer(anyThread),
     stop: () => server.stop(),
   };
 }
@@ -183,7 +182,7 @@ async function startZookeeper(): Promise<Server> {
     url: server.url,
     processIds,
     title: `ZooKeeper ${/version: ([\d.]+)/.exec(await server.ask('srvr'))?.[1]}`,
-    apart: processIds.every(setApart),
+    apart: processIds.every(pinServer),
     stop: () => server.stop(),
   };
 }
@@ -195,7 +194,7 @@ async function startEtcd(): Promise<Server> {
     url: server.url,
     processIds,
     title: `etcd ${await server.version()}`,
-    apart: processIds.every(setApart),
+    apart: processIds.every(pinServer),
     stop: () => server.stop(),
   };
 }

@@ -1,4 +1,4 @@
-/** The q-th part of the values lies below the result; NaN of nothing. */
+/** The q-quantile, interpolated; NaN without values. */
 export function quantile(values: readonly number[], q: number): number {
   const sorted = [...values].sort((a, b) => a - b);
   const rank = q * (sorted.length - 1);
@@ -15,10 +15,7 @@ export function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 
-/**
- * How many times `values` are `base`, round by round: what slows a whole round down, like a neighbour on the
- * same machine, slows both and drops out.
- */
+/** The median ratio per round, which cancels noise that slows a whole round. */
 export function ratio(values: readonly number[], base: readonly number[]): number {
   return median(values.map((value, round) => value / (base[round] ?? NaN)));
 }

@@ -17,7 +17,7 @@ const PACKAGES = [
   '@nestjs/core',
 ];
 
-/** What took part, by name and version. */
+/** The names and versions of the measured packages. */
 export async function versions(): Promise<string[]> {
   const found = await Promise.all(
     PACKAGES.map(async (name) => {

@@ -1,28 +1,28 @@
 import type { Column, Measurement } from '../disciplines/discipline.js';
 import { median } from '../stats.js';
 
-/** Of one entry, turn by turn. */
+/** The samples of one entry on both versions, in matching order. */
 export interface Pairs {
   readonly before: readonly Measurement[];
   readonly now: readonly Measurement[];
 }
 
-/** What became of one figure. */
+/** The change in one figure. */
 export interface Change {
   readonly column: Column;
   readonly before: number;
   readonly now: number;
-  /** The median of the ratios of the turns, and where it lies; the ends are NaN with fewer than six turns. */
+  /** The median ratio per sample. `range` is its confidence interval, or NaN with fewer than six samples. */
   readonly times: number;
   readonly range: readonly [number, number];
 }
 
-/** They tell how far turns were apart, and nothing of a single one. */
+/** Columns that describe the spread between samples and mean nothing for a single one. */
 const SPREAD = new Set(['min', 'max']);
-/** That the true median is below the range; as much again that it is above. */
+/** The probability that the true median lies below the range, and likewise above it. */
 const RISK = 0.025;
 
-/** Without the figures that need another entry. */
+/** Omits figures that are relative to another entry. */
 export function changesOf(columns: readonly Column[], entry: string, { before, now }: Pairs): Change[] {
   return columns.flatMap((column) => {
     const figureOf = (turns: readonly Measurement[]): number =>
@@ -42,7 +42,7 @@ export function changesOf(columns: readonly Column[], entry: string, { before, n
   });
 }
 
-/** By the sign test, which assumes no distribution: a turn in which the machine stood still counts like any other. */
+/** Uses the sign test, which assumes no distribution, so a sample taken during a stall has no extra weight. */
 function rangeOf(values: readonly number[]): readonly [number, number] {
   const sorted = values.toSorted((a, b) => a - b);
   const { length } = sorted;

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:against -- commit [--only name,name --sets n --rounds n --quick]`: the library of the working tree and
- * that of a commit, in turns, on today's bench.
+ * `npm run bench:against -- commit [--only name,name --sets n --rounds n --quick]`: alternates between the library of
+ * the working tree and that of a commit, using the current benchmarks.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -42,13 +42,13 @@ const trees = [
   { name: 'now', tree: await makeTree(join(folder, 'new')) },
 ];
 
-/** Where none has our name, all are ours. */
+/** If no entry is named after this library, all of them measure it. */
 function oursOf(entries: readonly Entry[]): readonly Entry[] {
   const named = entries.filter((entry) => entry.name.includes('interlock'));
   return named.length > 0 ? named : entries;
 }
 
-/** With new servers and processes: of two alike, one may be the quicker for all its life. */
+/** Uses fresh servers and processes, because one of two identical processes can stay faster for its whole life. */
 async function playSet(
   discipline: Discipline,
   entries: readonly Entry[],

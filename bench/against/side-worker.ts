@@ -1,4 +1,4 @@
-/** One discipline on servers of its own, a turn whenever `side.ts` names an entry. */
+/** Runs one scenario on its own servers, taking a sample whenever `side.ts` names an entry. */
 import { disciplines } from '../disciplines/index.js';
 import { collectGarbage } from '../garbage.js';
 import { Rig } from '../rig.js';

@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Measurement, Remark } from '../disciplines/discipline.js';
 
-/** For a turn with its warm-up. */
+/** The timeout of one sample, including its warm-up. */
 const TURN_LIMIT_MS = 600_000;
 const STOP_LIMIT_MS = 30_000;
 
-/** The bench of one tree. It shares no server with another: each version makes its own routines. */
+/** The benchmark process of one version. It has its own servers, because each version creates its own routines. */
 export class Side {
   readonly ready: Promise<unknown>;
   private readonly child: ChildProcess;
@@ -17,7 +17,7 @@ export class Side {
     this.child = fork(join(tree, 'bench/against/side-worker.ts'), [discipline, quick ? 'quick' : 'full'], {
       cwd: tree,
       execArgv: ['--import', './scripts/ts.mjs'],
-      // what the library logs is no part of the report
+      // keeps the library's log out of the report
       stdio: ['ignore', 2, 2, 'ipc'],
       serialization: 'advanced',
     });

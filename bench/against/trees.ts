@@ -3,9 +3,9 @@ import { cp, mkdir, rm, symlink } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { root, run } from '../../scripts/run.mjs';
 
-/** What is compared: the library, and how it is bundled. */
+/** The files under comparison. */
 const PRODUCT = ['lib', 'scripts/build.mjs'];
-/** What measures it. */
+/** The files that measure them. */
 const RIG = ['bench', 'scripts', 'test/support', 'package.json', 'tsconfig.base.json', 'tsconfig.build.json'];
 
 /** @throws Error when the repository has no commit of that name */
@@ -20,7 +20,7 @@ export async function commitOf(name: string): Promise<string> {
 }
 
 /**
- * Today's bench around the library of a commit, or else of the working tree.
+ * Combines the current benchmarks with the library of a commit or of the working tree.
  *
  * @param folder inside the repository, whose packages it uses
  */

@@ -1,10 +1,10 @@
-import type { Contender } from './contestant.js';
+import type { Library } from './contestant.js';
 
-/** Why a contestant cannot take part here; undefined when it can. */
+/** Returns why a library cannot run here, or undefined if it can. */
 export async function whyAbsent({
   load,
   needs,
-}: Pick<Contender<unknown>, 'load' | 'needs'>): Promise<string | undefined> {
+}: Pick<Library<unknown>, 'load' | 'needs'>): Promise<string | undefined> {
   try {
     await load();
     return undefined;

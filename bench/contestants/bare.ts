@@ -1,14 +1,14 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { Redis } from 'ioredis';
-import { untilGranted, type OpenLocks } from './contestant.js';
+import { pollUntilGranted, type OpenLocks } from './contestant.js';
 
 export const COMPARE_AND_DELETE = `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0`;
 export const SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
 
-/** SET NX PX, and a script that deletes what is still ours. */
+/** SET NX PX, and a compare-and-delete script. */
 export const openBare = asking();
 
-/** The same for one who cannot wait for long. */
+/** The same with a short poll interval. */
 export const openImpatient = asking(10);
 
 function asking(everyMs?: number): OpenLocks {
@@ -18,7 +18,10 @@ function asking(everyMs?: number): OpenLocks {
     return {
       async acquire(key) {
         const token = randomUUID();
-        await untilGranted(async () => (await client.set(key, token, 'PX', ttlMs, 'NX')) !== null, everyMs);
+        await pollUntilGranted(
+          async () => (await client.set(key, token, 'PX', ttlMs, 'NX')) !== null,
+          everyMs,
+        );
         return () => client.evalsha(SHA, 1, key, token);
       },
       close: () => client.quit(),

@@ -2,8 +2,8 @@ import { Redis } from 'ioredis';
 import type { OpenLocks } from './contestant.js';
 
 /**
- * A token in a list, and who waits blocks on it: a hand-off is one message of the server's, so nobody can be faster. It
- * has no ttl, and each who waits needs a connection.
+ * Waiters block on a list that holds one token. A handoff is one server message, which is the lower bound. There is no
+ * TTL, and each waiter needs a connection.
  */
 export const openBlpop: OpenLocks = async (url) => {
   const client = new Redis(url);

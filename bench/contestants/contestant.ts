@@ -4,76 +4,71 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export type ServerName =
   'redis' | 'twin' | 'replicated' | 'quorum' | 'postgres' | 'mariadb' | 'zookeeper' | 'etcd';
 
-/** One of those that the bench compares. Its code is loaded only by the processes in which it takes part. */
-export interface Contender<Open> {
-  /** Of its row. */
+/** A library under comparison. Only the processes that measure it load its code. */
+export interface Library<Open> {
+  /** The label of its row. */
   readonly name: string;
-  /** Where its locks or queues are. */
   readonly server: ServerName;
-  /** Rejects where it cannot be loaded. */
+  /** Rejects if it cannot be loaded. */
   load(): Promise<Open>;
-  /** Starts a process for it that is none of Node, and follows orders all the same. */
+  /** Starts a worker in another runtime that speaks the same protocol. */
   start?(url: string): ChildProcess;
-  /** What is missing where it cannot be loaded. */
+  /** The prerequisite to report if it cannot be loaded. */
   readonly needs?: string;
   /**
-   * Leaves timers behind that go on sending commands when nobody waits any more. Its processes are replaced
-   * after each turn in which somebody waited.
+   * Whether it leaks timers that keep sending commands. If so, its workers are replaced after each contended sample.
    */
-  readonly litters?: boolean;
+  readonly leaksTimers?: boolean;
 }
 
-/** One that has locks. */
-export interface Contestant extends Contender<OpenLocks> {
-  /** Whether it can keep a lock beyond its ttl by itself. */
+/** A lock library. */
+export interface LockLibrary extends Library<OpenLocks> {
+  /** Whether it renews locks automatically. */
   readonly renews: boolean;
 }
 
-/** Opens a service instance, as a replica of an application has one: with connections of its own. */
+/** Opens a client with its own connections, as an application instance would. */
 export type OpenLocks = (url: string, ttlMs: number) => Promise<LockInstance>;
 
-/** The least that all have in common. */
+/** The operations that all lock libraries share. */
 export interface LockInstance {
-  /** Waits as long as it takes; the result gives the lock back. */
+  /** Waits without a timeout and returns the function that releases the lock. */
   acquire(key: string): Promise<Release>;
-  /** The same with a lock that is renewed until it is given back, where `acquire` gives one that is not. */
+  /** Acquires with automatic renewal, if `acquire` does not renew. */
   hold?(key: string): Promise<Release>;
   close(): Promise<unknown>;
 }
 
-/** Those who keep their locks on one server, and what they are measured by. */
-export interface Field {
+/** The libraries for one server, and their baseline. */
+export interface LibraryGroup {
   readonly server: ServerName;
-  readonly contestants: readonly Contestant[];
-  readonly bare: Contestant;
+  readonly contestants: readonly LockLibrary[];
+  readonly bare: LockLibrary;
 }
 
 /** Rejects, or resolves with false, when the lock had been lost. */
 export type Release = () => Promise<unknown>;
 
-/** What a server keeps a lock for when its holder died, for all alike. */
+/** The TTL for all libraries. */
 export const TTL_MS = 30_000;
 
-/**
- * How often those ask again who can only ask: in the middle of what is in use. Asking more often wakes a
- * waiter sooner, and costs the server in the same measure.
- */
+/** The poll interval of libraries that poll; a typical value. A shorter one trades server load for latency. */
 export const RETRY_MS = 50;
 
-/** By which the processes of the bench know one: there are several of the same name. */
-export function idOf({ server, name }: Pick<Contestant, 'server' | 'name'>): string {
+/** Identifies a library in workers. Names are unique only per server. */
+export function idOf({ server, name }: Pick<LockLibrary, 'server' | 'name'>): string {
   return `${server} ${name}`;
 }
 
-/** For those who can only ask: asks until it is granted. */
-export async function untilGranted(ask: () => Promise<boolean>, everyMs = RETRY_MS): Promise<void> {
+/** Polls with jitter until the lock is granted. */
+export async function pollUntilGranted(ask: () => Promise<boolean>, everyMs = RETRY_MS): Promise<void> {
   while (!(await ask())) await sleep(everyMs * (0.5 + Math.random()));
 }
 
 /**
- * For those who hand out a lock for as long as a callback runs: acquires, and returns what ends the callback.
+ * Adapts a callback API: acquires, and returns the function that ends the callback.
  *
- * @param using runs the callback with the lock, and resolves when that was given back
+ * @param using runs the callback under the lock and resolves after the release
  */
 export function holdBy(
   using: (callback: (stillHeld: () => boolean) => Promise<boolean>) => Promise<boolean>,

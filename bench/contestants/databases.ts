@@ -1,10 +1,10 @@
-import type { Contestant, Field, ServerName } from './contestant.js';
+import type { LockLibrary, LibraryGroup, ServerName } from './contestant.js';
 
-/** Two statements, one for each call; what others are measured by. */
+/** The baseline: one statement to acquire and one to release. */
 const barePostgres = entry('postgres', 'bare', async () => (await import('./postgres/bare.js')).openBare);
 const bareMariadb = entry('mariadb', 'bare', async () => (await import('./mariadb/bare.js')).openBare);
 
-export const onPostgres: Field = {
+export const onPostgres: LibraryGroup = {
   server: 'postgres',
   bare: barePostgres,
   contestants: [
@@ -17,7 +17,7 @@ export const onPostgres: Field = {
   ],
 };
 
-export const onMariadb: Field = {
+export const onMariadb: LibraryGroup = {
   server: 'mariadb',
   bare: bareMariadb,
   contestants: [
@@ -30,8 +30,8 @@ export const onMariadb: Field = {
   ],
 };
 
-export const databases: readonly Field[] = [onPostgres, onMariadb];
+export const databases: readonly LibraryGroup[] = [onPostgres, onMariadb];
 
-function entry(server: ServerName, name: string, load: Contestant['load']): Contestant {
+function entry(server: ServerName, name: string, load: LockLibrary['load']): LockLibrary {
   return { name, server, load, renews: name === 'interlock' };
 }

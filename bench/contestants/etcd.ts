@@ -1,9 +1,9 @@
-import type { Contestant, Field } from './contestant.js';
+import type { LockLibrary, LibraryGroup } from './contestant.js';
 
-/** What others are measured by. */
+/** The baseline. */
 const bare = entry('bare', async () => (await import('./etcd/bare.js')).openBare);
 
-export const onEtcd: Field = {
+export const onEtcd: LibraryGroup = {
   server: 'etcd',
   bare,
   contestants: [
@@ -13,9 +13,9 @@ export const onEtcd: Field = {
   ],
 };
 
-/** For hand-offs alone: it starts a process for each lock, and thousands of them would take minutes. */
+/** Only for handoffs: it starts a process per lock. */
 export const etcdctl = entry('etcdctl lock', async () => (await import('./etcd/etcdctl.js')).openEtcdctl);
 
-function entry(name: string, load: Contestant['load']): Contestant {
+function entry(name: string, load: LockLibrary['load']): LockLibrary {
   return { name, server: 'etcd', load, renews: name === 'interlock' };
 }

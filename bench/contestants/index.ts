@@ -1,26 +1,26 @@
-import { idOf, type Contestant, type Field } from './contestant.js';
+import { idOf, type LockLibrary, type LibraryGroup } from './contestant.js';
 import { databases } from './databases.js';
 import { etcdctl, onEtcd } from './etcd.js';
 import { onQuorum } from './quorum.js';
 import { safeties } from './safeties.js';
 import { onZookeeper, watch } from './zookeeper.js';
 
-export const interlock: Contestant = {
+export const interlock: LockLibrary = {
   name: 'interlock',
   server: 'redis',
   load: async () => (await import('./interlock.js')).openInterlock,
   renews: true,
 };
 
-/** The least that can be called a lock; what others are measured by. */
-export const bare: Contestant = {
+/** The minimal lock, which is the baseline. */
+export const bare: LockLibrary = {
   name: 'bare',
   server: 'redis',
   load: async () => (await import('./bare.js')).openBare,
   renews: false,
 };
 
-export const contestants: readonly Contestant[] = [
+export const contestants: readonly LockLibrary[] = [
   interlock,
   bare,
   {
@@ -53,44 +53,44 @@ export const contestants: readonly Contestant[] = [
     server: 'redis',
     load: async () => (await import('./node-redisson.js')).openNodeRedisson,
     renews: true,
-    litters: true,
+    leaksTimers: true,
   },
 ];
 
-/** For hand-offs alone, of which it is the quickest there can be. */
-export const blpop: Contestant = {
+/** The lower bound for handoffs. */
+export const blpop: LockLibrary = {
   name: 'BLPOP',
   server: 'redis',
   load: async () => (await import('./blpop.js')).openBlpop,
   renews: false,
 };
 
-/** For a key that everybody wants all the time. */
-export const withTurns: Contestant = {
+/** With local handoff, for hot keys. */
+export const withTurns: LockLibrary = {
   name: 'interlock, turns',
   server: 'redis',
   load: async () => (await import('./interlock.js')).openWithTurns,
   renews: true,
 };
 
-/** Ours on a second server, for what the first one would do if it had nothing else to keep. */
-export const twin: Contestant = { ...interlock, server: 'twin' };
+/** This library on a second, empty server. */
+export const twin: LockLibrary = { ...interlock, server: 'twin' };
 
-/** What people write by hand. */
-export const impatient: Contestant = {
+/** A typical hand-written lock. */
+export const fastPolling: LockLibrary = {
   name: 'bare, asks every 10 ms',
   server: 'redis',
   load: async () => (await import('./bare.js')).openImpatient,
   renews: false,
 };
 
-export const onRedis: Field = { server: 'redis', contestants, bare };
+export const onRedis: LibraryGroup = { server: 'redis', contestants, bare };
 
 const fields = [onRedis, onQuorum, onZookeeper, onEtcd, ...databases];
-const everybody = [
+const allLibraries = [
   withTurns,
   twin,
-  impatient,
+  fastPolling,
   blpop,
   watch,
   etcdctl,
@@ -98,8 +98,8 @@ const everybody = [
   ...fields.flatMap((field) => field.contestants),
 ];
 
-export function contestantOf(id: string): Contestant {
-  const contestant = everybody.find((candidate) => idOf(candidate) === id);
+export function contestantOf(id: string): LockLibrary {
+  const contestant = allLibraries.find((candidate) => idOf(candidate) === id);
   if (!contestant) throw new Error(`There is no contestant "${id}".`);
   return contestant;
 }

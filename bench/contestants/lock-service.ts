@@ -1,7 +1,7 @@
 import { LockService, type LockBackend, type LockSettings } from 'nestjs-interlock';
 import type { OpenLocks } from './contestant.js';
 
-/** Without Nest around it, but through the service that Nest hands out. */
+/** Uses `LockService` without a Nest application. */
 export function through(backendAt: (url: string) => LockBackend, settings: LockSettings = {}): OpenLocks {
   return async (url, ttlMs) => {
     const locks = new LockService(backendAt(url), { ttl: ttlMs, wait: Infinity, ...settings });

@@ -1,34 +1,34 @@
-import type { Contender } from './contestant.js';
+import type { Library } from './contestant.js';
 
-/** Opens what a process has of all queues, with connections of its own. */
+/** Opens a queue client with its own connections. */
 export type OpenQueues = (url: string) => Promise<QueueInstance>;
 
-/** The least that all have in common. */
+/** The operations that all queue libraries share. */
 export interface QueueInstance {
   push(queue: string, data: object): Promise<unknown>;
-  /** Adds so many, as fast as it can. */
+  /** Pushes the messages in bulk. */
   fill(queue: string, messages: readonly object[]): Promise<unknown>;
-  /** Begins to take what comes, and to confirm it, so many at once; the result ends that. */
-  work(queue: string, atOnce: number, clerk: Clerk): Promise<() => Promise<unknown>>;
+  /** Starts consuming and returns the function that stops it. */
+  work(queue: string, atOnce: number, observer: MessageObserver): Promise<() => Promise<unknown>>;
 }
 
-/** Is told of each message. */
-export interface Clerk {
-  /** Its work may begin. */
+/** Observes each consumed message. */
+export interface MessageObserver {
+  /** The handler has started. */
   begun(): void;
-  /** It is confirmed. */
+  /** The message is acknowledged. */
   done(): void;
 }
 
-export type QueueContestant = Contender<OpenQueues>;
+export type QueueLibrary = Library<OpenQueues>;
 
-export const interlock: QueueContestant = {
+export const interlock: QueueLibrary = {
   name: 'interlock',
   server: 'redis',
   load: async () => (await import('./queues/interlock.js')).openInterlock,
 };
 
-export const queueContestants: readonly QueueContestant[] = [
+export const queueContestants: readonly QueueLibrary[] = [
   interlock,
   {
     name: 'BullMQ',

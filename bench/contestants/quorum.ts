@@ -1,10 +1,10 @@
-import type { Contestant, Field } from './contestant.js';
+import type { LockLibrary, LibraryGroup } from './contestant.js';
 
-/** All nodes at once, one call for each half of a lock; what others are measured by. */
+/** The baseline: one concurrent request per node to acquire, and one to release. */
 const bare = entry('bare', async () => (await import('./quorum/bare.js')).openBare);
 
-/** Those whose locks are on five servers that know nothing of each other. */
-export const onQuorum: Field = {
+/** The libraries that lock on five independent servers. */
+export const onQuorum: LibraryGroup = {
   server: 'quorum',
   bare,
   contestants: [
@@ -23,6 +23,6 @@ export const onQuorum: Field = {
   ],
 };
 
-function entry(name: string, load: Contestant['load']): Contestant {
+function entry(name: string, load: LockLibrary['load']): LockLibrary {
   return { name, server: 'quorum', load, renews: name.startsWith('interlock') };
 }

@@ -1,7 +1,7 @@
-import type { Contestant } from './contestant.js';
+import type { LockLibrary } from './contestant.js';
 
-/** Ours on Redis, by what a lock survives. */
-export const safeties: readonly Contestant[] = [
+/** This library on Redis, at each level of fault tolerance. */
+export const safeties: readonly LockLibrary[] = [
   {
     name: 'one primary',
     server: 'redis',

@@ -3,10 +3,10 @@ import { LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { SignalService } from 'nestjs-interlock/signals';
 
-/** What the bench asks of whoever has signals. */
+/** The operations that the signal scenario needs. */
 export interface Signals {
   wait(name: string): Promise<unknown>;
-  /** Resolves when the server knows of all who wait. */
+  /** Resolves when all waiters are subscribed. */
   ready(): Promise<unknown>;
   broadcast(name: string, data: object): Promise<unknown>;
 }
@@ -15,13 +15,13 @@ function openInterlock(url: string): Signals {
   const service = new SignalService(new LockService(redis(url)));
   return {
     wait: (name) => service.wait(name, { timeout: '10s' }),
-    // whoever comes behind the others is there when they are
+    // subscriptions are registered in order
     ready: () => service.tryWait('nothing', { timeout: 0 }),
     broadcast: (name, data) => service.broadcast(name, data),
   };
 }
 
-/** One message to each process: no time-out, no answer, and nobody learns of a loss. */
+/** One message per process, without timeouts, acknowledgements or loss detection. */
 function openPubSub(url: string): Signals {
   const sender = new Redis(url);
   const ear = new Redis(url);

@@ -2,7 +2,7 @@ import { LockFactory } from '@verrou/core';
 import type { LockStore } from '@verrou/core/types';
 import { RETRY_MS, type LockInstance } from './contestant.js';
 
-/** Locks of verrou, wherever they are stored. */
+/** Adapts verrou with any store. */
 export function verrouLocks(store: LockStore, ttlMs: number, close: () => Promise<unknown>): LockInstance {
   const locks = new LockFactory(store, { retry: { delay: RETRY_MS } });
   return {

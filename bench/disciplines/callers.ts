@@ -1,6 +1,6 @@
 import type { LockInstance } from '../contestants/contestant.js';
 import { contestants } from '../contestants/index.js';
-import { callsColumn, spreadColumns, timesColumn, timesOf } from './columns.js';
+import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
 import { entriesOf, type Discipline } from './discipline.js';
 
 const CALLERS = 64;
@@ -15,15 +15,15 @@ async function cycles(locks: LockInstance, key: string, times: number): Promise<
 export const callers: Discipline = {
   name: 'callers',
   title: `${CALLERS} callers at once, each with a key of its own`,
-  turns: 2,
-  columns: [...spreadColumns('cycles/ms', 1), timesColumn('bare'), callsColumn],
-  bars: [
+  samples: 2,
+  columns: [...spreadColumns('cycles/ms', 1), ratioColumn('bare'), callsColumn],
+  targets: [
     {
       title: `${CALLERS} callers, × the fastest of the others`,
       digits: 2,
       figure(results) {
         const others = [...results.keys()].filter((name) => name !== 'interlock');
-        return Math.min(...others.map((name) => timesOf('interlock', name, results)));
+        return Math.min(...others.map((name) => ratioTo('interlock', name, results)));
       },
       side: 'at least',
       limit: 0.9,
@@ -33,7 +33,7 @@ export const callers: Discipline = {
     const locks = await rig.instance(contestant);
     const keys = Array.from({ length: CALLERS }, () => rig.freshKey());
     const each = rig.size(100);
-    // an application that has just become busy is another matter: the first thousand cycles are half as fast
+    // warm-up: the first thousand cycles run at half speed
     await Promise.all(keys.map((key) => cycles(locks, key, rig.size(30))));
     const calls = rig.countCalls();
     const startedAt = performance.now();

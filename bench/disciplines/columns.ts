@@ -1,35 +1,35 @@
 import { median, quantile, ratio, sum } from '../stats.js';
 import type { Column, Results } from './discipline.js';
 
-/** All values of all turns. */
+/** All values of all samples. */
 export function valuesOf(name: string, results: Results): number[] {
   return (results.get(name) ?? []).flatMap(({ values }) => values);
 }
 
-/** One value a turn. */
-export function turnsOf(name: string, results: Results): number[] {
+/** The median of each sample. */
+export function mediansOf(name: string, results: Results): number[] {
   return (results.get(name) ?? []).map(({ values }) => median(values));
 }
 
-/** How many times `base`, turn by turn. */
-export function timesOf(name: string, base: string, results: Results): number {
-  return ratio(turnsOf(name, results), turnsOf(base, results));
+/** The median ratio to `base`, sample by sample. */
+export function ratioTo(name: string, base: string, results: Results): number {
+  return ratio(mediansOf(name, results), mediansOf(base, results));
 }
 
 export function quantileColumn(title: string, q: number, digits: number): Column {
   return { title, digits, figure: (name, results) => quantile(valuesOf(name, results), q) };
 }
 
-/** A further figure, of all turns. */
-export function alsoOf(figure: string, name: string, results: Results): number[] {
-  return (results.get(name) ?? []).map(({ also }) => also?.[figure] ?? NaN);
+/** An extra figure, from all samples. */
+export function extraOf(figure: string, name: string, results: Results): number[] {
+  return (results.get(name) ?? []).map(({ extra }) => extra?.[figure] ?? NaN);
 }
 
-export function alsoColumn(title: string, digits: number): Column {
-  return { title, digits, figure: (name, results) => median(alsoOf(title, name, results)) };
+export function extraColumn(title: string, digits: number): Column {
+  return { title, digits, figure: (name, results) => median(extraOf(title, name, results)) };
 }
 
-/** Median, and how far the turns were apart. */
+/** Median, minimum and maximum. */
 export function spreadColumns(unit: string, digits: number): Column[] {
   return [
     quantileColumn(unit, 0.5, digits),
@@ -38,11 +38,11 @@ export function spreadColumns(unit: string, digits: number): Column[] {
   ];
 }
 
-export function timesColumn(base: string): Column {
+export function ratioColumn(base: string): Column {
   return {
     title: `× ${base}`,
     digits: 2,
-    figure: (name, results) => timesOf(name, base, results),
+    figure: (name, results) => ratioTo(name, base, results),
   };
 }
 

@@ -1,11 +1,11 @@
 import { median } from '../stats.js';
 import type { Work } from '../tasks/cost.js';
-import { quantileColumn, turnsOf } from './columns.js';
+import { quantileColumn, mediansOf } from './columns.js';
 import type { Discipline, Entry } from './discipline.js';
 
 /**
- * What a server does for locks, and how often it is had to do it: for some tenths of a second of its time, `--quick` or
- * not, because the system counts it in hundredths.
+ * Operations and their counts. Each takes some tenths of a second even with `--quick`, because CPU time has 10 ms
+ * resolution.
  */
 const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = [
   ['a lock taken and given back', 'cycle', 5_000],
@@ -14,7 +14,7 @@ const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = 
   ['a key waited for, a second', 'place', 1_000],
 ];
 
-/** From which follows how much one server carries. */
+/** Server CPU time per operation, from which capacity follows. */
 export const costs: readonly Discipline[] = [
   costOf('redis', 'cost', 'Redis'),
   costOf('postgres', 'postgres-cost', 'PostgreSQL'),
@@ -32,17 +32,17 @@ function costOf(server: 'redis' | 'postgres', name: string, where: string): Disc
       {
         title: 'a second, on one core',
         digits: 0,
-        figure: (entry, results) => 1_000_000 / median(turnsOf(entry, results)),
+        figure: (entry, results) => 1_000_000 / median(mediansOf(entry, results)),
       },
     ],
-    bars: [],
+    targets: [],
     entries: WORKS.map(([title, work, times]): Entry => ({
       name: title,
       async measure(rig) {
         return rig.inFreshReplica(async (replica) => {
-          await replica.ask('openTwo', { server });
+          await replica.run('openTwo', { server });
           const beforeMs = rig.cpuMsOf(server);
-          const done = await replica.ask('cost', { work, key: rig.freshKey(), times });
+          const done = await replica.run('cost', { work, key: rig.freshKey(), times });
           const tookMs = rig.cpuMsOf(server) - beforeMs;
           return { values: [(1000 * tookMs) / done], calls: 0, acquisitions: times };
         }, server);

@@ -1,19 +1,19 @@
-import type { Field } from '../contestants/contestant.js';
+import type { LibraryGroup } from '../contestants/contestant.js';
 import { onMariadb, onPostgres } from '../contestants/databases.js';
 import { median } from '../stats.js';
-import { callsPerAcquisition, turnsOf } from './columns.js';
-import type { Bar, Discipline } from './discipline.js';
+import { callsPerAcquisition, mediansOf } from './columns.js';
+import type { Target, Discipline } from './discipline.js';
 import { bar, handOffAcrossOf } from './hand-off.js';
 import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
 
 const VERROU = ['verrou, Knex', 'verrou, Kysely'];
 
-const timesVerrou: Bar = {
+const timesVerrou: Target = {
   title: 'hand-off, verrou × ours',
   digits: 1,
   figure(results) {
-    const p50 = (name: string): number => median(turnsOf(name, results));
+    const p50 = (name: string): number => median(mediansOf(name, results));
     const theirs = VERROU.filter((name) => results.has(name)).map(p50);
     return theirs.length > 0 ? Math.min(...theirs) / p50('interlock') : NaN;
   },
@@ -21,7 +21,7 @@ const timesVerrou: Bar = {
   limit: 10,
 };
 
-const fewStatements: Bar = {
+const fewStatements: Target = {
   title: 'statements per acquisition',
   digits: 2,
   figure: (results) => callsPerAcquisition('interlock', results),
@@ -29,7 +29,7 @@ const fewStatements: Bar = {
   limit: 3,
 };
 
-/** What the databases are good for that a team has already. */
+/** The SQL scenarios on loopback without durable commits. */
 export const inDatabases: readonly Discipline[] = [
   ...disciplinesOf(onPostgres, 'PostgreSQL', 100, {
     handOff: [bar('across processes, p50', 0.5, 3), timesVerrou],
@@ -42,10 +42,10 @@ export const inDatabases: readonly Discipline[] = [
 ];
 
 function disciplinesOf(
-  field: Field,
+  field: LibraryGroup,
   title: string,
   waiters: number,
-  bars: { readonly handOff: readonly Bar[]; readonly herd: readonly Bar[] },
+  bars: { readonly handOff: readonly Target[]; readonly herd: readonly Target[] },
 ): Discipline[] {
   return [
     sequentialOf(field, { name: `${field.server}-sequential`, title: `${title}, one caller`, limit: 1.2 }),

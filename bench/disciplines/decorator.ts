@@ -3,7 +3,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { median } from '../stats.js';
-import { spreadColumns, turnsOf } from './columns.js';
+import { spreadColumns, mediansOf } from './columns.js';
 import type { Discipline, Entry } from './discipline.js';
 
 @Injectable()
@@ -32,15 +32,15 @@ class Shop {}
 export const decorator: Discipline = {
   name: 'decorator',
   title: 'A locked method, on the memory backend',
-  turns: 4,
+  samples: 4,
   columns: spreadColumns('µs/call', 2),
-  bars: [
+  targets: [
     {
       title: '@Locked beyond using, µs a call',
       digits: 2,
       figure(results) {
-        const using = turnsOf('using', results);
-        return median(turnsOf('@Locked', results).map((us, turn) => us - (using[turn] ?? NaN)));
+        const using = mediansOf('using', results);
+        return median(mediansOf('@Locked', results).map((us, turn) => us - (using[turn] ?? NaN)));
       },
       side: 'at most',
       limit: 10,
@@ -59,7 +59,7 @@ function entry(name: string, call: (seats: Seats, id: string) => Promise<number>
       const app = await NestFactory.createApplicationContext(Shop, { logger: false });
       const seats = app.get(Seats);
       const times = rig.size(20_000);
-      // the first thousands are the engine's: it reads and compiles what they run through
+      // JIT warm-up
       await callOften(seats, call, times);
       const startedAt = performance.now();
       await callOften(seats, call, times);

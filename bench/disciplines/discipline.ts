@@ -1,51 +1,48 @@
 import { whyAbsent } from '../contestants/absence.js';
-import type { Contender, ServerName } from '../contestants/contestant.js';
+import type { Library, ServerName } from '../contestants/contestant.js';
 import type { Rig } from '../rig.js';
 
-/** What has to be done, by whom, and what is made of it. */
+/** A workload, the entries that run it, and how the results are reported. */
 export interface Discipline {
   readonly name: string;
   readonly title: string;
   readonly entries: readonly Entry[];
-  /** What it needs beside Redis. */
+  /** The server it needs in addition to Redis. */
   readonly server?: ServerName;
   readonly moreServers?: readonly ServerName[];
-  /**
-   * A round is made of so many turns of each entry; default 1. The shorter a turn, the more alike are the
-   * circumstances of those who are compared.
-   */
-  readonly turns?: number;
-  /** For those that take long: not more rounds than this, however many are asked for. */
+  /** Samples per entry and round; default 1. Shorter samples are taken under more similar conditions. */
+  readonly samples?: number;
+  /** The maximum number of rounds, for slow scenarios. */
   readonly rounds?: number;
-  /** Whether a round comes first that does not count; default true. */
+  /** Whether an unmeasured round runs first; default true. */
   readonly warmUp?: boolean;
   readonly columns: readonly Column[];
-  readonly bars: readonly Bar[];
+  readonly targets: readonly Target[];
 }
 
-/** One who takes part in a discipline. */
+/** One row of a scenario. */
 export interface Entry<On = Rig> {
   readonly name: string;
-  /** One turn. */
+  /** Takes one sample. */
   measure(rig: On): Promise<Measurement | Remark>;
 }
 
-/** Why there is no figure, and will be none: the entry is not asked again, and its row says this instead. */
+/** The reason for a missing figure. The entry is not run again, and its row shows this instead. */
 export interface Remark {
   readonly remark: string;
 }
 
 export interface Measurement {
-  /** One figure a turn, or many, as the discipline likes. */
+  /** One or more values. */
   readonly values: readonly number[];
-  /** Commands sent to the server, and the acquisitions that they were sent for. */
+  /** Requests sent to the server for `acquisitions`. */
   readonly calls: number;
   readonly acquisitions: number;
-  /** Further figures of the turn, by name. */
-  readonly also?: Readonly<Record<string, number>>;
+  /** Extra figures by name. */
+  readonly extra?: Readonly<Record<string, number>>;
 }
 
-/** The measurements of one discipline, turn by turn, by the name of the entry. */
+/** The samples of one scenario, by entry name. */
 export type Results = ReadonlyMap<string, readonly Measurement[]>;
 
 export interface Column {
@@ -54,19 +51,18 @@ export interface Column {
   figure(name: string, results: Results): number;
 }
 
-/** What we want of ourselves. */
-export interface Bar {
+/** A performance target. */
+export interface Target {
   readonly title: string;
   readonly digits: number;
-  /** @param all the results of all disciplines up to this one, by name */
+  /** @param all the results of this and all earlier scenarios, by name */
   figure(results: Results, all: ReadonlyMap<string, Results>): number;
   readonly limit: number;
-  /** Whether the figure has to stay below its limit or to reach it. */
   readonly side: 'at most' | 'at least';
 }
 
-/** Those that cannot be loaded here, or that fail, say so in their row; a failure of ours ends the run. */
-export function entriesOf<Who extends Contender<unknown>>(
+/** A library that cannot be loaded or fails gets a remark. A failure of this library ends the run. */
+export function entriesOf<Who extends Library<unknown>>(
   contestants: readonly Who[],
   measure: (contestant: Who, rig: Rig) => Promise<Measurement | Remark>,
 ): Entry[] {
@@ -86,7 +82,7 @@ export function entriesOf<Who extends Contender<unknown>>(
   }));
 }
 
-/** Without the stack that comes with what failed in another process. */
+/** Drops the stack trace of a worker's error. */
 function reasonOf(error: unknown): string {
   const [first = ''] = String(error).split('\n');
   return first.replace(/^.*Error: /, '');

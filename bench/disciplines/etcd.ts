@@ -1,17 +1,17 @@
 import { etcdctl, onEtcd } from '../contestants/etcd.js';
 import { median } from '../stats.js';
-import { turnsOf } from './columns.js';
-import type { Bar, Discipline } from './discipline.js';
+import { mediansOf } from './columns.js';
+import type { Target, Discipline } from './discipline.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
 
 const WAITERS = 200;
 
-const aheadOfEtcd3: Bar = {
+const aheadOfEtcd3: Target = {
   title: 'hand-off, etcd3 × ours',
   digits: 1,
-  figure: (results) => median(turnsOf('etcd3', results)) / median(turnsOf('interlock', results)),
+  figure: (results) => median(mediansOf('etcd3', results)) / median(mediansOf('interlock', results)),
   side: 'at least',
   limit: 2,
 };

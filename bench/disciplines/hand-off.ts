@@ -1,50 +1,48 @@
-import { idOf, RETRY_MS, type Field } from '../contestants/contestant.js';
+import { idOf, RETRY_MS, type LibraryGroup } from '../contestants/contestant.js';
 import { blpop, contestants, onRedis } from '../contestants/index.js';
 import { quantile } from '../stats.js';
-import { callsColumn, quantileColumn, timesColumn, valuesOf } from './columns.js';
-import { entriesOf, type Bar, type Column, type Discipline } from './discipline.js';
+import { callsColumn, quantileColumn, ratioColumn, valuesOf } from './columns.js';
+import { entriesOf, type Target, type Column, type Discipline } from './discipline.js';
 
-/** Long enough for a waiter to have been refused, and to be wherever it waits. */
+/** Long enough for the waiter's first attempt to fail. */
 const SETTLE_MS = 10;
 
 const TIMES = 25;
 
 const handingOff = [...contestants, blpop];
 
-/** @param base what the others are measured by */
+/** @param base the baseline entry */
 function columnsOf(base = 'bare'): Column[] {
   return [
     quantileColumn('p50 ms', 0.5, 2),
     quantileColumn('p99 ms', 0.99, 2),
     quantileColumn('min', 0, 2),
     quantileColumn('max', 1, 2),
-    timesColumn(base),
+    ratioColumn(base),
     callsColumn,
   ];
 }
 
-/** Between two callers of one replica. */
 export const handOffInside: Discipline = {
   name: 'hand-off',
   title: 'Hand-off to the one waiter, in one process: from the call of release until it has the lock',
   columns: columnsOf(),
-  bars: [bar('in one process, p50', 0.5, 0.6)],
+  targets: [bar('in one process, p50', 0.5, 0.6)],
   entries: entriesOf(handingOff, async (contestant, rig) => {
     const replica = await rig.warmReplica(contestant);
-    const sentBefore = await replica.ask('sent', {});
+    const sentBefore = await replica.run('sent', {});
     const times = rig.size(TIMES);
     const values: number[] = [];
     for (let time = 0; time < times; time++) {
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), afterMs: anyMomentMs() };
-      values.push(await replica.ask('handOff', terms));
+      values.push(await replica.run('handOff', terms));
     }
-    const calls = (await replica.ask('sent', {})) - sentBefore;
-    await rig.tidy(contestant, replica);
+    const calls = (await replica.run('sent', {})) - sentBefore;
+    await rig.replaceIfLeaking(contestant, replica);
     return { values, calls, acquisitions: 2 * times };
   }),
 };
 
-/** Between two replicas of an application. */
 export const handOffAcross = handOffAcrossOf(
   { ...onRedis, contestants: handingOff },
   {
@@ -55,20 +53,20 @@ export const handOffAcross = handOffAcrossOf(
 );
 
 export function handOffAcrossOf(
-  { contestants, server }: Field,
-  { name, title, bars, base }: { name: string; title: string; bars: readonly Bar[]; base?: string },
+  { contestants, server }: LibraryGroup,
+  { name, title, bars, base }: { name: string; title: string; bars: readonly Target[]; base?: string },
 ): Discipline {
   return {
     name,
     title,
     server,
     columns: columnsOf(base),
-    bars,
+    targets: bars,
     entries: entriesOf(contestants, async (contestant, rig) => {
       const both = await rig.warmPair(contestant);
       const [holder, waiter] = both;
       const sentByBoth = async (): Promise<number> => {
-        const [ofHolder = 0, ofWaiter = 0] = await Promise.all(both.map((one) => one.ask('sent', {})));
+        const [ofHolder = 0, ofWaiter = 0] = await Promise.all(both.map((one) => one.run('sent', {})));
         return ofHolder + ofWaiter;
       };
       const sentBefore = await sentByBoth();
@@ -76,27 +74,27 @@ export function handOffAcrossOf(
       const values: number[] = [];
       for (let time = 0; time < times; time++) {
         const terms = { contestant: idOf(contestant), key: rig.freshKey() };
-        await holder.ask('take', terms);
-        await waiter.ask('stand', terms);
+        await holder.run('take', terms);
+        await waiter.run('stand', terms);
         const [calledAtMs, hadAtMs] = await Promise.all([
-          holder.ask('handOver', { ...terms, afterMs: anyMomentMs() }),
-          waiter.ask('receive', terms),
+          holder.run('handOver', { ...terms, afterMs: anyMomentMs() }),
+          waiter.run('receive', terms),
         ]);
         values.push(hadAtMs - calledAtMs);
       }
       const calls = (await sentByBoth()) - sentBefore;
-      await rig.tidy(contestant, ...both);
+      await rig.replaceIfLeaking(contestant, ...both);
       return { values, calls, acquisitions: 2 * times };
     }),
   };
 }
 
-/** At any moment between two tries of those who try again and again. */
+/** A random moment between two polls. */
 function anyMomentMs(): number {
   return SETTLE_MS + Math.random() * RETRY_MS;
 }
 
-export function bar(name: string, q: number, limit: number): Bar {
+export function bar(name: string, q: number, limit: number): Target {
   return {
     title: `hand-off ${name} ms`,
     digits: 2,

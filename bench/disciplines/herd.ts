@@ -1,45 +1,51 @@
-import { idOf, type Field } from '../contestants/contestant.js';
+import { idOf, type LibraryGroup } from '../contestants/contestant.js';
 import { bare, contestants, onRedis } from '../contestants/index.js';
 import { monotonicMs } from '../monotonic.js';
 import { median, sum } from '../stats.js';
 import type { Rush } from '../tasks/rush.js';
-import { alsoColumn, alsoOf, callsColumn, callsPerAcquisition, spreadColumns, turnsOf } from './columns.js';
+import {
+  extraColumn,
+  extraOf,
+  callsColumn,
+  callsPerAcquisition,
+  spreadColumns,
+  mediansOf,
+} from './columns.js';
 import {
   entriesOf,
-  type Bar,
+  type Target,
   type Column,
   type Discipline,
   type Measurement,
   type Remark,
 } from './discipline.js';
 
-/** Whoever needs longer than this is not waited for. */
 const LIMIT_MS = 10_000;
 
 const SPREAD_WAITERS = 200;
 const PROCESSES = 4;
 
-/** Time for the order to arrive everywhere before it takes effect. */
+/** Time for the task to reach all workers before it starts. */
 const HEAD_START_MS = 25;
 
 const INVERSIONS = 'out of order, %';
 
-/** What is measured is the ratio already: both sides of it were taken within a moment. */
+/** Each value is already a ratio of two measurements taken back to back. */
 const columns: readonly Column[] = [...spreadColumns('× ideal', 2), callsColumn];
 
-/** @param limit in times of the ideal */
-export function drainWithin(limit: number): Bar {
+/** @param limit a multiple of the ideal time */
+export function drainWithin(limit: number): Target {
   return {
     title: 'drain, × ideal',
     digits: 2,
-    figure: (results) => median(turnsOf('interlock', results)),
+    figure: (results) => median(mediansOf('interlock', results)),
     side: 'at most',
     limit,
   };
 }
 
-/** As many calls for each as in a small herd. */
-const flat: Bar = {
+/** Requests per acquisition must not grow with the number of waiters. */
+const flat: Target = {
   title: 'calls per acquisition, × those at 200',
   digits: 2,
   figure(results, all) {
@@ -50,10 +56,11 @@ const flat: Bar = {
   limit: 1.2,
 };
 
-const inOrder: Bar = {
+const inOrder: Target = {
   title: 'inversions of first-come order',
   digits: 0,
-  figure: (results) => sum(alsoOf('inversions', 'interlock', results)) / (results.has('interlock') ? 1 : NaN),
+  figure: (results) =>
+    sum(extraOf('inversions', 'interlock', results)) / (results.has('interlock') ? 1 : NaN),
   side: 'at most',
   limit: 0,
 };
@@ -65,37 +72,37 @@ export const herds: readonly Discipline[] = [
   herdOf(5_000, { bars: [flat], rounds: 3 }),
 ];
 
-/** All callers of one replica. */
-function herdOf(size: number, { bars, rounds }: { bars: readonly Bar[]; rounds?: number }): Discipline {
+/** All callers are in one process. */
+function herdOf(size: number, { bars, rounds }: { bars: readonly Target[]; rounds?: number }): Discipline {
   return {
     name: `herd-${size}`,
     title: `${size} callers of one key, in one process; ideal: bare, one after the other`,
     ...(rounds === undefined ? {} : { rounds }),
-    columns: [...columns, alsoColumn(INVERSIONS, 1)],
-    bars: [...bars, inOrder],
+    columns: [...columns, extraColumn(INVERSIONS, 1)],
+    targets: [...bars, inOrder],
     entries: entriesOf(contestants, async (contestant, rig) => {
       const replica = rig.replica(contestant);
       const callers = rig.callers(size);
-      await replica.ask('ready', { contestant: idOf(bare) });
+      await replica.run('ready', { contestant: idOf(bare) });
       const idealMs = await rig.idealMs(bare, replica, callers);
       const limitMs = rig.limitMs(LIMIT_MS, contestant);
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), callers, limitMs };
-      await replica.ask('ready', terms);
-      const outcome = await replica.ask('rush', terms);
+      await replica.run('ready', terms);
+      const outcome = await replica.run('rush', terms);
       if (outcome.served < callers) {
         await rig.replace(replica);
         return unfinished(outcome.served, callers, limitMs);
       }
-      await rig.tidy(contestant, replica);
+      await rig.replaceIfLeaking(contestant, replica);
       const { startedAtMs, endedAtMs, calls, inversions } = outcome;
       const pairs = (callers * (callers - 1)) / 2;
       const also = { inversions, [INVERSIONS]: (100 * inversions) / pairs };
-      return { ...inIdeals(endedAtMs - startedAtMs, idealMs, callers, calls), also };
+      return { ...inIdeals(endedAtMs - startedAtMs, idealMs, callers, calls), extra: also };
     }),
   };
 }
 
-/** The same crowd, spread over several replicas. */
+/** The callers are spread over several processes. */
 export const herdOfProcesses = herdOfProcessesOf(onRedis, {
   name: 'herd-processes',
   title: `${SPREAD_WAITERS} callers of one key`,
@@ -104,8 +111,8 @@ export const herdOfProcesses = herdOfProcessesOf(onRedis, {
 });
 
 export function herdOfProcessesOf(
-  { contestants, server, bare }: Field,
-  { name, title, size, bars }: { name: string; title: string; size: number; bars: readonly Bar[] },
+  { contestants, server, bare }: LibraryGroup,
+  { name, title, size, bars }: { name: string; title: string; size: number; bars: readonly Target[] },
 ): Discipline {
   return {
     name,
@@ -113,10 +120,10 @@ export function herdOfProcessesOf(
     server,
     rounds: 5,
     columns,
-    bars,
+    targets: bars,
     entries: entriesOf(contestants, async (contestant, rig) => {
-      const crowd = await rig.warmCrowd(contestant, PROCESSES);
-      await rig.meet(crowd, contestant, 2);
+      const crowd = await rig.warmSharedReplicas(contestant, PROCESSES);
+      await rig.warmHandoff(crowd, contestant, 2);
       const each = rig.size(size / PROCESSES);
       const callers = each * crowd.length;
       const limitMs = rig.limitMs(LIMIT_MS, contestant);
@@ -125,13 +132,13 @@ export function herdOfProcessesOf(
       const idealMs = first ? await rig.idealMs(bare, first, callers) : NaN;
       const startAtMs = monotonicMs() + HEAD_START_MS;
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), callers: each, startAtMs, limitMs };
-      const outcomes = await Promise.all(crowd.map((one) => one.ask('rush', terms)));
+      const outcomes = await Promise.all(crowd.map((one) => one.run('rush', terms)));
       const served = sum(outcomes.map((outcome) => outcome.served));
       if (served < callers) {
         for (const one of crowd) await rig.replace(one);
         return unfinished(served, callers, limitMs);
       }
-      await rig.tidy(contestant, ...crowd);
+      await rig.replaceIfLeaking(contestant, ...crowd);
       return inIdeals(
         lastEndMs(outcomes) - startAtMs,
         idealMs,

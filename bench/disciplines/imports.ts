@@ -3,13 +3,13 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { run } from '../../scripts/run.mjs';
 import { contestants } from '../contestants/index.js';
-import { alsoColumn, spreadColumns } from './columns.js';
+import { extraColumn, spreadColumns } from './columns.js';
 import { entriesOf, type Discipline, type Entry, type Measurement } from './discipline.js';
 
 const bench = fileURLToPath(new URL('..', import.meta.url));
 const built = new URL('../../dist/', import.meta.url);
 
-/** What an application has loaded already when it comes to its locks. */
+/** Packages that an application has already loaded. */
 const THERE = ['reflect-metadata', '@nestjs/common', '@nestjs/core', 'ioredis'];
 
 const ALONE = 'alone, with all they need';
@@ -19,8 +19,8 @@ export const imports: Discipline = {
   title: 'Import, in a new process: what it adds to Nest and ioredis, and alone',
   rounds: 5,
   warmUp: false,
-  columns: [...spreadColumns('ms', 1), alsoColumn(ALONE, 1)],
-  bars: [],
+  columns: [...spreadColumns('ms', 1), extraColumn(ALONE, 1)],
+  targets: [],
   entries: [
     { name: 'nestjs-interlock', measure: () => importOf(ours('index.js')) },
     { name: 'nestjs-interlock, …/redis', measure: () => importOf(ours('index.js', 'redis.js')) },
@@ -34,7 +34,7 @@ export const imports: Discipline = {
   ],
 };
 
-/** Each beside the one package that it is no use without. */
+/** Each entry point on top of the package that it requires. */
 export const ownImports: Discipline = {
   name: 'import-own',
   title: 'Import of each part, in a new process: what it adds to the package that it is for',
@@ -65,7 +65,7 @@ function addedTo(parts: Readonly<Record<string, Part>>): Pick<Discipline, 'entri
         return { values: [await importMs(there, ours(file))], calls: 0, acquisitions: 0 };
       },
     })),
-    bars: [],
+    targets: [],
   };
 }
 
@@ -78,12 +78,12 @@ async function importOf(specifiers: readonly string[]): Promise<Measurement> {
   await build();
   const addedMs = await importMs(THERE, specifiers);
   const aloneMs = await importMs([], specifiers);
-  return { values: [addedMs], calls: 0, acquisitions: 0, also: { [ALONE]: aloneMs } };
+  return { values: [addedMs], calls: 0, acquisitions: 0, extra: { [ALONE]: aloneMs } };
 }
 
 let building: Promise<unknown> | undefined;
 
-/** As it is published: loading the sources would time their compiler. */
+/** Measures the built package; loading the sources would time the compiler. */
 function build(): Promise<unknown> {
   return (building ??= run('node', ['scripts/build.mjs']));
 }

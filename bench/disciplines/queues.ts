@@ -2,22 +2,22 @@ import { queueContestants } from '../contestants/queues.js';
 import type { Replica } from '../replica.js';
 import { quantile, ratio } from '../stats.js';
 import type { RushTerms } from '../tasks/queues.js';
-import { alsoColumn, alsoOf, quantileColumn, timesColumn, valuesOf } from './columns.js';
-import { entriesOf, type Bar, type Discipline } from './discipline.js';
+import { extraColumn, extraOf, quantileColumn, ratioColumn, valuesOf } from './columns.js';
+import { entriesOf, type Target, type Discipline } from './discipline.js';
 
-/** How many at once, and how many messages are some tenths of a second of that. */
+/** Concurrency levels, each with enough messages for some tenths of a second. */
 const RUSHES = [
   { atOnce: 1, messages: 1_000 },
   { atOnce: 10, messages: 4_000 },
   { atOnce: 100, messages: 10_000 },
 ] as const;
 
-/** Long enough for a worker to wait again, and no whole number of anybody's intervals. */
+/** Long enough for the consumer to wait again; randomized so that it aligns with no poll interval. */
 const PAUSE_MS = 10;
 const PAUSES_MS = 50;
 const TIMES = 25;
 const WARM_UP = 1_000;
-/** Until the engine has compiled the way of a message to one who waits, which no rush takes. */
+/** JIT warm-up of the path to a waiting consumer, which the throughput scenarios do not use. */
 const WARM_UP_TIMES = 2_000;
 const WARM_UP_PAUSE_MS = 1;
 
@@ -46,9 +46,9 @@ const wakeUp: Discipline = {
     quantileColumn('p99 ms', 0.99, 2),
     quantileColumn('min', 0, 2),
     quantileColumn('max', 1, 2),
-    timesColumn('interlock'),
+    ratioColumn('interlock'),
   ],
-  bars: [
+  targets: [
     {
       title: 'a blocked take wakes, p50 ms',
       digits: 2,
@@ -60,15 +60,15 @@ const wakeUp: Discipline = {
   entries: entriesOf(queueContestants, async (contestant, rig) => {
     const [pusher, worker] = [rig.replica(contestant, 0), rig.replica(contestant, 1)];
     const terms = { contestant: contestant.name, queue: rig.freshKey() };
-    // whoever had no turn for a while is slow at first
+    // an idle process is slow at first
     const before = { ...terms, queue: rig.freshKey(), messages: rig.size(WARM_UP), atOnce: 1 };
-    await pusher.ask('pushOften', before);
-    await worker.ask('workOff', { ...before, queue: rig.freshKey() });
-    await worker.ask('attend', terms);
+    await pusher.run('pushOften', before);
+    await worker.run('workOff', { ...before, queue: rig.freshKey() });
+    await worker.run('attend', terms);
     const once = async (afterMs: number): Promise<number> => {
       const [calledAtMs, begunAtMs] = await Promise.all([
-        pusher.ask('pushLater', { ...terms, afterMs }),
-        worker.ask('nextBegun', terms),
+        pusher.run('pushLater', { ...terms, afterMs }),
+        worker.run('nextBegun', terms),
       ]);
       return begunAtMs - calledAtMs;
     };
@@ -78,12 +78,12 @@ const wakeUp: Discipline = {
     const values: number[] = [];
     for (let time = 0; time < rig.size(TIMES); time++)
       values.push(await once(PAUSE_MS + Math.random() * PAUSES_MS));
-    await worker.ask('leave', terms);
+    await worker.run('leave', terms);
     return { values, calls: 0, acquisitions: 0 };
   }),
 };
 
-/** Beside what most people have queues of. */
+/** Redis queues, compared with BullMQ. */
 export const queues: readonly Discipline[] = [pushing, working, wakeUp];
 
 function rushOf(
@@ -95,14 +95,14 @@ function rushOf(
     name,
     title,
     rounds: 5,
-    turns: 6,
-    columns: RUSHES.map(({ atOnce }) => alsoColumn(columnOf(atOnce), 0)),
-    bars: RUSHES.map(({ atOnce }): Bar => {
+    samples: 6,
+    columns: RUSHES.map(({ atOnce }) => extraColumn(columnOf(atOnce), 0)),
+    targets: RUSHES.map(({ atOnce }): Target => {
       const column = columnOf(atOnce);
       return {
         title: `${bar}, ${column}, × BullMQ`,
         digits: 2,
-        figure: (results) => ratio(alsoOf(column, 'interlock', results), alsoOf(column, 'BullMQ', results)),
+        figure: (results) => ratio(extraOf(column, 'interlock', results), extraOf(column, 'BullMQ', results)),
         side: 'at least',
         limit,
       };
@@ -117,9 +117,9 @@ function rushOf(
           messages: rig.size(messages),
           atOnce,
         };
-        also[columnOf(atOnce)] = await replica.ask(task, terms);
+        also[columnOf(atOnce)] = await replica.run(task, terms);
       }
-      return { values: [], calls: 0, acquisitions: 0, also };
+      return { values: [], calls: 0, acquisitions: 0, extra: also };
     }),
   };
 }

@@ -1,25 +1,25 @@
 import { idOf } from '../contestants/contestant.js';
 import { onQuorum } from '../contestants/quorum.js';
 import { median } from '../stats.js';
-import { alsoColumn, callsColumn, spreadColumns, timesColumn, timesOf } from './columns.js';
-import { entriesOf, type Bar, type Discipline, type Results } from './discipline.js';
+import { extraColumn, callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
+import { entriesOf, type Target, type Discipline, type Results } from './discipline.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { herdOfProcessesOf } from './herd.js';
 import { withoutTwo } from './minority.js';
 
 const CONTENDERS = 20;
 const OTHERS = ['redlock', 'redlock-universal', 'redis-semaphore'];
-/** Right after a release: two nodes may be at that still for those who wait for a majority alone. */
+/** If a library waits only for a majority, two nodes may still be releasing. */
 const BEHIND = 'µs right after a release';
 const CYCLE = 'µs/cycle';
 
-/** How many times what we take the quickest of the others takes, turn by turn. */
+/** The time of the fastest other library, as a multiple of ours. */
 function timesOurs(results: Results, ours: string): number {
-  const theirs = OTHERS.filter((name) => results.has(name)).map((name) => timesOf(name, ours, results));
+  const theirs = OTHERS.filter((name) => results.has(name)).map((name) => ratioTo(name, ours, results));
   return theirs.length > 0 ? Math.min(...theirs) : NaN;
 }
 
-function bar(title: string, limit: number, ours = 'interlock'): Bar {
+function bar(title: string, limit: number, ours = 'interlock'): Target {
   return {
     title,
     digits: 2,
@@ -29,30 +29,30 @@ function bar(title: string, limit: number, ours = 'interlock'): Bar {
   };
 }
 
-/** What a majority of five independent servers costs. */
+/** The cost of a majority of five independent servers. */
 export const onFiveNodes: readonly Discipline[] = [
   {
     name: 'quorum-sequential',
     title: 'Five nodes, one caller: until a free key is acquired',
     server: 'quorum',
-    turns: 6,
+    samples: 6,
     columns: [
       ...spreadColumns('µs/acquisition', 0),
-      timesColumn('bare'),
-      alsoColumn(BEHIND, 0),
-      alsoColumn(CYCLE, 0),
+      ratioColumn('bare'),
+      extraColumn(BEHIND, 0),
+      extraColumn(CYCLE, 0),
       callsColumn,
     ],
-    bars: [bar('five nodes, acquisition: quickest other × ours, unfenced', 1, 'interlock, unfenced')],
+    targets: [bar('five nodes, acquisition: quickest other × ours, unfenced', 1, 'interlock, unfenced')],
     entries: entriesOf(onQuorum.contestants, async (contestant, rig) => {
-      const replica = await rig.soloist(contestant);
+      const replica = await rig.pinnedReplica(contestant);
       const times = rig.size(300);
       const terms = { contestant: idOf(contestant), key: rig.freshKey(), times };
-      await replica.ask('pace', { ...terms, times: rig.size(100) });
-      const { typicalMs, acquiredMs, calls } = await replica.ask('pace', terms);
-      const restedMs = median(await replica.ask('acquisitions', terms));
+      await replica.run('pace', { ...terms, times: rig.size(100) });
+      const { typicalMs, acquiredMs, calls } = await replica.run('pace', terms);
+      const restedMs = median(await replica.run('acquisitions', terms));
       const also = { [BEHIND]: acquiredMs * 1000, [CYCLE]: typicalMs * 1000 };
-      return { values: [restedMs * 1000], calls, acquisitions: times, also };
+      return { values: [restedMs * 1000], calls, acquisitions: times, extra: also };
     }),
   },
   handOffAcrossOf(onQuorum, {

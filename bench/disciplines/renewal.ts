@@ -1,13 +1,12 @@
 import { idOf } from '../contestants/contestant.js';
 import { contestants } from '../contestants/index.js';
 import { median, sum } from '../stats.js';
-import { alsoColumn, alsoOf, quantileColumn, turnsOf } from './columns.js';
-import { entriesOf, type Bar, type Discipline } from './discipline.js';
+import { extraColumn, extraOf, quantileColumn, mediansOf } from './columns.js';
+import { entriesOf, type Target, type Discipline } from './discipline.js';
 
 const TTL_MS = 10_000;
 const TICKS_IN_TTL = 3;
 
-/** Enough to see that it works. */
 const QUICK_MS = 100;
 
 const CLIENT = 'client CPU ms/tick';
@@ -15,11 +14,11 @@ const SERVER = 'server CPU ms/tick';
 const HEAP = 'heap bytes/lease';
 const LOST = 'lost';
 
-const bars: readonly Bar[] = [
-  bar('calls a tick', 100, (results) => median(turnsOf('interlock', results))),
-  bar('heap bytes a lease', 2_048, (results) => median(alsoOf(HEAP, 'interlock', results))),
+const bars: readonly Target[] = [
+  bar('calls a tick', 100, (results) => median(mediansOf('interlock', results))),
+  bar('heap bytes a lease', 2_048, (results) => median(extraOf(HEAP, 'interlock', results))),
   bar('leases lost', 0, (results) =>
-    results.has('interlock') ? sum(alsoOf(LOST, 'interlock', results)) : NaN,
+    results.has('interlock') ? sum(extraOf(LOST, 'interlock', results)) : NaN,
   ),
 ];
 
@@ -29,8 +28,8 @@ export const renewals: readonly Discipline[] = [
   renewalOf(10_000, { ttls: 6, bars }),
 ];
 
-/** @param ttls for how many times the ttl we hold them; the others are held for one ttl */
-function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly Bar[] }): Discipline {
+/** @param ttls how many TTLs this library holds the leases for; the others hold them for one */
+function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly Target[] }): Discipline {
   const [oursSeconds, theirsSeconds] = [(ttls * TTL_MS) / 1000, TTL_MS / 1000];
   const theirs = ttls > 1 ? `, by the others for ${theirsSeconds} s` : '';
   return {
@@ -40,24 +39,24 @@ function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly 
     warmUp: false,
     columns: [
       quantileColumn('calls/tick', 0.5, 0),
-      alsoColumn(CLIENT, 1),
-      alsoColumn(SERVER, 1),
-      alsoColumn(HEAP, 0),
-      alsoColumn(LOST, 0),
+      extraColumn(CLIENT, 1),
+      extraColumn(SERVER, 1),
+      extraColumn(HEAP, 0),
+      extraColumn(LOST, 0),
     ],
-    bars,
+    targets: bars,
     entries: entriesOf(contestants, async (contestant, rig) => {
       if (!contestant.renews) return { remark: 'does not renew' };
       return rig.inFreshReplica(async (replica) => {
         const leases = rig.size(size);
         const terms = { contestant: idOf(contestant), prefix: rig.freshKey(), leases, ttlMs: TTL_MS };
-        const heapBytes = await replica.ask('hold', terms);
+        const heapBytes = await replica.run('hold', terms);
         const ticks = rig.quick ? 1 : TICKS_IN_TTL * (contestant.name === 'interlock' ? ttls : 1);
         const forMs = rig.quick ? QUICK_MS : (ticks * TTL_MS) / TICKS_IN_TTL;
         const serverBefore = await rig.serverCpuMs();
-        const { calls, cpuMs } = await replica.ask('renewFor', { forMs });
+        const { calls, cpuMs } = await replica.run('renewFor', { forMs });
         const serverCpuMs = (await rig.serverCpuMs()) - serverBefore;
-        const lost = await replica.ask('letGo', {});
+        const lost = await replica.run('letGo', {});
         return {
           values: [calls / ticks],
           calls,
@@ -74,6 +73,6 @@ function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly 
   };
 }
 
-function bar(title: string, limit: number, figure: Bar['figure']): Bar {
+function bar(title: string, limit: number, figure: Target['figure']): Target {
   return { title, digits: 0, figure, side: 'at most', limit };
 }

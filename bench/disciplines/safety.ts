@@ -1,17 +1,17 @@
 import { safeties } from '../contestants/safeties.js';
-import { callsColumn, spreadColumns, timesColumn } from './columns.js';
+import { callsColumn, spreadColumns, ratioColumn } from './columns.js';
 import type { Discipline } from './discipline.js';
 import { pacesOf } from './sequential.js';
 
-/** What it costs that a lock outlives a server. */
+/** The cost of a lock that survives the loss of a server. */
 export const safety: Discipline = {
   name: 'safety',
   title:
     'One primary, one with a replica that confirms, and five masters: acquire and release, one after the other',
   server: 'quorum',
   moreServers: ['replicated'],
-  turns: 3,
-  columns: [...spreadColumns('µs/cycle', 0), timesColumn('one primary'), callsColumn],
-  bars: [],
+  samples: 3,
+  columns: [...spreadColumns('µs/cycle', 0), ratioColumn('one primary'), callsColumn],
+  targets: [],
   entries: pacesOf(safeties),
 };

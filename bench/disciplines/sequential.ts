@@ -1,6 +1,6 @@
-import { idOf, type Contestant, type Field } from '../contestants/contestant.js';
+import { idOf, type LockLibrary, type LibraryGroup } from '../contestants/contestant.js';
 import { onRedis } from '../contestants/index.js';
-import { callsColumn, spreadColumns, timesColumn, timesOf } from './columns.js';
+import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
 import { entriesOf, type Discipline, type Entry } from './discipline.js';
 
 export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller', limit: 1.1 });
@@ -14,7 +14,7 @@ export const keysInTurn = sequentialOf(onRedis, {
 });
 
 interface Manner {
-  /** So many are taken in turn. */
+  /** The number of keys, used in rotation. */
   readonly keys?: number;
   readonly sharesCores?: boolean;
 }
@@ -22,25 +22,25 @@ interface Manner {
 interface Terms extends Manner {
   readonly name: string;
   readonly title: string;
-  /** Of what we take, in times of `bare`. */
+  /** The target, as a multiple of the baseline's time. */
   readonly limit: number;
 }
 
 export function sequentialOf(
-  { contestants, server }: Field,
+  { contestants, server }: LibraryGroup,
   { name, title, limit, ...manner }: Terms,
 ): Discipline {
   return {
     name,
     title: `${title}: acquire and release, one after the other`,
     server,
-    turns: 12,
-    columns: [...spreadColumns('µs/cycle', 0), timesColumn('bare'), callsColumn],
-    bars: [
+    samples: 12,
+    columns: [...spreadColumns('µs/cycle', 0), ratioColumn('bare'), callsColumn],
+    targets: [
       {
         title: 'one caller, × bare',
         digits: 2,
-        figure: (results) => timesOf('interlock', 'bare', results),
+        figure: (results) => ratioTo('interlock', 'bare', results),
         side: 'at most',
         limit,
       },
@@ -50,16 +50,16 @@ export function sequentialOf(
 }
 
 export function pacesOf(
-  contestants: readonly Contestant[],
+  contestants: readonly LockLibrary[],
   { keys = 1, sharesCores = false }: Manner = {},
 ): readonly Entry[] {
   return entriesOf(contestants, async (contestant, rig) => {
-    const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.soloist(contestant));
+    const replica = await (sharesCores ? rig.warmReplica(contestant) : rig.pinnedReplica(contestant));
     const times = rig.size(300);
     const terms = { contestant: idOf(contestant), key: rig.freshKey(), times, keys };
-    // whoever had no turn for a while is slow at first
-    await replica.ask('pace', { ...terms, times: rig.size(100) });
-    const { typicalMs, calls } = await replica.ask('pace', terms);
+    // an idle process is slow at first
+    await replica.run('pace', { ...terms, times: rig.size(100) });
+    const { typicalMs, calls } = await replica.run('pace', terms);
     return { values: [typicalMs * 1000], calls, acquisitions: times };
   });
 }

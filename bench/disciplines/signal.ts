@@ -2,16 +2,16 @@ import { interlock } from '../contestants/index.js';
 import type { Signaller } from '../contestants/signals.js';
 import type { Replica } from '../replica.js';
 import { median, quantile } from '../stats.js';
-import { alsoColumn, quantileColumn, timesColumn, valuesOf } from './columns.js';
+import { extraColumn, quantileColumn, ratioColumn, valuesOf } from './columns.js';
 import type { Discipline, Entry } from './discipline.js';
 
 const PROCESSES = 4;
 const WAITERS = 100;
 const TIMES = 100;
-/** Until nobody has anything left to do of the last one. */
+/** Lets the previous signal finish. */
 const PAUSE_MS = 10;
 
-/** Until the engine has compiled what runs once for a signal, as it has in a replica that is up for a while. */
+/** JIT warm-up. */
 const WARM_UP_TIMES = 2_000;
 
 const BARE = 'Pub/Sub';
@@ -26,11 +26,11 @@ export const signal: Discipline = {
     quantileColumn('p99 ms', 0.99, 2),
     quantileColumn('min', 0, 2),
     quantileColumn('max', 1, 2),
-    alsoColumn(EACH, 2),
-    alsoColumn(CALL, 2),
-    timesColumn(BARE),
+    extraColumn(EACH, 2),
+    extraColumn(CALL, 2),
+    ratioColumn(BARE),
   ],
-  bars: [
+  targets: [
     {
       title: `a signal to ${WAITERS} waiters, p50 ms`,
       digits: 2,
@@ -47,16 +47,16 @@ function entryOf(contestant: Signaller): Entry {
   return {
     name: contestant,
     async measure(rig) {
-      const [sender, ...listeners] = rig.crowd(interlock, 1 + PROCESSES);
+      const [sender, ...listeners] = rig.sharedReplicas(interlock, 1 + PROCESSES);
       if (!sender) throw new Error('There is no process to send signals.');
       const waiters = rig.size(WAITERS) / listeners.length;
       const callsMs: number[] = [];
       const once = async (afterMs: number): Promise<number[]> => {
         const terms = { contestant, name: rig.freshKey() };
-        await Promise.all(listeners.map((listener) => listener.ask('listen', { ...terms, waiters })));
-        const { calledAtMs, callMs } = await sender.ask('broadcast', { ...terms, afterMs });
+        await Promise.all(listeners.map((listener) => listener.run('listen', { ...terms, waiters })));
+        const { calledAtMs, callMs } = await sender.run('broadcast', { ...terms, afterMs });
         if (afterMs > 0) callsMs.push(callMs);
-        const heardAtMs = await Promise.all(listeners.map((listener) => listener.ask('heard', {})));
+        const heardAtMs = await Promise.all(listeners.map((listener) => listener.run('heard', {})));
         return heardAtMs.flat().map((atMs) => atMs - calledAtMs);
       };
       if (!warm.has(sender) && !rig.quick) for (let time = 0; time < WARM_UP_TIMES; time++) await once(0);
@@ -65,7 +65,7 @@ function entryOf(contestant: Signaller): Entry {
       for (let time = 0; time < rig.size(TIMES); time++) tookMs.push(await once(PAUSE_MS));
       const values = tookMs.map((all) => Math.max(...all));
       const also = { [EACH]: median(tookMs.flat()), [CALL]: median(callsMs) };
-      return { values, calls: 0, acquisitions: 0, also };
+      return { values, calls: 0, acquisitions: 0, extra: also };
     },
   };
 }

@@ -2,20 +2,20 @@ import { idOf } from '../contestants/contestant.js';
 import { contestants } from '../contestants/index.js';
 import type { Locking } from '../tasks/start.js';
 import { median } from '../stats.js';
-import { spreadColumns, turnsOf } from './columns.js';
+import { spreadColumns, mediansOf } from './columns.js';
 import { entriesOf, type Discipline, type Entry } from './discipline.js';
 
-/** Each time in a new process: an application starts cold. */
+/** Each sample uses a new process, because applications start cold. */
 export const start: Discipline = {
   name: 'start',
   title: 'From opening an instance until its first lock, in a new process',
   rounds: 5,
   warmUp: false,
   columns: spreadColumns('ms', 1),
-  bars: [],
+  targets: [],
   entries: entriesOf(contestants, (contestant, rig) =>
     rig.inFreshReplica(async (replica) => {
-      const tookMs = await replica.ask('firstLock', { contestant: idOf(contestant) });
+      const tookMs = await replica.run('firstLock', { contestant: idOf(contestant) });
       return { values: [tookMs], calls: 0, acquisitions: 1 };
     }),
   ),
@@ -27,13 +27,15 @@ export const startNest: Discipline = {
   rounds: 9,
   warmUp: false,
   columns: spreadColumns('ms', 1),
-  bars: [
+  targets: [
     {
       title: 'LockModule beyond an application without locks, ms',
       digits: 1,
       figure(results) {
-        const without = turnsOf('without locks', results);
-        return median(turnsOf('LockModule, memory', results).map((ms, turn) => ms - (without[turn] ?? NaN)));
+        const without = mediansOf('without locks', results);
+        return median(
+          mediansOf('LockModule, memory', results).map((ms, turn) => ms - (without[turn] ?? NaN)),
+        );
       },
       side: 'at most',
       limit: 10,
@@ -51,7 +53,7 @@ function entry(name: string, locking: Locking): Entry {
     name,
     measure: (rig) =>
       rig.inFreshReplica(async (replica) => {
-        const tookMs = await replica.ask('startNest', { locking });
+        const tookMs = await replica.run('startNest', { locking });
         return { values: [tookMs], calls: 0, acquisitions: 0 };
       }),
   };

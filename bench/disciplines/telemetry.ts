@@ -10,21 +10,21 @@ import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
 import { LockService, memory } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { median } from '../stats.js';
-import { spreadColumns, turnsOf } from './columns.js';
+import { spreadColumns, mediansOf } from './columns.js';
 import type { Discipline, Entry } from './discipline.js';
 
 export const telemetry: Discipline = {
   name: 'telemetry',
   title: 'CPU time of an acquisition and its release, on the memory backend, by who listens',
-  turns: 4,
+  samples: 4,
   columns: spreadColumns('µs/lock', 2),
-  bars: [
+  targets: [
     {
       title: 'a listener of events$ beyond nobody, µs a lock',
       digits: 2,
       figure(results) {
-        const nobody = turnsOf('nobody', results);
-        return median(turnsOf('events$', results).map((us, turn) => us - (nobody[turn] ?? NaN)));
+        const nobody = mediansOf('nobody', results);
+        return median(mediansOf('events$', results).map((us, turn) => us - (nobody[turn] ?? NaN)));
       },
       side: 'at most',
       limit: 2,
@@ -53,7 +53,7 @@ function instrument(locks: LockService): () => Promise<void> {
   };
 }
 
-/** @param listen begins to listen, and returns what ends it */
+/** @param listen subscribes and returns the function that unsubscribes */
 function entry(name: string, listen: (locks: LockService) => () => void | Promise<void>): Entry {
   return {
     name,

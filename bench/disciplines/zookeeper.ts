@@ -1,8 +1,8 @@
 import type { ZookeeperOptions } from 'nestjs-interlock/zookeeper';
 import { onZookeeper as field, watch } from '../contestants/zookeeper.js';
 import { median } from '../stats.js';
-import { alsoColumn, alsoOf, quantileColumn, timesOf, turnsOf } from './columns.js';
-import type { Bar, Discipline, Entry } from './discipline.js';
+import { extraColumn, extraOf, quantileColumn, ratioTo, mediansOf } from './columns.js';
+import type { Target, Discipline, Entry } from './discipline.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { sequentialOf } from './sequential.js';
 
@@ -10,26 +10,26 @@ const WAITERS = 200;
 const EVENTS = 'watch events';
 const REQUESTS = 'requests';
 
-const nextToWatch: Bar = {
+const nextToWatch: Target = {
   title: 'hand-off, × a bare watch event',
   digits: 2,
-  figure: (results) => timesOf('interlock', watch.name, results),
+  figure: (results) => ratioTo('interlock', watch.name, results),
   side: 'at most',
   limit: 2,
 };
 
-const aheadOfCurator: Bar = {
+const aheadOfCurator: Target = {
   title: 'hand-off, Curator × ours',
   digits: 1,
-  figure: (results) => median(turnsOf('Curator', results)) / median(turnsOf('interlock', results)),
+  figure: (results) => median(mediansOf('Curator', results)) / median(mediansOf('interlock', results)),
   side: 'at least',
   limit: 1,
 };
 
-const oneEvent: Bar = {
+const oneEvent: Target = {
   title: 'watch events per hand-off',
   digits: 2,
-  figure: (results) => median(alsoOf(EVENTS, 'interlock', results)),
+  figure: (results) => median(extraOf(EVENTS, 'interlock', results)),
   side: 'at most',
   limit: 1,
 };
@@ -51,8 +51,8 @@ export const onZookeeper: readonly Discipline[] = [
     server: 'zookeeper',
     rounds: 3,
     warmUp: false,
-    columns: [alsoColumn(EVENTS, 1), alsoColumn(REQUESTS, 1), quantileColumn('ms', 0.5, 2)],
-    bars: [oneEvent],
+    columns: [extraColumn(EVENTS, 1), extraColumn(REQUESTS, 1), quantileColumn('ms', 0.5, 2)],
+    targets: [oneEvent],
     entries: [recipe('interlock', 'sequential'), recipe('interlock, recipe: simple', 'simple')],
   },
 ];
@@ -64,7 +64,7 @@ function recipe(name: string, given: Required<ZookeeperOptions>['recipe']): Entr
       rig.inFreshReplica(async (replica) => {
         const waiters = rig.size(WAITERS);
         const terms = { recipe: given, key: rig.freshKey(), waiters };
-        const { tookMs, events, requests } = await replica.ask('waitInLine', terms);
+        const { tookMs, events, requests } = await replica.run('waitInLine', terms);
         return {
           values: [tookMs / waiters],
           calls: requests,

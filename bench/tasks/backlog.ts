@@ -14,7 +14,7 @@ export interface QueuePaceTerms {
   readonly times: number;
 }
 
-/** Pushes a message, takes the first one and confirms it, so many times; what half of that took at most, in ms. */
+/** Returns the median time of a push, take and ack, in ms. */
 export async function queuePace({ queue, times }: QueuePaceTerms): Promise<number> {
   const service = await queues();
   const tookMs: number[] = [];
@@ -28,7 +28,6 @@ export async function queuePace({ queue, times }: QueuePaceTerms): Promise<numbe
   return median(tookMs);
 }
 
-/** How many there were. */
 export async function purge({ queue }: { readonly queue: string }): Promise<number> {
   return (await queues()).purge(queue);
 }

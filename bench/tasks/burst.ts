@@ -4,28 +4,27 @@ import type { LockInstance } from '../contestants/contestant.js';
 import { collectGarbage } from '../garbage.js';
 import { instanceOf } from './instances.js';
 
-/** As many as any of them is quick with. */
+/** A concurrency that every library handles well. */
 const FEW = 20;
 
 export interface BurstTerms {
   readonly contestant: string;
-  /** What the keys begin with; each call has one of its own. */
+  /** The prefix of the keys; each call has its own. */
   readonly key: string;
   readonly calls: number;
   readonly limitMs: number;
 }
 
 export interface Burst {
-  /** A few at a time, and all at once. */
+  /** The time at low concurrency; `allMs` is that of the burst. */
   readonly fewMs: number;
   readonly allMs: number;
-  /** How many of all at once had their lock within the limit. */
+  /** The calls of the burst that acquired their lock in time. */
   readonly served: number;
-  /** Commands for those. */
   readonly commands: number;
 }
 
-/** Takes and gives back so many free locks, a few at a time and then all at once. */
+/** Acquires and releases free locks, first at low concurrency and then all at once. */
 export async function burst({ contestant, key, calls, limitMs }: BurstTerms): Promise<Burst> {
   const locks = await instanceOf(contestant);
   collectGarbage();

@@ -3,7 +3,7 @@ import { commandsSent } from '../command-count.js';
 import { monotonicMs } from '../monotonic.js';
 import { instanceOf } from './instances.js';
 
-/** The last to get it have to wait for the next time they ask. */
+/** Time for the last waiters to poll again. */
 const GRACE_MS = 2_000;
 
 export interface CompeteTerms {
@@ -20,11 +20,11 @@ export interface Competition {
   readonly acquisitions: number;
   readonly calls: number;
   readonly longestWaitMs: number;
-  /** Whether nobody waits any more. */
+  /** Whether all waiters have finished. */
   readonly settled: boolean;
 }
 
-/** Acquires, releases and wants it again at once, for so long. */
+/** Acquires and releases one key in a loop for the given time. */
 export async function compete(terms: CompeteTerms): Promise<Competition> {
   const { contestant, key, startAtMs, forMs, callers = 1 } = terms;
   const locks = await instanceOf(contestant);

@@ -4,7 +4,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { serverUrl } from './instances.js';
 
-/** What a server of locks has to do. */
+/** A server operation; `place` is keeping a wait queue entry. */
 export type Work = 'cycle' | 'hand-off' | 'renewal' | 'place';
 
 export interface CostTerms {
@@ -20,7 +20,7 @@ const TURNS = 2;
 
 let services: readonly [LockService, LockService] | undefined;
 
-/** Two services with connections of their own, as two processes would have them; to start them is not what is measured. */
+/** Opens two services with their own connections, outside the measurement. */
 export async function openTwo({ server }: { readonly server: 'redis' | 'postgres' }): Promise<void> {
   const open = async (): Promise<LockService> => {
     const backend: LockBackend = server === 'redis' ? redis(serverUrl()) : postgres(serverUrl());
@@ -31,7 +31,7 @@ export async function openTwo({ server }: { readonly server: 'redis' | 'postgres
   services = [await open(), await open()];
 }
 
-/** Has the server do it so often; how often that was. */
+/** Runs the operation and returns how often the server performed it. */
 export async function cost({ work, key, times }: CostTerms): Promise<number> {
   if (!services) throw new Error('openTwo comes first');
   return WORKS[work](...services, key, times);
@@ -44,7 +44,7 @@ const WORKS: Readonly<Record<Work, Do>> = {
     await share(CALLERS, times, (nth) => one.using(`${key}:${nth}`, () => undefined));
     return times;
   },
-  // of two who always want it each has to wait for the other
+  // two callers in a loop always wait for each other
   'hand-off': async (one, other, key, times) => {
     const turns = async (locks: LockService): Promise<void> => {
       for (let turn = 0; turn < times / 2; turn++) await locks.using(key, () => undefined);

@@ -9,7 +9,7 @@ export interface CyclesTerms {
   readonly times: number;
 }
 
-/** Acquires and releases a key so many times, one after the other; how long all of them took, in ms. */
+/** Returns the total time of sequential acquire and release cycles, in ms. */
 export async function cycles({ contestant, key, times }: CyclesTerms): Promise<number> {
   const locks = await instanceOf(contestant);
   const startedAt = performance.now();
@@ -20,10 +20,10 @@ export async function cycles({ contestant, key, times }: CyclesTerms): Promise<n
   return performance.now() - startedAt;
 }
 
-/** Some tell of a release when most servers have done it, and others when all have: so long after it nothing is left to do. */
+/** Lets a release finish on all nodes; some libraries return after a majority. */
 const REST_MS = 1;
 
-/** The same, but each begins when nothing is left of the one before; how long each took to acquire the key, in ms. */
+/** Returns the time of each acquisition in ms, with a pause between cycles. */
 export async function acquisitions({ contestant, key, times }: CyclesTerms): Promise<number[]> {
   const locks = await instanceOf(contestant);
   const tookMs: number[] = [];
@@ -38,19 +38,19 @@ export async function acquisitions({ contestant, key, times }: CyclesTerms): Pro
 }
 
 export interface Pace {
-  /** What half of the cycles took at most: a mean would tell how often the machine did something else meanwhile. */
+  /** The median cycle. A mean would reflect machine stalls. */
   readonly typicalMs: number;
-  /** Of that, until the key was acquired. */
+  /** The median acquisition. */
   readonly acquiredMs: number;
   readonly calls: number;
 }
 
 export interface PaceTerms extends CyclesTerms {
-  /** So many are taken in turn. Default 1. */
+  /** The number of keys, used in rotation. Default 1. */
   readonly keys?: number;
 }
 
-/** The same, each cycle timed by itself. */
+/** Times each cycle separately. */
 export async function pace({ contestant, key, times, keys = 1 }: PaceTerms): Promise<Pace> {
   const locks = await instanceOf(contestant);
   const callsBefore = commandsSent();

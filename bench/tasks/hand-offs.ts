@@ -5,7 +5,7 @@ import { collectGarbage } from '../garbage.js';
 import { monotonicMs } from '../monotonic.js';
 import { instanceOf } from './instances.js';
 
-/** Until what is left to do after a hand-off has been done. */
+/** Time for the work that follows a handoff. */
 export const AFTERWARDS_MS = 5;
 
 export interface HandOffTerms {
@@ -14,14 +14,13 @@ export interface HandOffTerms {
 }
 
 export interface HandOverTerms extends HandOffTerms {
-  /** So long from now. */
   readonly afterMs: number;
 }
 
 const held = new Map<string, Release>();
 const waiting = new Map<string, Promise<number>>();
 
-/** Before a turn of many. */
+/** Prepares the worker for a sample. */
 export async function ready({ contestant }: { readonly contestant: string }): Promise<void> {
   await instanceOf(contestant);
   collectGarbage();
@@ -33,7 +32,7 @@ export async function take({ contestant, key }: HandOffTerms): Promise<void> {
   held.set(key, await locks.acquire(key));
 }
 
-/** Begins to wait for a key that somebody has. */
+/** Starts waiting for a held key. */
 export async function stand({ contestant, key }: HandOffTerms): Promise<void> {
   const locks = await instanceOf(contestant);
   const had = async (): Promise<number> => {
@@ -45,26 +44,26 @@ export async function stand({ contestant, key }: HandOffTerms): Promise<void> {
   waiting.set(key, had());
 }
 
-/** Gives the key back; when that was called, on the monotonic clock. */
+/** Releases the key and returns the monotonic time of that call. */
 export async function handOver({ key, afterMs }: HandOverTerms): Promise<number> {
   await sleep(afterMs);
   const release = held.get(key);
   held.delete(key);
   const calledAtMs = monotonicMs();
   await release?.();
-  // nothing of ours, nor the answer, may be in the way of those who are timed
+  // keeps this task's reply from competing with the waiter for CPU
   await sleep(AFTERWARDS_MS);
   return calledAtMs;
 }
 
-/** When the one who stands for the key had it, on the monotonic clock. */
+/** Returns the monotonic time at which the waiter acquired the key. */
 export async function receive({ key }: HandOffTerms): Promise<number> {
   const hadAtMs = await waiting.get(key);
   waiting.delete(key);
   return hadAtMs ?? NaN;
 }
 
-/** Holder and waiter in one process; how long it took, in ms. */
+/** Times a handoff within one process, in ms. */
 export async function handOff(terms: HandOverTerms): Promise<number> {
   await take(terms);
   await stand(terms);

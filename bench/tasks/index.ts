@@ -12,7 +12,7 @@ import { firstLock, startNest } from './start.js';
 import { waitInLine } from './wait-in-line.js';
 import { warmUp } from './warm-up.js';
 
-/** What a process of the bench can be asked for. */
+/** The tasks that a worker can run. */
 export const tasks = {
   acquisitions,
   attend,

@@ -5,14 +5,14 @@ const WARM_UP_CYCLES = 20;
 
 const instances = new Map<string, Promise<LockInstance>>();
 
-/** The server that all this is about; the bench gives it to each process. */
+/** The server URL that this worker was started with. */
 export function serverUrl(): string {
   const url = process.argv[2];
   if (url === undefined) throw new Error('A process of the bench is started with the URL of the server.');
   return url;
 }
 
-/** The instance that this process has of a contestant, ready to run. */
+/** Returns this worker's client of a library, connected and warmed up. */
 export function instanceOf(name: string): Promise<LockInstance> {
   let instance = instances.get(name);
   if (!instance) {

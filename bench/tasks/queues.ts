@@ -6,11 +6,10 @@ import { AFTERWARDS_MS } from './hand-offs.js';
 import { serverUrl } from './instances.js';
 
 const DATA = { to: 'anna', order: 4711 };
-/** So many go into a queue with one call, when that is not what is timed. */
+/** The batch size for filling a queue outside the measurement. */
 const BATCH = 1_000;
 
 export interface QueueTerms {
-  /** Its name. */
   readonly contestant: string;
   readonly queue: string;
 }
@@ -34,10 +33,10 @@ function instanceOf(contestant: string): Promise<QueueInstance> {
   return instance;
 }
 
-/** So many callers push, each one message after the other; how many a second. */
+/** Returns the pushes per second of concurrent callers. */
 export async function pushOften({ contestant, queue, messages, atOnce }: RushTerms): Promise<number> {
   const instance = await instanceOf(contestant);
-  // what comes with the first one is not theirs
+  // excludes one-time setup
   await instance.push(queue, DATA);
   let left = messages;
   const caller = async (): Promise<void> => {
@@ -48,7 +47,7 @@ export async function pushOften({ contestant, queue, messages, atOnce }: RushTer
   return (1000 * messages) / (monotonicMs() - startedAtMs);
 }
 
-/** One worker takes and confirms what is there already, so many at once; how many a second. */
+/** Returns the messages per second that one consumer takes and acknowledges from a full queue. */
 export async function workOff({ contestant, queue, messages, atOnce }: RushTerms): Promise<number> {
   const instance = await instanceOf(contestant);
   await fill({ contestant, queue, messages });
@@ -85,7 +84,7 @@ export async function fill({
     );
 }
 
-/** Begins to wait for messages, one at a time. */
+/** Starts a consumer with concurrency 1. */
 export async function attend({ contestant, queue }: QueueTerms): Promise<void> {
   const instance = await instanceOf(contestant);
   const events = new EventEmitter();
@@ -97,7 +96,7 @@ export async function attend({ contestant, queue }: QueueTerms): Promise<void> {
   attended.set(queue, { end, next: async () => ((await begun.next()).value as [number])[0] });
 }
 
-/** When the next message was there, on the monotonic clock. */
+/** Returns the monotonic time at which the next message arrived. */
 export function nextBegun({ queue }: { readonly queue: string }): Promise<number> {
   return attended.get(queue)?.next() ?? Promise.resolve(NaN);
 }
@@ -107,7 +106,7 @@ export async function leave({ queue }: { readonly queue: string }): Promise<void
   attended.delete(queue);
 }
 
-/** Pushes one so long from now; when that was called, on the monotonic clock. */
+/** Pushes after a delay and returns the monotonic time of the call. */
 export async function pushLater({
   contestant,
   queue,

@@ -5,7 +5,6 @@ import type { LockInstance, Release } from '../contestants/contestant.js';
 import { collectGarbage } from '../garbage.js';
 import { serverUrl } from './instances.js';
 
-/** So many at once; more of them would only wait for each other. */
 const AT_ONCE = 100;
 
 export interface HoldTerms {
@@ -23,20 +22,20 @@ export interface Renewing {
 let locks: LockInstance | undefined;
 let held: Release[] = [];
 
-/** Takes so many leases, to be renewed; what each of them takes of the heap, in bytes. */
+/** Acquires leases with renewal and returns the heap bytes per lease. */
 export async function hold({ contestant, prefix, leases, ttlMs }: HoldTerms): Promise<number> {
   const open = await contestantOf(contestant).load();
   const instance = await open(serverUrl(), ttlMs);
   locks = instance;
   const take = (key: string): Promise<Release> => instance.hold?.(key) ?? instance.acquire(key);
-  // what comes with the first one is not theirs
+  // excludes one-time setup
   for (let time = 0; time < AT_ONCE; time++) await (await take(`${prefix}:first`))();
   const before = heapBytes();
   held = await inChunks(leases, (number) => take(`${prefix}:${number}`));
   return (heapBytes() - before) / leases;
 }
 
-/** Does nothing else for so long. */
+/** Idles, and measures the cost of renewal. */
 export async function renewFor({ forMs }: { readonly forMs: number }): Promise<Renewing> {
   const callsBefore = commandsSent();
   const cpuBefore = process.cpuUsage();
@@ -45,7 +44,7 @@ export async function renewFor({ forMs }: { readonly forMs: number }): Promise<R
   return { calls: commandsSent() - callsBefore, cpuMs: (user + system) / 1000 };
 }
 
-/** Gives them all back; how many had been lost. */
+/** Releases all leases and returns how many were lost. */
 export async function letGo(_terms: object): Promise<number> {
   const kept = await inChunks(held.length, async (number) => {
     try {

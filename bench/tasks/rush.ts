@@ -16,13 +16,13 @@ export interface Rush {
   readonly startedAtMs: number;
   readonly endedAtMs: number;
   readonly calls: number;
-  /** How many callers had their turn within the limit. */
+  /** The callers that acquired the key in time. */
   readonly served: number;
-  /** Pairs of callers of whom the later one was served first. */
+  /** Pairs of callers that were served in reverse order. */
   readonly inversions: number;
 }
 
-/** So many callers want one key at one moment, each of them once. */
+/** Lets all callers request one key at the same moment, once each. */
 export async function rush({ contestant, key, callers, startAtMs = 0, limitMs }: RushTerms): Promise<Rush> {
   const locks = await instanceOf(contestant);
   await sleep(Math.max(0, startAtMs - monotonicMs()));

@@ -16,7 +16,7 @@ function signalsOf(contestant: Signaller): Signals {
   return (opened[contestant] ??= signallers[contestant](serverUrl()));
 }
 
-/** So many begin to wait for a signal; resolves when all of them do. */
+/** Starts the waiters and resolves when all are subscribed. */
 export async function listen(terms: SignalTerms & { readonly waiters: number }): Promise<void> {
   const signals = signalsOf(terms.contestant);
   const hear = async (): Promise<number> => {
@@ -27,12 +27,12 @@ export async function listen(terms: SignalTerms & { readonly waiters: number }):
   await signals.ready();
 }
 
-/** When each of them had it, on the monotonic clock. */
+/** Returns the monotonic time at which each waiter received the signal. */
 export function heard(_terms: object): Promise<number[]> {
   return waits;
 }
 
-/** Sends it so long from now; when that was called, on the monotonic clock, and how long the call took. */
+/** Broadcasts after a delay, and returns the monotonic start time and duration of the call. */
 export async function broadcast(
   terms: SignalTerms & { readonly afterMs: number },
 ): Promise<{ readonly calledAtMs: number; readonly callMs: number }> {

@@ -3,7 +3,7 @@ import { contestantOf } from '../contestants/index.js';
 import { TTL_MS } from '../contestants/contestant.js';
 import { serverUrl } from './instances.js';
 
-/** From an instance that is not there yet to its first lock, in ms; its code is loaded already. */
+/** The time from creating a client to its first lock in ms, excluding imports. */
 export async function firstLock({ contestant }: { readonly contestant: string }): Promise<number> {
   const open = await contestantOf(contestant).load();
   const startedAt = performance.now();
@@ -16,7 +16,7 @@ export async function firstLock({ contestant }: { readonly contestant: string })
 
 export type Locking = 'none' | 'memory' | 'redis';
 
-/** How long an application of one module and one provider takes to be there, in ms. */
+/** The startup time of a minimal Nest application, in ms. */
 export async function startNest({ locking }: { readonly locking: Locking }): Promise<number> {
   await import('reflect-metadata');
   const { NestFactory } = await import('@nestjs/core');

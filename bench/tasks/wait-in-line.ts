@@ -16,12 +16,12 @@ export interface WaitInLineTerms {
 
 export interface WaitInLine {
   readonly tookMs: number;
-  /** Events that the server sent to those who watched. */
+  /** Watch events that the server sent. */
   readonly events: number;
   readonly requests: number;
 }
 
-/** So many replicas, each with a session of its own, wait for one key that somebody gives back; until all have had it. */
+/** Measures how a queue of waiters, each with its own session, drains after a release. */
 export async function waitInLine({ recipe, key, waiters }: WaitInLineTerms): Promise<WaitInLine> {
   const replicas = Array.from(
     { length: waiters + 1 },
@@ -49,7 +49,7 @@ export async function waitInLine({ recipe, key, waiters }: WaitInLineTerms): Pro
   return { tookMs, events: after.events - before.events, requests: after.requests - before.requests };
 }
 
-/** By the server's own account. */
+/** Reads the server's statistics. */
 async function countsOf(url: string): Promise<{ events: number; requests: number }> {
   const [, host = '', port] = /^(.*):(\d+)$/.exec(url) ?? [];
   const socket = createConnection(Number(port), host);

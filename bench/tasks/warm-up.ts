@@ -8,15 +8,12 @@ export interface WarmUpTerms {
 
 const warm = new Set<string>();
 
-/** The engine compiles what has run so often, and where a cycle takes long a second has few of them. */
-const FEWEST_CYCLES = 5_000;
-/** Of the time that was asked for, for those who are slow. */
-const MOST_TIMES = 8;
+/** Enough for the JIT compiler, even if cycles are slow. */
+const MIN_CYCLES = 5_000;
+/** Limits the warm-up of slow libraries to this multiple of the requested time. */
+const MAX_TIME_FACTOR = 8;
 
-/**
- * Lets this process work for a while, once, before it is timed: an application that is up for a second runs code that is
- * compiled. Half of the time nobody waits, and then there is always one who does.
- */
+/** Warms up a library once per worker: half the time uncontended, and half with a waiter. */
 export async function warmUp({ contestant, forMs }: WarmUpTerms): Promise<void> {
   const locks = await instanceOf(contestant);
   if (warm.has(contestant)) return;
@@ -25,7 +22,7 @@ export async function warmUp({ contestant, forMs }: WarmUpTerms): Promise<void> 
   const startedAtMs = monotonicMs();
   const isCold = (cycles: number): boolean => {
     const sinceMs = monotonicMs() - startedAtMs;
-    return sinceMs < forMs / 2 || (cycles < FEWEST_CYCLES && sinceMs < MOST_TIMES * forMs);
+    return sinceMs < forMs / 2 || (cycles < MIN_CYCLES && sinceMs < MAX_TIME_FACTOR * forMs);
   };
   for (let cycles = 0; isCold(cycles); cycles++) {
     const release = await locks.acquire(key);

@@ -3,18 +3,18 @@ import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { changesOf } from '../../bench/against/changes.js';
 import { commitOf, makeTree } from '../../bench/against/trees.js';
-import { spreadColumns, timesColumn } from '../../bench/disciplines/columns.js';
+import { spreadColumns, ratioColumn } from '../../bench/disciplines/columns.js';
 import { root, run } from '../../scripts/run.mjs';
 
 const RELEASED = '6381548';
 
 function changes(before: number[], now: number[]) {
   const turns = (values: number[]) => values.map((value) => ({ values: [value], calls: 0, acquisitions: 0 }));
-  const columns = [...spreadColumns('ms', 1), timesColumn('bare')];
+  const columns = [...spreadColumns('ms', 1), ratioColumn('bare')];
   return changesOf(columns, 'interlock', { before: turns(before), now: turns(now) });
 }
 
-test('a change is taken turn by turn, and only of figures that a single turn of ours has', () => {
+test('computes changes per sample, omitting figures that a single sample lacks', () => {
   expect(changes([1, 10, 100], [2, 5, 200])).toMatchObject([{ before: 10, now: 5, times: 2 }]);
 });
 
@@ -28,13 +28,13 @@ test.each([
   [10, 2, 9],
   [100, 40, 61],
   [2_000, 956, 1_045],
-])('of %d ratios the median lies between those of rank %d and %d', (length, from, to) => {
+])('the median of %d ratios lies between ranks %d and %d', (length, from, to) => {
   const ranks = Array.from({ length }, (_, nth) => length - nth);
   const ones = ranks.map(() => 1);
   expect(changes(ones, ranks)).toMatchObject([{ range: [from, to] }]);
 });
 
-test("the tree of a commit has its library, and today's bench", async () => {
+test("combines a commit's library with the current benchmarks", async () => {
   await mkdir(join(root, '.tmp'), { recursive: true });
   const tree = await mkdtemp(join(root, '.tmp', 'tree-'));
   const read = (...path: string[]) => readFile(join(...path), 'utf8');
@@ -48,11 +48,11 @@ test("the tree of a commit has its library, and today's bench", async () => {
   }
 });
 
-test('a name that is no commit is refused in a sentence', async () => {
+test('rejects a name that is not a commit', async () => {
   await expect(commitOf('no-such')).rejects.toThrow('"no-such" is no commit here');
 });
 
-test('a commit and the working tree take turns on real servers, without the incumbents', async () => {
+test('alternates a commit and the working tree on real servers, without other libraries', async () => {
   const options = ['HEAD', '--quick', '--only', 'herd-10', '--sets', '1', '--rounds', '2'];
   const output = await run('npm', ['run', '--silent', 'bench:against', '--', ...options]);
 

@@ -36,7 +36,7 @@ const onEtcd = ['interlock', 'bare', 'etcd3'];
 const inDatabases = Object.entries(everybodyIn).flatMap(([database, rows]) =>
   ['sequential', 'hand-off', 'herd'].map((name) => [`${database}-${name}`, rows]),
 );
-/** The same on another scale, or on another server; and an import beside others, which is that of our own again. */
+/** Scenarios that repeat another at a different scale or on a different server. */
 const LEFT_OUT = [
   'herd-10',
   'herd-1000',
@@ -56,20 +56,20 @@ async function bench(...options: string[]): Promise<string> {
   return stdout;
 }
 
-/** Why somebody may have no figures; whoever cannot be loaded where this runs says what it needs. */
+/** Whether a remark is an acceptable reason for a missing figure. */
 function mayRemark({ name }: Section, entry: string, remark: string): boolean {
   if (entry === 'redlock-universal' && remark === 'not run: needs Node 22') return true;
   if (entry === 'Curator' && remark.startsWith('not run: needs Apache Curator')) return true;
   if (renewals.includes(name)) return ['bare', 'verrou'].includes(entry) && remark === 'does not renew';
   const isSlow = /^not finished within 1 s \(\d+ of \d+ had their turn\)$/.test(remark);
-  // verrou does not try again what the server ended for a deadlock
+  // verrou does not retry after a deadlock
   const isDeadlock = /^failed: .*deadlock/i.test(remark);
   if (/(^|-)burst$/.test(name))
     return entry !== 'interlock' && /^\d+ of \d+ had their lock|^failed: /.test(remark);
   return /(^|-)herd(-|$)/.test(name) && entry !== 'interlock' && (isSlow || isDeadlock);
 }
 
-test('every contestant has figures in every kind of discipline, or a reason, and all of it is stored', async () => {
+test('every library has figures or a remark in every kind of scenario, and all results are stored', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'interlock-bench-'));
   const file = join(folder, 'results.json');
   const played = disciplines.map(({ name }) => name).filter((name) => !LEFT_OUT.includes(name));
@@ -137,18 +137,18 @@ test('every contestant has figures in every kind of discipline, or a reason, and
     expect(stored).toContain(title);
   }
   const bars = sections.flatMap(({ bars }) => bars);
-  const wanted = disciplines.filter(({ name }) => played.includes(name)).flatMap((one) => one.bars);
+  const wanted = disciplines.filter(({ name }) => played.includes(name)).flatMap((one) => one.targets);
   // one of them is about Curator
   expect(bars).toHaveLength(wanted.length - (findCurator() ? 0 : 1));
   for (const { title } of bars) expect(stored).toContain(title);
   expect(stored).toContain(machine);
 
-  // a bench that sees nothing would find everybody in order
+  // shows that the benchmark can detect reordering
   const figure = (discipline: string, entry: string, column: string): number =>
     sections.find(({ name }) => name === discipline)?.figures[entry]?.[column] ?? NaN;
   expect(figure('herd-200', 'interlock', 'out of order, %')).toBe(0);
   expect(figure('herd-200', 'bare', 'out of order, %')).toBeGreaterThan(0);
-  // two statements a cycle, without what a function runs inside of the server; and now and then one that sweeps
+  // two statements per cycle, plus an occasional sweep
   for (const database of Object.keys(everybodyIn)) {
     expect(figure(`${database}-sequential`, 'bare', 'calls/acquisition')).toBe(2);
     const ours = figure(`${database}-sequential`, 'interlock', 'calls/acquisition');

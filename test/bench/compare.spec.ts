@@ -9,7 +9,7 @@ const rig = { quick: false } as Rig;
 
 function discipline(entries: readonly Entry[]): Discipline {
   const column = { title: 'turns', digits: 0, figure: (name: string) => (name === 'steady' ? 1 : NaN) };
-  return { name: 'some', title: 'Some', columns: [column], bars: [], entries };
+  return { name: 'some', title: 'Some', columns: [column], targets: [], entries };
 }
 
 function entry(name: string, turns: (Measurement | Remark)[], asked: string[]): Entry {
@@ -25,7 +25,7 @@ function entry(name: string, turns: (Measurement | Remark)[], asked: string[]): 
 
 const value = (figure: number): Measurement => ({ values: [figure], calls: 0, acquisitions: 1 });
 
-test('entries take turns, each round from another one on, and the first round does not count', async () => {
+test('rotates the order of entries and discards the first round', async () => {
   const asked: string[] = [];
   const entries = ['a', 'b'].map((name) => entry(name, [1, 2, 3].map(value), asked));
 
@@ -35,7 +35,7 @@ test('entries take turns, each round from another one on, and the first round do
   expect(results.get('a')?.map(({ values }) => values)).toEqual([[2], [3]]);
 });
 
-test('an entry that says why it has no figure is not asked again, and its row says so', async () => {
+test('stops running an entry after a remark, and shows the remark in its row', async () => {
   const asked: string[] = [];
   const steady = entry('steady', [1, 2, 3].map(value), asked);
   const late = entry('late', [value(1), value(2), { remark: 'not finished' }], asked);
@@ -52,7 +52,7 @@ test('an entry that says why it has no figure is not asked again, and its row sa
   ]);
 });
 
-test('a contestant that cannot be loaded says what it needs', async () => {
+test('reports the prerequisite of a library that cannot be loaded', async () => {
   const load = (): Promise<never> => Promise.reject(new Error('Cannot find package\nand more'));
 
   expect(await whyAbsent({ load, needs: 'Node 22' })).toBe('needs Node 22');

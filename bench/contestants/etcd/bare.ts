@@ -1,9 +1,9 @@
 import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
 import { systemClock } from '../../../lib/common/clock.js';
-import { untilGranted, type OpenLocks } from '../contestant.js';
+import { pollUntilGranted, type OpenLocks } from '../contestant.js';
 import './count.js';
 
-/** A transaction that puts a key where there is none, with a lease of the whole process, and one that deletes it. */
+/** One transaction creates the key under a process-wide lease, and one deletes it. */
 export const openBare: OpenLocks = async (url, ttlMs) => {
   const { host } = new URL(url);
   const client = await EtcdClient.open({
@@ -17,7 +17,7 @@ export const openBare: OpenLocks = async (url, ttlMs) => {
   return {
     async acquire(name) {
       const key = `bare/${name}`;
-      await untilGranted(async () => {
+      await pollUntilGranted(async () => {
         const { succeeded } = await client.txn({
           compare: [{ key, target: 'CREATE', createRevision: '0' }],
           success: [{ requestPut: { key, value: 'x', lease } }],

@@ -1,5 +1,5 @@
 import { Client } from '@grpc/grpc-js';
 import { countCalls } from '../../command-count.js';
 
-/** Of whatever speaks gRPC in this process. */
+/** Counts all gRPC calls of this process. */
 countCalls(Client.prototype, 'makeUnaryRequest', 'makeBidiStreamRequest');

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { findEtcd } from '../../../scripts/servers.mjs';
 import type { OpenLocks } from '../contestant.js';
 
-/** A process for each lock, which is how scripts have it; its start counts. */
+/** One process per lock, as in a shell script. Its startup is included. */
 export const openEtcdctl: OpenLocks = (url, ttlMs) => {
   const program = findEtcd()?.etcdctl;
   if (!program) return Promise.reject(new Error('needs etcdctl'));

@@ -5,5 +5,5 @@ import { countCalls } from '../../command-count.js';
 // its types hide that this is a class
 const mysql2 = createRequire(import.meta.url)('mysql2') as { Connection: { prototype: Connection } };
 
-/** Of whatever uses mysql2; imported by all who do. */
+/** Counts all mysql2 statements of this process. */
 countCalls(mysql2.Connection.prototype, 'query', 'execute');

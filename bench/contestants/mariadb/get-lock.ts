@@ -4,7 +4,7 @@ import './count.js';
 
 const A_DAY_S = 86_400;
 
-/** The lock of a session: who holds it, or waits for it, keeps a connection. It has no ttl. */
+/** A session lock: each holder and waiter occupies a connection, and there is no TTL. */
 export const openGetLock: OpenLocks = (url) => {
   const pool = createPool(url);
   return Promise.resolve({

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { createPool, type ResultSetHeader } from 'mysql2/promise';
-import { untilGranted, type OpenLocks } from '../contestant.js';
+import { pollUntilGranted, type OpenLocks } from '../contestant.js';
 import './count.js';
 
 const TABLE = `CREATE TABLE IF NOT EXISTS shedlock (
@@ -15,8 +15,7 @@ const UPDATE = `UPDATE shedlock SET lock_until = ${END}, locked_at = ${NOW}, loc
 const UNLOCK = `UPDATE shedlock SET lock_until = ${NOW} WHERE name = ? AND locked_by = ?`;
 
 /**
- * What ShedLock has a database do, by its own clock: one statement for a row that is there, and another one to make it.
- * Here somebody waits for it, which it does not do.
+ * ShedLock's approach with server time: an insert for a new row and an update for a known one. Polling is added here.
  */
 export const openShedlock: OpenLocks = async (url, ttlMs) => {
   const pool = createPool(url);
@@ -37,7 +36,7 @@ export const openShedlock: OpenLocks = async (url, ttlMs) => {
   return {
     async acquire(key) {
       const by = randomUUID();
-      await untilGranted(() => ask(key, by));
+      await pollUntilGranted(() => ask(key, by));
       return () => changes(UNLOCK, [key, by]);
     },
     close: () => pool.end(),

@@ -8,7 +8,7 @@ const UNLOCK = {
   text: 'SELECT pg_advisory_unlock(hashtextextended($1, 0)) AS was_held',
 };
 
-/** The lock of a session: who holds it, or waits for it, keeps a connection. It has no ttl. */
+/** A session lock: each holder and waiter occupies a connection, and there is no TTL. */
 export const openAdvisory: OpenLocks = (url) => {
   const pool = new pg.Pool({ connectionString: url });
   return Promise.resolve({

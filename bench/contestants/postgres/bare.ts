@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import pg from 'pg';
-import { untilGranted, type OpenLocks } from '../contestant.js';
+import { pollUntilGranted, type OpenLocks } from '../contestant.js';
 import './count.js';
 
 const TABLE = `CREATE TABLE IF NOT EXISTS bare (
@@ -13,20 +13,20 @@ const CLAIM = {
     ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, held_until = excluded.held_until
     WHERE b.held_until <= clock_timestamp()`,
 };
-/** The row stays: to delete it, and to insert it again, was seen to cost as much. */
+/** Keeps the row; deleting and reinserting it measured the same. */
 const RELEASE = {
   name: 'bare_release',
   text: `UPDATE bare SET held_until = '-infinity' WHERE key = $1 AND owner = $2`,
 };
 
-/** A guarded upsert and a guarded update, prepared; time is the server's. */
+/** A conditional upsert and a conditional update, prepared, using server time. */
 export const openBare: OpenLocks = async (url, ttlMs) => {
   const pool = new pg.Pool({ connectionString: url });
   await pool.query(TABLE);
   return {
     async acquire(key) {
       const owner = randomUUID();
-      await untilGranted(
+      await pollUntilGranted(
         async () => (await pool.query({ ...CLAIM, values: [key, owner, ttlMs] })).rowCount === 1,
       );
       return async () => (await pool.query({ ...RELEASE, values: [key, owner] })).rowCount === 1;

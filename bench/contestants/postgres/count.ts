@@ -1,5 +1,5 @@
 import pg from 'pg';
 import { countCalls } from '../../command-count.js';
 
-/** Of whatever uses pg; imported by all who do. */
+/** Counts all pg statements of this process. */
 countCalls(pg.Client.prototype, 'query');

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import pg from 'pg';
-import { untilGranted, type OpenLocks } from '../contestant.js';
+import { pollUntilGranted, type OpenLocks } from '../contestant.js';
 import './count.js';
 
 const TABLE = `CREATE TABLE IF NOT EXISTS shedlock (
@@ -19,7 +19,7 @@ const UNLOCK = {
   text: `UPDATE shedlock SET lock_until = ${NOW} WHERE name = $1 AND locked_by = $2`,
 };
 
-/** What ShedLock has a database do, by its own clock; here somebody waits for it, which it does not do. */
+/** ShedLock's approach with server time. Polling is added here. */
 export const openShedlock: OpenLocks = async (url, ttlMs) => {
   const pool = new pg.Pool({ connectionString: url });
   await pool.query(TABLE);
@@ -27,7 +27,7 @@ export const openShedlock: OpenLocks = async (url, ttlMs) => {
     async acquire(key) {
       const by = randomUUID();
       const values = [key, by, ttlMs / 1000];
-      await untilGranted(async () => (await pool.query({ ...LOCK, values })).rowCount === 1);
+      await pollUntilGranted(async () => (await pool.query({ ...LOCK, values })).rowCount === 1);
       return async () => (await pool.query({ ...UNLOCK, values: [key, by] })).rowCount === 1;
     },
     close: () => pool.end(),

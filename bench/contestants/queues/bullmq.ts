@@ -2,7 +2,7 @@ import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
 import type { OpenQueues } from '../queues.js';
 
-/** As its manual has it; what is done is removed, as it is by ours. */
+/** Default settings, except that completed jobs are removed, as in this library. */
 export const openBullmq: OpenQueues = async (url) => {
   const connection = new Redis(url, { maxRetriesPerRequest: null });
   const queues = new Map<string, Queue>();
@@ -32,7 +32,7 @@ export const openBullmq: OpenQueues = async (url) => {
   };
 };
 
-/** It takes no colons. */
+/** BullMQ rejects colons in names. */
 function nameOf(queue: string): string {
   return queue.replaceAll(':', '-');
 }

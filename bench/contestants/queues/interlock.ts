@@ -3,7 +3,7 @@ import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import type { OpenQueues } from '../queues.js';
 
-/** Without Nest around it, but through the service that Nest hands out. */
+/** Uses `QueueService` without a Nest application. */
 export async function openService(url: string): Promise<QueueService> {
   const queues = new QueueService(new LockService(redis(url)));
   await queues.onModuleInit();
@@ -23,14 +23,14 @@ export const openInterlock: OpenQueues = async (url) => {
       const end = new AbortController();
       const { signal } = end;
       const take = () => queues.take(queue, { wait: Infinity, signal });
-      // as methods with `@Consumes` do it: a confirmation and the next message are one step
+      // as with `@Consumes`, the ack and the next receive share a request
       const serve = async (): Promise<void> => {
         for (let next = take(); ;) {
           const message = await next;
           clerk.begun();
           const ended = message?.ack();
           next = take();
-          // the end may come before the answer
+          // the consumer may stop before this is awaited
           next.catch(() => undefined);
           await ended;
           clerk.done();

@@ -4,5 +4,5 @@ import { urlsOf } from './nodes.js';
 
 export const openInterlock = through((url) => redlock({ nodes: urlsOf(url), durable: true }));
 
-/** As the others, which have none. */
+/** Without fencing tokens, like the other libraries. */
 export const openUnfenced = through((url) => redlock({ nodes: urlsOf(url), durable: true, fenced: false }));

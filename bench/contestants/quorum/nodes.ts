@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 
-/** The address of several servers is theirs, with commas between them. */
+/** Splits a comma-separated list of server URLs. */
 export function urlsOf(url: string): string[] {
   return url.split(',');
 }

@@ -9,7 +9,7 @@ import { Code, isRefusal } from '../../../lib/backends/zookeeper/client/zookeepe
 import type { OpenLocks } from '../contestant.js';
 import { eventOf, openSession } from './session.js';
 
-/** A node in a line, the line itself, and the end of the node: nothing is looked at beside who is first. */
+/** The minimal recipe: create a sequential node, list its siblings, delete it. */
 export const openBare: OpenLocks = async (url, ttlMs) => {
   const session = await openSession(url, ttlMs);
   const enter = async (folder: string): Promise<{ path: string; names: string[] }> => {
@@ -25,7 +25,7 @@ export const openBare: OpenLocks = async (url, ttlMs) => {
       const { path, names } = await enter(folder).catch(async (error: unknown) => {
         if (!isRefusal(error, Code.noNode)) throw error;
         await session.call(create(folder, 'container', ANYBODY)).catch((cause: unknown) => {
-          // somebody else was quicker
+          // another client created it first
           if (!isRefusal(cause, Code.nodeExists)) throw cause;
         });
         return enter(folder);

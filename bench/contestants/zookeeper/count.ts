@@ -1,5 +1,5 @@
 import { Connection } from '../../../lib/backends/zookeeper/client/connection.js';
 import { countCalls } from '../../command-count.js';
 
-/** Of whatever uses our client; imported by all who do. */
+/** Counts all requests of this library's ZooKeeper client. */
 countCalls(Connection.prototype, 'send');

@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { CURATOR_ADVICE, findCurator } from '../../../scripts/servers.mjs';
-import type { Order } from '../../replica.js';
+import type { TaskRequest } from '../../replica.js';
 import type { OpenLocks } from '../contestant.js';
 
 const SOURCE = fileURLToPath(new URL('./CuratorReplica.java', import.meta.url));
@@ -14,7 +14,7 @@ export function loadCurator(): Promise<OpenLocks> {
   return Promise.resolve(() => Promise.reject(new Error('Curator has its locks in processes of its own.')));
 }
 
-/** A process that follows orders as one of Node does, by lines in place of messages. */
+/** Starts a Java worker, which exchanges JSON lines instead of IPC messages. */
 export function startCurator(url: string): ChildProcess {
   const found = findCurator();
   if (!found) throw new Error(CURATOR_ADVICE);
@@ -23,6 +23,6 @@ export function startCurator(url: string): ChildProcess {
   });
   createInterface(child.stdout).on('line', (line) => child.emit('message', JSON.parse(line)));
   child.stdin.on('error', () => undefined);
-  child.send = (order: Order) => child.stdin.write(`${JSON.stringify(order)}\n`);
+  child.send = (order: TaskRequest) => child.stdin.write(`${JSON.stringify(order)}\n`);
   return child;
 }

@@ -2,7 +2,7 @@ import { Session } from '../../../lib/backends/zookeeper/client/session.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import './count.js';
 
-/** One of our client, with nothing around it. */
+/** Opens a bare session with this library's client. */
 export function openSession(url: string, timeoutMs: number): Promise<Session> {
   const [, host = '', port] = /^(.*):(\d+)$/.exec(url) ?? [];
   return Session.begin(
@@ -17,7 +17,7 @@ export function openSession(url: string, timeoutMs: number): Promise<Session> {
   );
 }
 
-/** Resolves when something happens to a node; to be called in the same turn as the request that sets the watch. */
+/** Resolves at the node's next event. Call in the same tick as the request that sets the watch. */
 export function eventOf(session: Session, path: string): Promise<void> {
   return new Promise((resolve) => {
     session.watch(path, () => resolve());

@@ -2,7 +2,7 @@ import { ANYBODY, create, getData, remove } from '../../../lib/backends/zookeepe
 import type { OpenLocks } from '../contestant.js';
 import { eventOf, openSession } from './session.js';
 
-/** One node, and who waits is told when it goes: a hand-off is one message of the server's, so nobody can be faster. */
+/** The waiter watches a single node. A handoff is one server message, which is the lower bound. */
 export const openWatch: OpenLocks = async (url, ttlMs) => {
   const session = await openSession(url, ttlMs);
   return {
