@@ -1,4 +1,4 @@
-import { disciplines } from './disciplines/index.js';
+import { scenarios } from './scenarios/index.js';
 
 /** Selects the named items, or all if none is named. */
 export type Choice = <T extends { readonly name: string }>(all: readonly T[]) => readonly T[];
@@ -7,7 +7,7 @@ export type Choice = <T extends { readonly name: string }>(all: readonly T[]) =>
 export function choiceOf(lists: readonly string[]): Choice {
   // a comma followed by a space is part of a name
   const only = new Set(lists.flatMap((names) => names.split(/,(?! )/)));
-  const names = [...disciplines, ...disciplines.flatMap(({ entries }) => entries)].map(({ name }) => name);
+  const names = [...scenarios, ...scenarios.flatMap(({ entries }) => entries)].map(({ name }) => name);
   for (const name of only) {
     if (names.includes(name)) continue;
     throw new Error(`There is no "${name}"; --only takes ${[...new Set(names)].join(', ')}.`);

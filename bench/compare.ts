@@ -1,4 +1,4 @@
-import type { Discipline, Entry, Measurement, Results } from './disciplines/discipline.js';
+import type { Scenario, Entry, Measurement, Results } from './scenarios/scenario.js';
 import { collectGarbage } from './garbage.js';
 import type { Rig } from './rig.js';
 
@@ -10,7 +10,7 @@ export interface Comparison {
 
 /** Interleaves the entries, rotating their order each time. */
 export async function compare<On extends Pick<Rig, 'quick'>>(
-  { samples: usualTurns = 1, rounds: most = Infinity, warmUp = true }: Discipline,
+  { samples: usualTurns = 1, rounds: most = Infinity, warmUp = true }: Scenario,
   field: readonly Entry<On>[],
   rounds: number,
   rig: On,

@@ -5,8 +5,8 @@
 import { parseArgs } from 'node:util';
 import { choiceOf, countOf } from './choice.js';
 import { compare } from './compare.js';
-import { disciplines } from './disciplines/index.js';
-import type { Results } from './disciplines/discipline.js';
+import { scenarios } from './scenarios/index.js';
+import type { Results } from './scenarios/scenario.js';
 import { writePage } from './page.js';
 import { machine, print, sectionOf, type Report } from './report.js';
 import { mergeResults, readResults, RESULTS_FILE, resultsOf } from './results.js';
@@ -58,20 +58,20 @@ async function store(file: string, report: Report): Promise<void> {
 async function run(rig: Rig, title: string): Promise<Report> {
   const all = new Map<string, Results>();
   const sections = [];
-  for (const discipline of chosen(disciplines)) {
+  for (const scenario of chosen(scenarios)) {
     await rig.reset();
     const startedAt = performance.now();
-    const { results, remarks } = await compare(discipline, chosen(discipline.entries), rounds, rig);
-    all.set(discipline.name, results);
+    const { results, remarks } = await compare(scenario, chosen(scenario.entries), rounds, rig);
+    all.set(scenario.name, results);
     const tookMs = performance.now() - startedAt;
-    const section = sectionOf(discipline, results, remarks, all, tookMs);
+    const section = sectionOf(scenario, results, remarks, all, tookMs);
     if (!options.json) print(section);
     sections.push(section);
   }
   return { machine: title, sections };
 }
 
-const servers = await Servers.start(chosen(disciplines).flatMap(serversOf));
+const servers = await Servers.start(chosen(scenarios).flatMap(serversOf));
 const rig = new Rig(servers, options.quick);
 try {
   const title = machine(servers);

@@ -1,5 +1,5 @@
 import { cpus, totalmem } from 'node:os';
-import type { Target, Discipline, Results } from './disciplines/discipline.js';
+import type { Target, Scenario, Results } from './scenarios/scenario.js';
 import type { Servers } from './server.js';
 
 export interface Report {
@@ -34,13 +34,13 @@ export interface TargetResult {
 }
 
 export function sectionOf(
-  discipline: Discipline,
+  scenario: Scenario,
   results: Results,
   remarks: ReadonlyMap<string, string>,
   all: ReadonlyMap<string, Results>,
   tookMs: number,
 ): Section {
-  const { name, title, columns, targets, entries } = discipline;
+  const { name, title, columns, targets, entries } = scenario;
   const figures = [...results.keys()].map((entry) => [
     entry,
     Object.fromEntries(columns.map((column) => [column.title, column.figure(entry, results)])),

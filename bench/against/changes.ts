@@ -1,4 +1,4 @@
-import type { Column, Measurement } from '../disciplines/discipline.js';
+import type { Column, Measurement } from '../scenarios/scenario.js';
 import { median } from '../stats.js';
 
 /** The samples of one entry on both versions, in matching order. */

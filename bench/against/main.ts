@@ -9,8 +9,8 @@ import { root } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/prerequisites.mjs';
 import { choiceOf, countOf } from '../choice.js';
 import { compare, type Comparison } from '../compare.js';
-import type { Discipline, Entry } from '../disciplines/discipline.js';
-import { disciplines } from '../disciplines/index.js';
+import type { Scenario, Entry } from '../scenarios/scenario.js';
+import { scenarios } from '../scenarios/index.js';
 import { print, show } from '../report.js';
 import { changesOf } from './changes.js';
 import { Side } from './side.js';
@@ -49,21 +49,17 @@ function oursOf(entries: readonly Entry[]): readonly Entry[] {
 }
 
 /** Uses fresh servers and processes, because one of two identical processes can stay faster for its whole life. */
-async function playSet(
-  discipline: Discipline,
-  entries: readonly Entry[],
-  nth: number,
-): Promise<Comparison[]> {
+async function playSet(scenario: Scenario, entries: readonly Entry[], nth: number): Promise<Comparison[]> {
   const sides = (nth % 2 === 0 ? trees : trees.toReversed()).map(({ name, tree }) => ({
     name,
-    side: new Side(tree, discipline.name, options.quick),
+    side: new Side(tree, scenario.name, options.quick),
   }));
   try {
     await Promise.all(sides.map(({ side }) => side.ready));
     const comparisons = [];
     for (const entry of entries) {
       const field = sides.map(({ name, side }) => ({ name, measure: () => side.measure(entry.name) }));
-      comparisons.push(await compare(discipline, field, rounds, options));
+      comparisons.push(await compare(scenario, field, rounds, options));
     }
     return comparisons;
   } finally {
@@ -71,7 +67,7 @@ async function playSet(
   }
 }
 
-function rowsOf({ columns }: Discipline, entry: string, played: readonly Comparison[]): string[][] {
+function rowsOf({ columns }: Scenario, entry: string, played: readonly Comparison[]): string[][] {
   const remarks = new Map(played.flatMap(({ remarks }) => [...remarks]));
   // an older library may lack what is measured
   if (remarks.has('now')) process.exitCode = 1;
@@ -87,18 +83,18 @@ function rowsOf({ columns }: Discipline, entry: string, played: readonly Compari
   ]);
 }
 
-for (const discipline of chosen(disciplines)) {
+for (const scenario of chosen(scenarios)) {
   const startedAt = performance.now();
-  const entries = oursOf(chosen(discipline.entries));
+  const entries = oursOf(chosen(scenario.entries));
   const played: Comparison[][] = [];
-  for (let nth = 0; nth < sets; nth++) played.push(await playSet(discipline, entries, nth));
+  for (let nth = 0; nth < sets; nth++) played.push(await playSet(scenario, entries, nth));
   const rows = entries.flatMap((entry, at) =>
     rowsOf(
-      discipline,
+      scenario,
       entry.name,
       played.flatMap((set) => set[at] ?? []),
     ),
   );
   const head = ['', commit, 'now', '× before', 'from', 'to', 'pairs'];
-  print({ title: discipline.name, tookMs: performance.now() - startedAt, table: { head, rows }, bars: [] });
+  print({ title: scenario.name, tookMs: performance.now() - startedAt, table: { head, rows }, bars: [] });
 }

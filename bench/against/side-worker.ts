@@ -1,13 +1,13 @@
 /** Runs one scenario on its own servers, taking a sample whenever `side.ts` names an entry. */
-import { disciplines } from '../disciplines/index.js';
+import { scenarios } from '../scenarios/index.js';
 import { collectGarbage } from '../garbage.js';
 import { Rig } from '../rig.js';
 import { Servers, serversOf } from '../server.js';
 
 const [name, pace] = process.argv.slice(2);
-const discipline = disciplines.find((one) => one.name === name);
-if (!discipline) throw new Error(`There is no discipline "${name}".`);
-const servers = await Servers.start(serversOf(discipline));
+const scenario = scenarios.find((one) => one.name === name);
+if (!scenario) throw new Error(`There is no scenario "${name}".`);
+const servers = await Servers.start(serversOf(scenario));
 const rig = new Rig(servers, pace === 'quick');
 
 async function end(): Promise<never> {
@@ -20,7 +20,7 @@ if (!process.connected) await end();
 process.once('disconnect', () => void end());
 process.on('message', (wanted: string) => {
   collectGarbage();
-  void discipline.entries
+  void scenario.entries
     .find((entry) => entry.name === wanted)
     ?.measure(rig)
     .catch((error: unknown) => ({ remark: `failed: ${String(error).split('\n', 1).join()}` }))

@@ -1,7 +1,7 @@
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import type { Measurement, Remark } from '../disciplines/discipline.js';
+import type { Measurement, Remark } from '../scenarios/scenario.js';
 
 /** The timeout of one sample, including its warm-up. */
 const TURN_LIMIT_MS = 600_000;
@@ -13,8 +13,8 @@ export class Side {
   private readonly child: ChildProcess;
   private readonly ended: Promise<unknown>;
 
-  constructor(tree: string, discipline: string, quick: boolean) {
-    this.child = fork(join(tree, 'bench/against/side-worker.ts'), [discipline, quick ? 'quick' : 'full'], {
+  constructor(tree: string, scenario: string, quick: boolean) {
+    this.child = fork(join(tree, 'bench/against/side-worker.ts'), [scenario, quick ? 'quick' : 'full'], {
       cwd: tree,
       execArgv: ['--import', './scripts/ts.mjs'],
       // keeps the library's log out of the report

@@ -1,6 +1,7 @@
 import { EventEmitter, on } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { queueContestants, type QueueInstance } from '../contestants/queues.js';
+import { queueContestants } from '../contestants/queues.js';
+import type { QueueInstance } from '../contestants/queues/queue-client.js';
 import { monotonicMs } from '../monotonic.js';
 import { AFTERWARDS_MS } from './hand-offs.js';
 import { serverUrl } from './instances.js';

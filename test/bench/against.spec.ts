@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { changesOf } from '../../bench/against/changes.js';
 import { commitOf, makeTree } from '../../bench/against/trees.js';
-import { spreadColumns, ratioColumn } from '../../bench/disciplines/columns.js';
+import { spreadColumns, ratioColumn } from '../../bench/scenarios/columns.js';
 import { root, run } from '../../scripts/run.mjs';
 
 const RELEASED = '6381548';
@@ -41,7 +41,7 @@ test("combines a commit's library with the current benchmarks", async () => {
   try {
     await makeTree(tree, await commitOf(RELEASED));
     expect(await read(tree, 'lib/index.ts')).toBe(await run('git', ['show', `${RELEASED}:lib/index.ts`]));
-    await expect(read(tree, 'lib/core/lease/turns.ts')).rejects.toThrow('ENOENT');
+    await expect(read(tree, 'lib/queues/index.ts')).rejects.toThrow('ENOENT');
     expect(await read(tree, 'bench/main.ts')).toBe(await read(root, 'bench/main.ts'));
   } finally {
     await rm(tree, { recursive: true });

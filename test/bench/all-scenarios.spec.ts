@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { disciplines } from '../../bench/disciplines/index.js';
+import { scenarios } from '../../bench/scenarios/index.js';
 import type { Report, Section } from '../../bench/report.js';
 import { findCurator } from '../../scripts/servers.mjs';
 
@@ -72,8 +72,8 @@ function mayRemark({ name }: Section, entry: string, remark: string): boolean {
 test('every library has figures or a remark in every kind of scenario, and all results are stored', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'interlock-bench-'));
   const file = join(folder, 'results.json');
-  const played = disciplines.map(({ name }) => name).filter((name) => !LEFT_OUT.includes(name));
-  expect(played).toHaveLength(disciplines.length - LEFT_OUT.length);
+  const played = scenarios.map(({ name }) => name).filter((name) => !LEFT_OUT.includes(name));
+  expect(played).toHaveLength(scenarios.length - LEFT_OUT.length);
   const output = await bench('--quick', '--json', '--only', played.join(), '--write-to', file);
   const stored = await readFile(file, 'utf8');
   await rm(folder, { recursive: true });
@@ -137,15 +137,15 @@ test('every library has figures or a remark in every kind of scenario, and all r
     expect(stored).toContain(title);
   }
   const bars = sections.flatMap(({ bars }) => bars);
-  const wanted = disciplines.filter(({ name }) => played.includes(name)).flatMap((one) => one.targets);
+  const wanted = scenarios.filter(({ name }) => played.includes(name)).flatMap((one) => one.targets);
   // one of them is about Curator
   expect(bars).toHaveLength(wanted.length - (findCurator() ? 0 : 1));
   for (const { title } of bars) expect(stored).toContain(title);
   expect(stored).toContain(machine);
 
   // shows that the benchmark can detect reordering
-  const figure = (discipline: string, entry: string, column: string): number =>
-    sections.find(({ name }) => name === discipline)?.figures[entry]?.[column] ?? NaN;
+  const figure = (scenario: string, entry: string, column: string): number =>
+    sections.find(({ name }) => name === scenario)?.figures[entry]?.[column] ?? NaN;
   expect(figure('herd-200', 'interlock', 'out of order, %')).toBe(0);
   expect(figure('herd-200', 'bare', 'out of order, %')).toBeGreaterThan(0);
   // two statements per cycle, plus an occasional sweep

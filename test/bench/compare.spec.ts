@@ -1,13 +1,13 @@
 import { expect, test } from '@jest/globals';
 import { compare } from '../../bench/compare.js';
 import { whyAbsent } from '../../bench/contestants/absence.js';
-import type { Discipline, Entry, Measurement, Remark } from '../../bench/disciplines/discipline.js';
+import type { Scenario, Entry, Measurement, Remark } from '../../bench/scenarios/scenario.js';
 import { sectionOf } from '../../bench/report.js';
 import type { Rig } from '../../bench/rig.js';
 
 const rig = { quick: false } as Rig;
 
-function discipline(entries: readonly Entry[]): Discipline {
+function scenario(entries: readonly Entry[]): Scenario {
   const column = { title: 'turns', digits: 0, figure: (name: string) => (name === 'steady' ? 1 : NaN) };
   return { name: 'some', title: 'Some', columns: [column], targets: [], entries };
 }
@@ -29,7 +29,7 @@ test('rotates the order of entries and discards the first round', async () => {
   const asked: string[] = [];
   const entries = ['a', 'b'].map((name) => entry(name, [1, 2, 3].map(value), asked));
 
-  const { results } = await compare(discipline(entries), entries, 2, rig);
+  const { results } = await compare(scenario(entries), entries, 2, rig);
 
   expect(asked).toEqual(['a', 'b', 'b', 'a', 'a', 'b']);
   expect(results.get('a')?.map(({ values }) => values)).toEqual([[2], [3]]);
@@ -39,7 +39,7 @@ test('stops running an entry after a remark, and shows the remark in its row', a
   const asked: string[] = [];
   const steady = entry('steady', [1, 2, 3].map(value), asked);
   const late = entry('late', [value(1), value(2), { remark: 'not finished' }], asked);
-  const some = discipline([late, steady]);
+  const some = scenario([late, steady]);
 
   const { results, remarks } = await compare(some, some.entries, 2, rig);
   const { table } = sectionOf(some, results, remarks, new Map(), 0);

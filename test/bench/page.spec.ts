@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { expect, test } from '@jest/globals';
-import { disciplines } from '../../bench/disciplines/index.js';
+import { scenarios } from '../../bench/scenarios/index.js';
 import { PAGE_TABLES } from '../../bench/page-tables.js';
 import { figureOf, PAGE_FILE, renderPage } from '../../bench/page.js';
 import { mergeResults, readResults, resultsOf } from '../../bench/results.js';
@@ -37,9 +37,7 @@ test('the README quotes the stored results', () => {
 });
 
 test('the tables use only columns that the benchmark measures', () => {
-  const measured = disciplines.flatMap(({ name, columns }) =>
-    columns.map(({ title }) => `${name}: ${title}`),
-  );
+  const measured = scenarios.flatMap(({ name, columns }) => columns.map(({ title }) => `${name}: ${title}`));
   for (const [, scenario, column] of Object.values(PAGE_TABLES).flatMap(({ columns }) => columns))
     expect(measured).toContain(`${scenario}: ${column}`);
 });

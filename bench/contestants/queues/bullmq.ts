@@ -1,6 +1,6 @@
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
-import type { OpenQueues } from '../queues.js';
+import type { OpenQueues } from './queue-client.js';
 
 /** Default settings, except that completed jobs are removed, as in this library. */
 export const openBullmq: OpenQueues = async (url) => {

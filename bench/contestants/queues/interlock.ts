@@ -1,7 +1,7 @@
 import { LockService } from 'nestjs-interlock';
 import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
-import type { OpenQueues } from '../queues.js';
+import type { OpenQueues } from './queue-client.js';
 
 /** Uses `QueueService` without a Nest application. */
 export async function openService(url: string): Promise<QueueService> {

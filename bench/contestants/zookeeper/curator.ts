@@ -2,7 +2,6 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { CURATOR_ADVICE, findCurator } from '../../../scripts/servers.mjs';
-import type { TaskRequest } from '../../replica.js';
 import type { OpenLocks } from '../contestant.js';
 
 const SOURCE = fileURLToPath(new URL('./CuratorReplica.java', import.meta.url));
@@ -23,6 +22,6 @@ export function startCurator(url: string): ChildProcess {
   });
   createInterface(child.stdout).on('line', (line) => child.emit('message', JSON.parse(line)));
   child.stdin.on('error', () => undefined);
-  child.send = (order: TaskRequest) => child.stdin.write(`${JSON.stringify(order)}\n`);
+  child.send = (request: unknown) => child.stdin.write(`${JSON.stringify(request)}\n`);
   return child;
 }

@@ -1,10 +1,10 @@
 import { safeties } from '../contestants/safeties.js';
 import { callsColumn, spreadColumns, ratioColumn } from './columns.js';
-import type { Discipline } from './discipline.js';
+import type { Scenario } from './scenario.js';
 import { pacesOf } from './sequential.js';
 
 /** The cost of a lock that survives the loss of a server. */
-export const safety: Discipline = {
+export const safety: Scenario = {
   name: 'safety',
   title:
     'One primary, one with a replica that confirms, and five masters: acquire and release, one after the other',

@@ -1,7 +1,7 @@
 import { median } from '../stats.js';
 import type { Work } from '../tasks/cost.js';
 import { quantileColumn, mediansOf } from './columns.js';
-import type { Discipline, Entry } from './discipline.js';
+import type { Scenario, Entry } from './scenario.js';
 
 /**
  * Operations and their counts. Each takes some tenths of a second even with `--quick`, because CPU time has 10 ms
@@ -15,12 +15,12 @@ const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = 
 ];
 
 /** Server CPU time per operation, from which capacity follows. */
-export const costs: readonly Discipline[] = [
+export const costs: readonly Scenario[] = [
   costOf('redis', 'cost', 'Redis'),
   costOf('postgres', 'postgres-cost', 'PostgreSQL'),
 ];
 
-function costOf(server: 'redis' | 'postgres', name: string, where: string): Discipline {
+function costOf(server: 'redis' | 'postgres', name: string, where: string): Scenario {
   return {
     name,
     title: `What ${where} works for it`,

@@ -4,7 +4,7 @@ import { callers } from './callers.js';
 import { costs } from './cost.js';
 import { inDatabases } from './databases.js';
 import { decorator } from './decorator.js';
-import type { Discipline } from './discipline.js';
+import type { Scenario } from './scenario.js';
 import { inEtcd } from './etcd.js';
 import { hotKeys } from './hot-key.js';
 import { fairness } from './fairness.js';
@@ -21,7 +21,7 @@ import { start, startNest } from './start.js';
 import { telemetry } from './telemetry.js';
 import { onZookeeper } from './zookeeper.js';
 
-export const disciplines: readonly Discipline[] = [
+export const scenarios: readonly Scenario[] = [
   sequential,
   keysInTurn,
   callers,

@@ -4,7 +4,7 @@ import type { Replica } from '../replica.js';
 import type { Rig } from '../rig.js';
 import { median, ratio } from '../stats.js';
 import { extraColumn, extraOf } from './columns.js';
-import type { Target, Discipline, Measurement } from './discipline.js';
+import type { Target, Scenario, Measurement } from './scenario.js';
 
 const MESSAGES = 1_000_000;
 const QUICK_MESSAGES = 10_000;
@@ -23,7 +23,7 @@ const times = (title: string): string => `${title}, × an empty server`;
 type Pair = readonly [fullUs: number, emptyUs: number];
 
 /** Checks that a large backlog slows neither locks nor messages. */
-export const backlog: Discipline = {
+export const backlog: Scenario = {
   name: 'queue-backlog',
   title: `µs for a lock (acquire and release) and for a message (push, take and ack) on a server where ${MESSAGES.toLocaleString('en')} messages wait`,
   moreServers: [twin.server],
@@ -33,7 +33,7 @@ export const backlog: Discipline = {
     extraColumn(title, 0),
     { ...extraColumn(times(title), 2), title: '× empty' },
   ]),
-  targets: CASES.map(bar),
+  targets: CASES.map(target),
   entries: [{ name: 'interlock', measure }],
 };
 
@@ -56,8 +56,8 @@ async function measure(rig: Rig): Promise<Measurement> {
       purging.push([await full.lockUs(), await full.queueing.whileFrozen(empty.lockUs)]);
   };
   await Promise.all([full.queueing.run('purge', { queue }).finally(() => over.abort()), meanwhile()]);
-  const also = { ...figures(LOCK, locks), ...figures(PURGE, purging), ...figures(MESSAGE, taken) };
-  return { values: [], calls: 0, acquisitions: 0, extra: also };
+  const extra = { ...figures(LOCK, locks), ...figures(PURGE, purging), ...figures(MESSAGE, taken) };
+  return { values: [], calls: 0, acquisitions: 0, extra };
 }
 
 interface Side {
@@ -83,7 +83,7 @@ function figures(title: string, pairs: readonly Pair[]): Record<string, number> 
   return { [title]: median(fullUs), [times(title)]: ratio(fullUs, emptyUs) };
 }
 
-function bar(title: string): Target {
+function target(title: string): Target {
   return {
     title: times(title),
     digits: 2,

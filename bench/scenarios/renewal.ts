@@ -2,7 +2,7 @@ import { idOf } from '../contestants/contestant.js';
 import { contestants } from '../contestants/index.js';
 import { median, sum } from '../stats.js';
 import { extraColumn, extraOf, quantileColumn, mediansOf } from './columns.js';
-import { entriesOf, type Target, type Discipline } from './discipline.js';
+import { entriesOf, type Target, type Scenario } from './scenario.js';
 
 const TTL_MS = 10_000;
 const TICKS_IN_TTL = 3;
@@ -14,22 +14,22 @@ const SERVER = 'server CPU ms/tick';
 const HEAP = 'heap bytes/lease';
 const LOST = 'lost';
 
-const bars: readonly Target[] = [
-  bar('calls a tick', 100, (results) => median(mediansOf('interlock', results))),
-  bar('heap bytes a lease', 2_048, (results) => median(extraOf(HEAP, 'interlock', results))),
-  bar('leases lost', 0, (results) =>
+const targets: readonly Target[] = [
+  target('calls a tick', 100, (results) => median(mediansOf('interlock', results))),
+  target('heap bytes a lease', 2_048, (results) => median(extraOf(HEAP, 'interlock', results))),
+  target('leases lost', 0, (results) =>
     results.has('interlock') ? sum(extraOf(LOST, 'interlock', results)) : NaN,
   ),
 ];
 
-export const renewals: readonly Discipline[] = [
-  renewalOf(100, { ttls: 1, bars: [] }),
-  renewalOf(1_000, { ttls: 1, bars: [] }),
-  renewalOf(10_000, { ttls: 6, bars }),
+export const renewals: readonly Scenario[] = [
+  renewalOf(100, { ttls: 1, targets: [] }),
+  renewalOf(1_000, { ttls: 1, targets: [] }),
+  renewalOf(10_000, { ttls: 6, targets }),
 ];
 
 /** @param ttls how many TTLs this library holds the leases for; the others hold them for one */
-function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly Target[] }): Discipline {
+function renewalOf(size: number, { ttls, targets }: { ttls: number; targets: readonly Target[] }): Scenario {
   const [oursSeconds, theirsSeconds] = [(ttls * TTL_MS) / 1000, TTL_MS / 1000];
   const theirs = ttls > 1 ? `, by the others for ${theirsSeconds} s` : '';
   return {
@@ -44,7 +44,7 @@ function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly 
       extraColumn(HEAP, 0),
       extraColumn(LOST, 0),
     ],
-    targets: bars,
+    targets,
     entries: entriesOf(contestants, async (contestant, rig) => {
       if (!contestant.renews) return { remark: 'does not renew' };
       return rig.inFreshReplica(async (replica) => {
@@ -61,7 +61,7 @@ function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly 
           values: [calls / ticks],
           calls,
           acquisitions: leases,
-          also: {
+          extra: {
             [CLIENT]: cpuMs / ticks,
             [SERVER]: serverCpuMs / ticks,
             [HEAP]: heapBytes,
@@ -73,6 +73,6 @@ function renewalOf(size: number, { ttls, bars }: { ttls: number; bars: readonly 
   };
 }
 
-function bar(title: string, limit: number, figure: Target['figure']): Target {
+function target(title: string, limit: number, figure: Target['figure']): Target {
   return { title, digits: 0, figure, side: 'at most', limit };
 }

@@ -15,10 +15,10 @@ import {
   entriesOf,
   type Target,
   type Column,
-  type Discipline,
+  type Scenario,
   type Measurement,
   type Remark,
-} from './discipline.js';
+} from './scenario.js';
 
 const LIMIT_MS = 10_000;
 
@@ -65,21 +65,24 @@ const inOrder: Target = {
   limit: 0,
 };
 
-export const herds: readonly Discipline[] = [
-  herdOf(10, { bars: [], rounds: 5 }),
-  herdOf(200, { bars: [drainWithin(1.15)] }),
-  herdOf(1_000, { bars: [], rounds: 3 }),
-  herdOf(5_000, { bars: [flat], rounds: 3 }),
+export const herds: readonly Scenario[] = [
+  herdOf(10, { targets: [], rounds: 5 }),
+  herdOf(200, { targets: [drainWithin(1.15)] }),
+  herdOf(1_000, { targets: [], rounds: 3 }),
+  herdOf(5_000, { targets: [flat], rounds: 3 }),
 ];
 
 /** All callers are in one process. */
-function herdOf(size: number, { bars, rounds }: { bars: readonly Target[]; rounds?: number }): Discipline {
+function herdOf(
+  size: number,
+  { targets, rounds }: { targets: readonly Target[]; rounds?: number },
+): Scenario {
   return {
     name: `herd-${size}`,
     title: `${size} callers of one key, in one process; ideal: bare, one after the other`,
     ...(rounds === undefined ? {} : { rounds }),
     columns: [...columns, extraColumn(INVERSIONS, 1)],
-    targets: [...bars, inOrder],
+    targets: [...targets, inOrder],
     entries: entriesOf(contestants, async (contestant, rig) => {
       const replica = rig.replica(contestant);
       const callers = rig.callers(size);
@@ -96,8 +99,8 @@ function herdOf(size: number, { bars, rounds }: { bars: readonly Target[]; round
       await rig.replaceIfLeaking(contestant, replica);
       const { startedAtMs, endedAtMs, calls, inversions } = outcome;
       const pairs = (callers * (callers - 1)) / 2;
-      const also = { inversions, [INVERSIONS]: (100 * inversions) / pairs };
-      return { ...inIdeals(endedAtMs - startedAtMs, idealMs, callers, calls), extra: also };
+      const extra = { inversions, [INVERSIONS]: (100 * inversions) / pairs };
+      return { ...inIdeals(endedAtMs - startedAtMs, idealMs, callers, calls), extra };
     }),
   };
 }
@@ -107,20 +110,20 @@ export const herdOfProcesses = herdOfProcessesOf(onRedis, {
   name: 'herd-processes',
   title: `${SPREAD_WAITERS} callers of one key`,
   size: SPREAD_WAITERS,
-  bars: [],
+  targets: [],
 });
 
 export function herdOfProcessesOf(
   { contestants, server, bare }: LibraryGroup,
-  { name, title, size, bars }: { name: string; title: string; size: number; bars: readonly Target[] },
-): Discipline {
+  { name, title, size, targets }: { name: string; title: string; size: number; targets: readonly Target[] },
+): Scenario {
   return {
     name,
     title: `${title}, in ${PROCESSES} processes`,
     server,
     rounds: 5,
     columns,
-    targets: bars,
+    targets,
     entries: entriesOf(contestants, async (contestant, rig) => {
       const crowd = await rig.warmSharedReplicas(contestant, PROCESSES);
       await rig.warmHandoff(crowd, contestant, 2);

@@ -11,9 +11,9 @@ import { LockService, memory } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { median } from '../stats.js';
 import { spreadColumns, mediansOf } from './columns.js';
-import type { Discipline, Entry } from './discipline.js';
+import type { Scenario, Entry } from './scenario.js';
 
-export const telemetry: Discipline = {
+export const telemetry: Scenario = {
   name: 'telemetry',
   title: 'CPU time of an acquisition and its release, on the memory backend, by who listens',
   samples: 4,

@@ -3,11 +3,11 @@ import { onMariadb, onPostgres } from '../contestants/databases.js';
 import { onRedis } from '../contestants/index.js';
 import { median } from '../stats.js';
 import { callsColumn, spreadColumns, mediansOf } from './columns.js';
-import { entriesOf, type Target, type Discipline } from './discipline.js';
+import { entriesOf, type Target, type Scenario } from './scenario.js';
 
 const LIMIT_MS = 30_000;
 
-const bar: Target = {
+const target: Target = {
   title: 'all at once, × a few at a time',
   digits: 2,
   figure: (results) => median(mediansOf('interlock', results)),
@@ -16,25 +16,20 @@ const bar: Target = {
 };
 
 /** Imitates an import that locks every row concurrently. */
-export const bursts: readonly Discipline[] = [
+export const bursts: readonly Scenario[] = [
   burstOf(onRedis, 'burst', 'Redis', 10_000),
   burstOf(onPostgres, 'postgres-burst', 'PostgreSQL', 5_000),
   burstOf(onMariadb, 'mariadb-burst', 'MariaDB', 5_000),
 ];
 
-function burstOf(
-  { server, contestants }: LibraryGroup,
-  name: string,
-  where: string,
-  size: number,
-): Discipline {
+function burstOf({ server, contestants }: LibraryGroup, name: string, where: string, size: number): Scenario {
   return {
     name,
     title: `${where}, ${size} free locks at once; against the same 20 at a time`,
     server,
     rounds: 3,
     columns: [...spreadColumns('× 20 at a time', 2), callsColumn],
-    targets: [bar],
+    targets: [target],
     entries: entriesOf(contestants, async (contestant, rig) => {
       const replica = rig.replica(contestant);
       const calls = rig.size(size);

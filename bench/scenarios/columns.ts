@@ -1,5 +1,5 @@
 import { median, quantile, ratio, sum } from '../stats.js';
-import type { Column, Results } from './discipline.js';
+import type { Column, Results } from './scenario.js';
 
 /** All values of all samples. */
 export function valuesOf(name: string, results: Results): number[] {

@@ -3,7 +3,7 @@ import type { Replica } from '../replica.js';
 import { quantile, ratio } from '../stats.js';
 import type { RushTerms } from '../tasks/queues.js';
 import { extraColumn, extraOf, quantileColumn, ratioColumn, valuesOf } from './columns.js';
-import { entriesOf, type Target, type Discipline } from './discipline.js';
+import { entriesOf, type Target, type Scenario } from './scenario.js';
 
 /** Concurrency levels, each with enough messages for some tenths of a second. */
 const RUSHES = [
@@ -26,18 +26,18 @@ const warm = new WeakSet<Replica>();
 const pushing = rushOf('pushOften', {
   name: 'queue-push',
   title: 'Messages pushed a second, by so many callers at once in one process',
-  bar: 'push',
+  target: 'push',
   limit: 1.5,
 });
 
 const working = rushOf('workOff', {
   name: 'queue-work',
   title: 'Messages taken and confirmed a second, by one worker that has so many at once',
-  bar: 'take + ack',
+  target: 'take + ack',
   limit: 1,
 });
 
-const wakeUp: Discipline = {
+const wakeUp: Scenario = {
   name: 'queue-wake-up',
   title: 'From the call of push until a worker in another process, which waited for it, has the message',
   rounds: 5,
@@ -84,12 +84,12 @@ const wakeUp: Discipline = {
 };
 
 /** Redis queues, compared with BullMQ. */
-export const queues: readonly Discipline[] = [pushing, working, wakeUp];
+export const queues: readonly Scenario[] = [pushing, working, wakeUp];
 
 function rushOf(
   task: 'pushOften' | 'workOff',
-  { name, title, bar, limit }: { name: string; title: string; bar: string; limit: number },
-): Discipline {
+  { name, title, target, limit }: { name: string; title: string; target: string; limit: number },
+): Scenario {
   const columnOf = (atOnce: number): string => `${atOnce} at once`;
   return {
     name,
@@ -100,7 +100,7 @@ function rushOf(
     targets: RUSHES.map(({ atOnce }): Target => {
       const column = columnOf(atOnce);
       return {
-        title: `${bar}, ${column}, × BullMQ`,
+        title: `${target}, ${column}, × BullMQ`,
         digits: 2,
         figure: (results) => ratio(extraOf(column, 'interlock', results), extraOf(column, 'BullMQ', results)),
         side: 'at least',
@@ -109,7 +109,7 @@ function rushOf(
     }),
     entries: entriesOf(queueContestants, async (contestant, rig) => {
       const replica = rig.replica(contestant);
-      const also: Record<string, number> = {};
+      const extra: Record<string, number> = {};
       for (const { atOnce, messages } of RUSHES) {
         const terms: RushTerms = {
           contestant: contestant.name,
@@ -117,9 +117,9 @@ function rushOf(
           messages: rig.size(messages),
           atOnce,
         };
-        also[columnOf(atOnce)] = await replica.run(task, terms);
+        extra[columnOf(atOnce)] = await replica.run(task, terms);
       }
-      return { values: [], calls: 0, acquisitions: 0, extra: also };
+      return { values: [], calls: 0, acquisitions: 0, extra };
     }),
   };
 }

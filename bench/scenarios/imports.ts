@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import { run } from '../../scripts/run.mjs';
 import { contestants } from '../contestants/index.js';
 import { extraColumn, spreadColumns } from './columns.js';
-import { entriesOf, type Discipline, type Entry, type Measurement } from './discipline.js';
+import { entriesOf, type Scenario, type Entry, type Measurement } from './scenario.js';
 
 const bench = fileURLToPath(new URL('..', import.meta.url));
 const built = new URL('../../dist/', import.meta.url);
@@ -14,7 +14,7 @@ const THERE = ['reflect-metadata', '@nestjs/common', '@nestjs/core', 'ioredis'];
 
 const ALONE = 'alone, with all they need';
 
-export const imports: Discipline = {
+export const imports: Scenario = {
   name: 'import',
   title: 'Import, in a new process: what it adds to Nest and ioredis, and alone',
   rounds: 5,
@@ -35,7 +35,7 @@ export const imports: Discipline = {
 };
 
 /** Each entry point on top of the package that it requires. */
-export const ownImports: Discipline = {
+export const ownImports: Scenario = {
   name: 'import-own',
   title: 'Import of each part, in a new process: what it adds to the package that it is for',
   rounds: 9,
@@ -55,7 +55,7 @@ interface Part {
   readonly file: string;
 }
 
-function addedTo(parts: Readonly<Record<string, Part>>): Pick<Discipline, 'entries' | 'bars'> {
+function addedTo(parts: Readonly<Record<string, Part>>): Pick<Scenario, 'entries' | 'targets'> {
   const all = Object.entries(parts);
   return {
     entries: all.map(([name, { there, file }]) => ({

@@ -1,7 +1,7 @@
 import { etcdctl, onEtcd } from '../contestants/etcd.js';
 import { median } from '../stats.js';
 import { mediansOf } from './columns.js';
-import type { Target, Discipline } from './discipline.js';
+import type { Target, Scenario } from './scenario.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
@@ -16,20 +16,20 @@ const aheadOfEtcd3: Target = {
   limit: 2,
 };
 
-export const inEtcd: readonly Discipline[] = [
+export const inEtcd: readonly Scenario[] = [
   sequentialOf(onEtcd, { name: 'etcd-sequential', title: 'etcd, one caller', limit: 1.15 }),
   handOffAcrossOf(
     { ...onEtcd, contestants: [...onEtcd.contestants, etcdctl] },
     {
       name: 'etcd-hand-off',
       title: 'etcd, hand-off to the one waiter, in another process',
-      bars: [aheadOfEtcd3],
+      targets: [aheadOfEtcd3],
     },
   ),
   herdOfProcessesOf(onEtcd, {
     name: 'etcd-herd',
     title: `etcd, ${WAITERS} callers of one key`,
     size: WAITERS,
-    bars: [drainWithin(1.5)],
+    targets: [drainWithin(1.5)],
   }),
 ];

@@ -3,10 +3,10 @@ import { contestants } from '../contestants/index.js';
 import type { Locking } from '../tasks/start.js';
 import { median } from '../stats.js';
 import { spreadColumns, mediansOf } from './columns.js';
-import { entriesOf, type Discipline, type Entry } from './discipline.js';
+import { entriesOf, type Scenario, type Entry } from './scenario.js';
 
 /** Each sample uses a new process, because applications start cold. */
-export const start: Discipline = {
+export const start: Scenario = {
   name: 'start',
   title: 'From opening an instance until its first lock, in a new process',
   rounds: 5,
@@ -21,7 +21,7 @@ export const start: Discipline = {
   ),
 };
 
-export const startNest: Discipline = {
+export const startNest: Scenario = {
   name: 'start-nest',
   title: 'Start of a Nest application of one module, in a new process',
   rounds: 9,

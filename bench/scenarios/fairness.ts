@@ -3,7 +3,7 @@ import { contestants } from '../contestants/index.js';
 import { monotonicMs } from '../monotonic.js';
 import { quantile, sum } from '../stats.js';
 import { extraColumn, callsColumn, quantileColumn, mediansOf } from './columns.js';
-import { entriesOf, type Discipline } from './discipline.js';
+import { entriesOf, type Scenario } from './scenario.js';
 
 const PROCESSES = 8;
 const FOR_MS = 3_000;
@@ -15,7 +15,7 @@ const LEAST = 'least, a process';
 const MOST = 'most';
 const RATE = 'all, a second';
 
-export const fairness: Discipline = {
+export const fairness: Scenario = {
   name: 'fairness',
   title: `${PROCESSES} processes that want one key again as soon as they gave it back: acquisitions of each in ${FOR_MS / 1000} s`,
   rounds: 3,

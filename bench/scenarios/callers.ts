@@ -1,7 +1,7 @@
 import type { LockInstance } from '../contestants/contestant.js';
 import { contestants } from '../contestants/index.js';
 import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
-import { entriesOf, type Discipline } from './discipline.js';
+import { entriesOf, type Scenario } from './scenario.js';
 
 const CALLERS = 64;
 
@@ -12,7 +12,7 @@ async function cycles(locks: LockInstance, key: string, times: number): Promise<
   }
 }
 
-export const callers: Discipline = {
+export const callers: Scenario = {
   name: 'callers',
   title: `${CALLERS} callers at once, each with a key of its own`,
   samples: 2,

@@ -2,7 +2,7 @@ import type { ZookeeperOptions } from 'nestjs-interlock/zookeeper';
 import { onZookeeper as field, watch } from '../contestants/zookeeper.js';
 import { median } from '../stats.js';
 import { extraColumn, extraOf, quantileColumn, ratioTo, mediansOf } from './columns.js';
-import type { Target, Discipline, Entry } from './discipline.js';
+import type { Target, Scenario, Entry } from './scenario.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { sequentialOf } from './sequential.js';
 
@@ -34,7 +34,7 @@ const oneEvent: Target = {
   limit: 1,
 };
 
-export const onZookeeper: readonly Discipline[] = [
+export const onZookeeper: readonly Scenario[] = [
   sequentialOf(field, { name: 'zookeeper-sequential', title: 'ZooKeeper, one caller', limit: 1.25 }),
   handOffAcrossOf(
     { ...field, contestants: [...field.contestants, watch] },
@@ -42,7 +42,7 @@ export const onZookeeper: readonly Discipline[] = [
       name: 'zookeeper-hand-off',
       title: 'ZooKeeper, hand-off to the one waiter, in another process',
       base: watch.name,
-      bars: [nextToWatch, aheadOfCurator],
+      targets: [nextToWatch, aheadOfCurator],
     },
   ),
   {
@@ -69,7 +69,7 @@ function recipe(name: string, given: Required<ZookeeperOptions>['recipe']): Entr
           values: [tookMs / waiters],
           calls: requests,
           acquisitions: waiters,
-          also: { [EVENTS]: events / waiters, [REQUESTS]: requests / waiters },
+          extra: { [EVENTS]: events / waiters, [REQUESTS]: requests / waiters },
         };
       }, 'zookeeper'),
   };

@@ -3,7 +3,7 @@ import type { Signaller } from '../contestants/signals.js';
 import type { Replica } from '../replica.js';
 import { median, quantile } from '../stats.js';
 import { extraColumn, quantileColumn, ratioColumn, valuesOf } from './columns.js';
-import type { Discipline, Entry } from './discipline.js';
+import type { Scenario, Entry } from './scenario.js';
 
 const PROCESSES = 4;
 const WAITERS = 100;
@@ -18,7 +18,7 @@ const BARE = 'Pub/Sub';
 const EACH = 'p50 of each waiter';
 const CALL = 'p50 of the call';
 
-export const signal: Discipline = {
+export const signal: Scenario = {
   name: 'signal',
   title: `From the call of broadcast until all of ${WAITERS} waiters in ${PROCESSES} other processes have the signal`,
   columns: [
@@ -64,8 +64,8 @@ function entryOf(contestant: Signaller): Entry {
       const tookMs: number[][] = [];
       for (let time = 0; time < rig.size(TIMES); time++) tookMs.push(await once(PAUSE_MS));
       const values = tookMs.map((all) => Math.max(...all));
-      const also = { [EACH]: median(tookMs.flat()), [CALL]: median(callsMs) };
-      return { values, calls: 0, acquisitions: 0, extra: also };
+      const extra = { [EACH]: median(tookMs.flat()), [CALL]: median(callsMs) };
+      return { values, calls: 0, acquisitions: 0, extra };
     },
   };
 }

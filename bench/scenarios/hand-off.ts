@@ -2,7 +2,7 @@ import { idOf, RETRY_MS, type LibraryGroup } from '../contestants/contestant.js'
 import { blpop, contestants, onRedis } from '../contestants/index.js';
 import { quantile } from '../stats.js';
 import { callsColumn, quantileColumn, ratioColumn, valuesOf } from './columns.js';
-import { entriesOf, type Target, type Column, type Discipline } from './discipline.js';
+import { entriesOf, type Target, type Column, type Scenario } from './scenario.js';
 
 /** Long enough for the waiter's first attempt to fail. */
 const SETTLE_MS = 10;
@@ -23,11 +23,11 @@ function columnsOf(base = 'bare'): Column[] {
   ];
 }
 
-export const handOffInside: Discipline = {
+export const handOffInside: Scenario = {
   name: 'hand-off',
   title: 'Hand-off to the one waiter, in one process: from the call of release until it has the lock',
   columns: columnsOf(),
-  targets: [bar('in one process, p50', 0.5, 0.6)],
+  targets: [target('in one process, p50', 0.5, 0.6)],
   entries: entriesOf(handingOff, async (contestant, rig) => {
     const replica = await rig.warmReplica(contestant);
     const sentBefore = await replica.run('sent', {});
@@ -48,20 +48,20 @@ export const handOffAcross = handOffAcrossOf(
   {
     name: 'hand-off-across',
     title: 'The same with holder and waiter in two processes',
-    bars: [bar('across processes, p50', 0.5, 0.8), bar('across processes, p99', 0.99, 3)],
+    targets: [target('across processes, p50', 0.5, 0.8), target('across processes, p99', 0.99, 3)],
   },
 );
 
 export function handOffAcrossOf(
   { contestants, server }: LibraryGroup,
-  { name, title, bars, base }: { name: string; title: string; bars: readonly Target[]; base?: string },
-): Discipline {
+  { name, title, targets, base }: { name: string; title: string; targets: readonly Target[]; base?: string },
+): Scenario {
   return {
     name,
     title,
     server,
     columns: columnsOf(base),
-    targets: bars,
+    targets,
     entries: entriesOf(contestants, async (contestant, rig) => {
       const both = await rig.warmPair(contestant);
       const [holder, waiter] = both;
@@ -94,7 +94,7 @@ function anyMomentMs(): number {
   return SETTLE_MS + Math.random() * RETRY_MS;
 }
 
-export function bar(name: string, q: number, limit: number): Target {
+export function target(name: string, q: number, limit: number): Target {
   return {
     title: `hand-off ${name} ms`,
     digits: 2,

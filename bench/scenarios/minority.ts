@@ -2,7 +2,7 @@ import { idOf } from '../contestants/contestant.js';
 import { onQuorum } from '../contestants/quorum.js';
 import { quantile } from '../stats.js';
 import { extraColumn, extraOf, quantileColumn, valuesOf } from './columns.js';
-import { entriesOf, type Discipline } from './discipline.js';
+import { entriesOf, type Scenario } from './scenario.js';
 
 const FROZEN = 2;
 /** The default node timeout of `redlock()`. */
@@ -10,7 +10,7 @@ const NODE_TIMEOUT_MS = 250;
 const HEALTHY = 'healthy p99';
 
 /** Includes only libraries with a node timeout; the others would wait for the paused nodes. */
-export const withoutTwo: Discipline = {
+export const withoutTwo: Scenario = {
   name: 'quorum-minority',
   title: `Five nodes, ${FROZEN} of which stand still: until a free key is acquired, ms`,
   server: 'quorum',

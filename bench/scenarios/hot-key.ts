@@ -3,7 +3,7 @@ import { fastPolling, interlock, withTurns } from '../contestants/index.js';
 import { monotonicMs } from '../monotonic.js';
 import { median, quantile, sum } from '../stats.js';
 import { extraColumn, extraOf, callsColumn, quantileColumn, ratioTo } from './columns.js';
-import { entriesOf, type Target, type Discipline } from './discipline.js';
+import { entriesOf, type Target, type Scenario } from './scenario.js';
 
 const FOR_MS = 2_000;
 /** Time for the task to reach all workers before it starts. */
@@ -25,13 +25,13 @@ const evenness: Target = {
   limit: 1.2,
 };
 
-export const hotKeys: readonly Discipline[] = [
+export const hotKeys: readonly Scenario[] = [
   hotKey('hot-key', { processes: 1, callers: 16 }, 10),
   hotKey('hot-key-across', { processes: 4, callers: 8 }, 3, evenness),
 ];
 
 /** @param limit the target, as a multiple of the hand-written lock's throughput */
-function hotKey(name: string, { processes, callers }: Crowd, limit: number, ...more: Target[]): Discipline {
+function hotKey(name: string, { processes, callers }: Crowd, limit: number, ...more: Target[]): Scenario {
   const crowd = `${processes} × ${callers}`;
   return {
     name,

@@ -2,8 +2,8 @@ import type { LibraryGroup } from '../contestants/contestant.js';
 import { onMariadb, onPostgres } from '../contestants/databases.js';
 import { median } from '../stats.js';
 import { callsPerAcquisition, mediansOf } from './columns.js';
-import type { Target, Discipline } from './discipline.js';
-import { bar, handOffAcrossOf } from './hand-off.js';
+import type { Target, Scenario } from './scenario.js';
+import { target, handOffAcrossOf } from './hand-off.js';
 import { drainWithin, herdOfProcessesOf } from './herd.js';
 import { sequentialOf } from './sequential.js';
 
@@ -30,35 +30,35 @@ const fewStatements: Target = {
 };
 
 /** The SQL scenarios on loopback without durable commits. */
-export const inDatabases: readonly Discipline[] = [
-  ...disciplinesOf(onPostgres, 'PostgreSQL', 100, {
-    handOff: [bar('across processes, p50', 0.5, 3), timesVerrou],
+export const inDatabases: readonly Scenario[] = [
+  ...scenariosOf(onPostgres, 'PostgreSQL', 100, {
+    handOff: [target('across processes, p50', 0.5, 3), timesVerrou],
     herd: [fewStatements],
   }),
-  ...disciplinesOf(onMariadb, 'MariaDB', 200, {
-    handOff: [bar('across processes, p50', 0.5, 3)],
+  ...scenariosOf(onMariadb, 'MariaDB', 200, {
+    handOff: [target('across processes, p50', 0.5, 3)],
     herd: [drainWithin(6)],
   }),
 ];
 
-function disciplinesOf(
+function scenariosOf(
   field: LibraryGroup,
   title: string,
   waiters: number,
-  bars: { readonly handOff: readonly Target[]; readonly herd: readonly Target[] },
-): Discipline[] {
+  targets: { readonly handOff: readonly Target[]; readonly herd: readonly Target[] },
+): Scenario[] {
   return [
     sequentialOf(field, { name: `${field.server}-sequential`, title: `${title}, one caller`, limit: 1.2 }),
     handOffAcrossOf(field, {
       name: `${field.server}-hand-off`,
       title: `${title}, hand-off to the one waiter, in another process`,
-      bars: bars.handOff,
+      targets.handOff,
     }),
     herdOfProcessesOf(field, {
       name: `${field.server}-herd`,
       title: `${title}, ${waiters} callers of one key`,
       size: waiters,
-      bars: bars.herd,
+      targets.herd,
     }),
   ];
 }

@@ -3,7 +3,7 @@ import type { Library, ServerName } from '../contestants/contestant.js';
 import type { Rig } from '../rig.js';
 
 /** A workload, the entries that run it, and how the results are reported. */
-export interface Discipline {
+export interface Scenario {
   readonly name: string;
   readonly title: string;
   readonly entries: readonly Entry[];

@@ -1,7 +1,7 @@
 import { idOf, type LockLibrary, type LibraryGroup } from '../contestants/contestant.js';
 import { onRedis } from '../contestants/index.js';
 import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
-import { entriesOf, type Discipline, type Entry } from './discipline.js';
+import { entriesOf, type Scenario, type Entry } from './scenario.js';
 
 export const sequential = sequentialOf(onRedis, { name: 'sequential', title: 'One caller', limit: 1.1 });
 
@@ -29,7 +29,7 @@ interface Terms extends Manner {
 export function sequentialOf(
   { contestants, server }: LibraryGroup,
   { name, title, limit, ...manner }: Terms,
-): Discipline {
+): Scenario {
   return {
     name,
     title: `${title}: acquire and release, one after the other`,

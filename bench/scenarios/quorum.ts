@@ -2,7 +2,7 @@ import { idOf } from '../contestants/contestant.js';
 import { onQuorum } from '../contestants/quorum.js';
 import { median } from '../stats.js';
 import { extraColumn, callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
-import { entriesOf, type Target, type Discipline, type Results } from './discipline.js';
+import { entriesOf, type Target, type Scenario, type Results } from './scenario.js';
 import { handOffAcrossOf } from './hand-off.js';
 import { herdOfProcessesOf } from './herd.js';
 import { withoutTwo } from './minority.js';
@@ -19,7 +19,7 @@ function timesOurs(results: Results, ours: string): number {
   return theirs.length > 0 ? Math.min(...theirs) : NaN;
 }
 
-function bar(title: string, limit: number, ours = 'interlock'): Target {
+function target(title: string, limit: number, ours = 'interlock'): Target {
   return {
     title,
     digits: 2,
@@ -30,7 +30,7 @@ function bar(title: string, limit: number, ours = 'interlock'): Target {
 }
 
 /** The cost of a majority of five independent servers. */
-export const onFiveNodes: readonly Discipline[] = [
+export const onFiveNodes: readonly Scenario[] = [
   {
     name: 'quorum-sequential',
     title: 'Five nodes, one caller: until a free key is acquired',
@@ -43,7 +43,7 @@ export const onFiveNodes: readonly Discipline[] = [
       extraColumn(CYCLE, 0),
       callsColumn,
     ],
-    targets: [bar('five nodes, acquisition: quickest other × ours, unfenced', 1, 'interlock, unfenced')],
+    targets: [target('five nodes, acquisition: quickest other × ours, unfenced', 1, 'interlock, unfenced')],
     entries: entriesOf(onQuorum.contestants, async (contestant, rig) => {
       const replica = await rig.pinnedReplica(contestant);
       const times = rig.size(300);
@@ -51,20 +51,20 @@ export const onFiveNodes: readonly Discipline[] = [
       await replica.run('pace', { ...terms, times: rig.size(100) });
       const { typicalMs, acquiredMs, calls } = await replica.run('pace', terms);
       const restedMs = median(await replica.run('acquisitions', terms));
-      const also = { [BEHIND]: acquiredMs * 1000, [CYCLE]: typicalMs * 1000 };
-      return { values: [restedMs * 1000], calls, acquisitions: times, extra: also };
+      const extra = { [BEHIND]: acquiredMs * 1000, [CYCLE]: typicalMs * 1000 };
+      return { values: [restedMs * 1000], calls, acquisitions: times, extra };
     }),
   },
   handOffAcrossOf(onQuorum, {
     name: 'quorum-hand-off',
     title: 'Five nodes, hand-off to the one waiter, in another process',
-    bars: [bar('five nodes, hand-off: quickest other × ours', 5)],
+    targets: [target('five nodes, hand-off: quickest other × ours', 5)],
   }),
   herdOfProcessesOf(onQuorum, {
     name: 'quorum-herd',
     title: `Five nodes, ${CONTENDERS} callers of one key`,
     size: CONTENDERS,
-    bars: [bar('five nodes, drain: quickest other × ours', 3)],
+    targets: [target('five nodes, drain: quickest other × ours', 3)],
   }),
   withoutTwo,
 ];

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { Locked, LockModule, LockService } from 'nestjs-interlock';
 import { median } from '../stats.js';
 import { spreadColumns, mediansOf } from './columns.js';
-import type { Discipline, Entry } from './discipline.js';
+import type { Scenario, Entry } from './scenario.js';
 
 @Injectable()
 class Seats {
@@ -29,7 +29,7 @@ class Seats {
 @Module({ imports: [LockModule.forRoot()], providers: [Seats] })
 class Shop {}
 
-export const decorator: Discipline = {
+export const decorator: Scenario = {
   name: 'decorator',
   title: 'A locked method, on the memory backend',
   samples: 4,
