@@ -52,13 +52,13 @@ function scenariosOf(
     handOffAcrossOf(field, {
       name: `${field.server}-hand-off`,
       title: `${title}, hand-off to the one waiter, in another process`,
-      targets.handOff,
+      targets: targets.handOff,
     }),
     herdOfProcessesOf(field, {
       name: `${field.server}-herd`,
       title: `${title}, ${waiters} callers of one key`,
       size: waiters,
-      targets.herd,
+      targets: targets.herd,
     }),
   ];
 }
