@@ -24,7 +24,7 @@ describe('the connections of mysql()', () => {
     await certificate.remove();
   });
 
-  it('are encrypted where that is asked for', async () => {
+  it('use TLS when it is requested', async () => {
     await server.query("CREATE USER ann IDENTIFIED BY 'right' REQUIRE SSL");
     await server.query('GRANT ALL ON locks.* TO ann');
     const where = { host: 'localhost', port: server.port, database: 'locks', user: 'ann', password: 'right' };
@@ -32,10 +32,10 @@ describe('the connections of mysql()', () => {
     await granted(backend, trial.claim());
   });
 
-  it('go over a socket file where one is named', async () => {
+  it('use a Unix socket when one is configured', async () => {
     const [row] = await server.query('SELECT @@socket AS file');
     const { backend } = await trial.connect(
-      // by the port nobody would be found
+      // Nothing listens on this port.
       mysql({ socketPath: String(row?.['file']), port: 1, user: 'root', database: 'locks' }),
     );
     await granted(backend, trial.claim());

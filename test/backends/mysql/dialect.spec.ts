@@ -21,7 +21,7 @@ const KNOWN = new Set(
    UNIX_TIMESTAMP UNSIGNED UNTIL UPDATE USING UTC_TIMESTAMP VALUES VARCHAR WHEN WHERE WHILE`.split(/\s+/),
 );
 
-/** Words that some MySQL from 8.0 to 9 keeps for itself, and MariaDB does not: no name of ours without quotes. */
+/** Reserved in some MySQL version from 8.0 to 9 but not in MariaDB, so unusable as unquoted names. */
 const RESERVED = new Set(
   `cube cume_dist dense_rank empty first_value function generated get grouping groups io_after_gtids io_before_gtids
    json_table lag last_value lateral lead library manual master_bind nth_value ntile of optimizer_costs parallel
@@ -39,11 +39,11 @@ describe('the statements for MariaDB and MySQL', () => {
   ];
   const words = statements.flatMap((sql) => wordsOf(sql));
 
-  it('are made of words alone that MySQL 8 knows', () => {
+  it('use only keywords that MySQL 8 supports', () => {
     const capitals = words.filter((word) => word === word.toUpperCase());
     expect(capitals.length).toBeGreaterThan(1_000);
     expect(capitals.filter((word) => !KNOWN.has(word))).toEqual([]);
-    // none is left in the list that nobody uses any more
+    // The list has no unused entries.
     expect([...KNOWN].filter((word) => !capitals.includes(word))).toEqual([]);
   });
 
@@ -58,21 +58,21 @@ describe('the statements for MariaDB and MySQL', () => {
     ['a sequence', 'SELECT NEXTVAL(`tickets`)', ['NEXTVAL']],
     ['a replaced procedure', 'CREATE OR REPLACE PROCEDURE `p`() BEGIN END', ['REPLACE']],
     ['a loop over rows', 'FOR w IN (SELECT 1) DO CALL p(); END FOR', []],
-  ])('find %s', (_, sql, unknown) => {
+  ])('are checked for %s', (_, sql, unknown) => {
     expect(wordsOf(sql).filter((word) => word === word.toUpperCase() && !KNOWN.has(word))).toEqual(unknown);
   });
 
-  it('are none of the forms that only MariaDB has of words that both know', () => {
+  it('use no MariaDB-only syntax built from common keywords', () => {
     for (const sql of statements) {
-      // a loop over a query, a parameter that has a value of its own, and an INSERT that sets columns to defaults of others
+      // Cursor FOR loops, parameter defaults, and VALUE() in an upsert.
       expect(sql).not.toMatch(/\bFOR \w+ IN\b|\bp_\w+ [A-Z]+[^,)]* DEFAULT\b|\bVALUES?\(\w+\)\s*[,;]/);
-      // MySQL has it since 8.0.29, which is the oldest that is let in
+      // Available since MySQL 8.0.29, the minimum version.
       if (/\bCREATE PROCEDURE\b/.test(sql)) expect(sql).toContain('CREATE PROCEDURE IF NOT EXISTS');
     }
   });
 });
 
-/** Without comments, quoted names, texts and the variables of the server. */
+/** Ignores comments, quoted names, strings and system variables. */
 function wordsOf(sql: string): readonly string[] {
   const bare = sql.replace(/--.*$|\/\*.*?\*\//gm, ' ').replace(/x?'[^']*'|`[^`]*`|@@[\w.]+/g, ' ');
   return bare.match(/[A-Za-z_]\w*/g) ?? [];

@@ -5,7 +5,7 @@ import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { failureOf, granted } from '../../support/backends/redis-trial.js';
 
-describe.each(MYSQL_WORLDS)('tables in $name that an older release made', ({ start }) => {
+describe.each(MYSQL_WORLDS)('$name tables from an older release', ({ start }) => {
   let trial: MysqlTrial;
   let reader: Connection | undefined;
   beforeAll(async () => {
@@ -35,7 +35,7 @@ describe.each(MYSQL_WORLDS)('tables in $name that an older release made', ({ sta
     expect(await hasColumn()).toBe(true);
   });
 
-  it('are not changed with `create: false`: the start says what to run', async () => {
+  it('are not altered with `create: false`, and the startup error has the SQL to run', async () => {
     await dropColumn();
     const { message } = await failureOf(trial.connect(mysql(trial.server.url, { create: false })));
     const [change = ''] = /ALTER TABLE .*(?=\.$)/.exec(message) ?? [];
@@ -43,7 +43,7 @@ describe.each(MYSQL_WORLDS)('tables in $name that an older release made', ({ sta
     await trial.connect(mysql(trial.server.url, { create: false }));
   });
 
-  it('are changed only when nobody reads them, and a start that cannot wait for that says so', async () => {
+  it('are not altered while a transaction uses them, which startup reports', async () => {
     await dropColumn();
     await read();
     const { message, certainty } = await failureOf(trial.connect());

@@ -11,8 +11,8 @@ import { Locks } from '../../../lib/core/locks.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
 
-/** A server that says another thing, as far as this pool hears. */
-function reworded(pool: Pool, said: string, instead: string): Pool {
+/** Simulates another server by rewriting the pool's statements. */
+function withRewrite(pool: Pool, search: string, replacement: string): Pool {
   const core = coreOf(pool);
   const getConnection = core.getConnection.bind(core);
   const changed = new WeakSet<CoreConnection>();
@@ -22,7 +22,9 @@ function reworded(pool: Pool, said: string, instead: string): Pool {
         changed.add(connection);
         const query = connection.query.bind(connection);
         const reword = (asked: string | MysqlQuery): unknown =>
-          typeof asked === 'string' ? asked.replace(said, instead) : { ...asked, sql: reword(asked.sql) };
+          typeof asked === 'string'
+            ? asked.replace(search, replacement)
+            : { ...asked, sql: reword(asked.sql) };
         connection.query = (asked: string | MysqlQuery, ...rest: unknown[]) =>
           Reflect.apply(query, undefined, [reword(asked), ...rest]);
       }
@@ -31,7 +33,7 @@ function reworded(pool: Pool, said: string, instead: string): Pool {
   return pool;
 }
 
-describe('the pools that locks in MariaDB work with', () => {
+describe('MariaDB pools', () => {
   let trial: MysqlTrial;
   const pools: Pick<Pool, 'end'>[] = [];
   beforeAll(async () => {
@@ -68,7 +70,7 @@ describe('the pools that locks in MariaDB work with', () => {
       what: 'a pool in another time zone, with other types',
       target: () =>
         mysql(
-          // as some would have texts that are long, and numbers that say yes or no
+          // A common customization for long strings and booleans.
           pool(2, {
             typeCast: (field: { readonly type: string; buffer(): unknown }, next: () => unknown) =>
               field.type === 'BLOB' || field.type === 'TINY' ? field.buffer() : next(),
@@ -82,13 +84,13 @@ describe('the pools that locks in MariaDB work with', () => {
     { what: 'a URL, with values as they came', target: () => mysql(trial.server.url, { typeCast: false }) },
     { what: 'a pool with values as they came', target: () => mysql(pool(2, { typeCast: false })) },
     { what: 'a pool whose rows come apart by tables', target: () => mysql(pool(2, { nestTables: true })) },
-  ])('include $what', async ({ target }) => {
+  ])('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
       const grant = await granted(backend, trial.claim({ mode }));
       const place = await busy(backend, trial.claim({ queue: true }));
       expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
-      const ear = listenTo(place);
+      const listener = listenTo(place);
       expect(await backend.renew([grant])).toEqual(['renewed']);
       expect(await backend.inspect('trial:key')).toMatchObject({
         mode,
@@ -96,7 +98,7 @@ describe('the pools that locks in MariaDB work with', () => {
         waiting: 1,
       });
       expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
+      await until(() => listener.hints === 1, 'the hint');
       expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
       expect(await backend.evict('trial:key')).toBe(true);
     }
@@ -112,8 +114,8 @@ describe('the pools that locks in MariaDB work with', () => {
     expect(reports).toEqual([]);
   });
 
-  it('lead to servers that say with a word whether they take writes, as MariaDB 12 does', async () => {
-    const mine = reworded(pool(2), '@@read_only', "IF(@@read_only, 'ON', 'OFF')");
+  it('support servers that report read_only as a word, as MariaDB 12 does', async () => {
+    const mine = withRewrite(pool(2), '@@read_only', "IF(@@read_only, 'ON', 'OFF')");
     const { backend } = await trial.connect(mysql(mine));
     expect(await backend.nodes()).toMatchObject([{ role: 'primary', state: 'up' }]);
     await trial.server.query('SET GLOBAL read_only = 1');
@@ -124,20 +126,20 @@ describe('the pools that locks in MariaDB work with', () => {
     }
   });
 
-  it('lead to servers that refuse locks by name, as a strict Galera cluster does', async () => {
-    const strict = reworded(pool(2), 'SELECT GET_LOCK(', 'SELECT prohibited(');
+  it('support servers that reject named locks, as strict Galera does', async () => {
+    const strict = withRewrite(pool(2), 'SELECT GET_LOCK(', 'SELECT prohibited(');
     const { backend } = await trial.connect(mysql(strict, { name: 'strict' }));
     expect(await backend.release(await granted(backend, trial.claim()))).toBe('released');
   });
 
-  it('are what locks need, and nothing else that mysql2 makes', async () => {
+  it('cannot be replaced by a connection or a PoolCluster', async () => {
     const one = await createConnection({ uri: trial.server.url });
     expect(() => mysql(one as never)).toThrow('mysql() received a single connection, but locks need a pool');
     await one.end();
     expect(() => mysql(createPoolCluster() as never)).toThrow('mysql() received a PoolCluster');
   });
 
-  it('[49] of size one do not deadlock: nobody keeps a connection while waiting or holding', async () => {
+  it('[49] of size one do not deadlock, because waiters and holders keep no connection', async () => {
     const mine = pool(1);
     const locks = new Locks(mysql(mine), { prefix: 'p' });
     await locks.start();
@@ -150,7 +152,7 @@ describe('the pools that locks in MariaDB work with', () => {
     await locks.stop();
   });
 
-  it('[49] stay open, with the same session settings, when they were handed in', async () => {
+  it('[49] stay open with unchanged session settings if user-supplied', async () => {
     const mine = pool(1);
     await mine.query(`SET SESSION innodb_lock_wait_timeout = 7, SESSION group_concat_max_len = 999`);
     const { backend } = await trial.connect(mysql(mine));
@@ -205,7 +207,7 @@ describe('the pools that locks in MariaDB work with', () => {
     },
   ])('work on a server $what', async ({ harm, repair }) => {
     await trial.server.query(harm);
-    // so that it makes the tables too
+    // A new name, so that schema creation is covered too.
     const name = `made_${randomBytes(4).toString('hex')}`;
     try {
       const { backend } = await trial.connect(mysql(trial.server.url, { name }));
@@ -213,11 +215,11 @@ describe('the pools that locks in MariaDB work with', () => {
       for (let n = 0; n < 3; n++) {
         const grant = await granted(backend, trial.claim());
         const next = trial.claim({ queue: true });
-        const ear = listenTo(await busy(another, next));
+        const listener = listenTo(await busy(another, next));
         expect(await backend.renew([grant])).toEqual(['renewed']);
         expect(await another.stay?.([next])).toEqual([false]);
         expect(await backend.release(grant)).toBe('released');
-        await until(() => ear.hints === 1, 'the hint');
+        await until(() => listener.hints === 1, 'the hint');
         await another.abandon(next);
         await another.release(await granted(another, trial.claim()));
       }
@@ -232,7 +234,7 @@ describe('the pools that locks in MariaDB work with', () => {
     }
   });
 
-  it('have no deadlocks among those who wait for many locks and show life', async () => {
+  it('rarely deadlock when waiters send heartbeats for many locks', async () => {
     const services = Array.from({ length: 6 }, () => new Locks(mysql(trial.server.url)));
     for (const locks of services) await locks.start();
     const deadlocks = async (): Promise<number> => {
@@ -251,7 +253,7 @@ describe('the pools that locks in MariaDB work with', () => {
     await Promise.all(services.map((locks) => locks.stop()));
   });
 
-  it('[49] work with sessions without autocommit that were handed in', async () => {
+  it('[49] work without autocommit if user-supplied', async () => {
     const mine = pool(1);
     await mine.query('SET SESSION autocommit = 0');
     const { backend } = await trial.connect(mysql(mine));
@@ -262,7 +264,7 @@ describe('the pools that locks in MariaDB work with', () => {
     }
   });
 
-  it('[49] see what others did since, and keep no transaction open, in sessions without autocommit', async () => {
+  it('[49] read current data and leave no transaction open without autocommit', async () => {
     const mine = pool(1);
     await mine.query('SET SESSION autocommit = 0');
     const { backend } = await trial.connect(mysql(mine));
@@ -275,13 +277,13 @@ describe('the pools that locks in MariaDB work with', () => {
     const grant = await granted(another, trial.claim());
     expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
     expect(await isOpen()).toBe(0);
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const listener = listenTo(await busy(backend, trial.claim({ queue: true })));
     await another.release(grant);
-    await until(() => ear.hints === 1, 'the hint');
+    await until(() => listener.hints === 1, 'the hint');
     expect(await isOpen()).toBe(0);
   });
 
-  it('[49] keep the locks where they were at the start, whatever database a session of theirs is in', async () => {
+  it('[49] keep using the initial database after a session switches to another', async () => {
     const mine = pool(1);
     const { backend } = await trial.connect(mysql(mine));
     await trial.server.query('CREATE DATABASE elsewhere');
@@ -293,7 +295,7 @@ describe('the pools that locks in MariaDB work with', () => {
     await trial.server.query('DROP DATABASE elsewhere');
   });
 
-  it('[49] do not get a connection back whose server takes no writes any more', async () => {
+  it('[49] discard a connection whose server has become read-only', async () => {
     await trial.connect();
     await trial.server.query(`CREATE USER rita IDENTIFIED BY 'right'`);
     await trial.server.query('GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON locks.* TO rita');
@@ -318,7 +320,7 @@ describe('the pools that locks in MariaDB work with', () => {
     expect(await connection()).not.toBe(before);
   });
 
-  it('[49] get their connection back, and the caller an answer, when mysql2 refuses to send a statement', async () => {
+  it('[49] reject the request and keep the connection when mysql2 cannot send a statement', async () => {
     const mine = pool(1);
     const desk = { pool: coreOf(mine), clock: systemClock, reading: undefined, setUp: undefined };
     const { result } = new MysqlRequest(desk, { sql: 'SELECT ?', values: [undefined], prepared: true });
@@ -326,7 +328,7 @@ describe('the pools that locks in MariaDB work with', () => {
     await mine.query('SELECT 1');
   });
 
-  it('are closed when they were made here, and leave no connection behind', async () => {
+  it('close all connections at shutdown if the backend owns them', async () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
     const { backend } = await trial.connect();
     await granted(backend, trial.claim());
@@ -335,7 +337,7 @@ describe('the pools that locks in MariaDB work with', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of our connections');
   });
 
-  it('[49] do not get a broken connection back', async () => {
+  it('[49] discard broken connections', async () => {
     const { backend } = await trial.connect(mysql(pool()));
     const grant = await granted(backend, trial.claim());
     expect(await trial.server.terminate()).toBeGreaterThan(0);
@@ -352,7 +354,7 @@ describe('the pools that locks in MariaDB work with', () => {
     );
   });
 
-  it('[49] a lock whose row is locked by somebody is neither lost, nor does it hold up the renewal of others', async () => {
+  it('[49] keep a lease whose row is locked, and renew the others', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const other = await granted(backend, trial.claim({ key: 'trial:other' }));

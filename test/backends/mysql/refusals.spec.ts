@@ -1,26 +1,26 @@
 import { describe, expect, it } from '@jest/globals';
 import { isConflict, refusalOf } from '../../../lib/backends/mysql/mysql-error.js';
 
-/** As mysql2 makes it of what the server says. */
-function said(errno: number): Error {
+/** Builds a server error as mysql2 does. */
+function serverError(errno: number): Error {
   return Object.assign(new Error('…'), { errno, sqlState: 'HY000' });
 }
 
 describe('an error of a MySQL server', () => {
-  it('is a refusal when nothing was done', () => {
-    expect(refusalOf(said(1205))).toBe('busyRow');
-    expect(refusalOf(said(1213))).toBe('conflict');
-    expect(refusalOf(said(1290))).toBe('readOnly');
-    expect(refusalOf(said(4025))).toBe('other');
+  it('is a refusal if the statement had no effect', () => {
+    expect(refusalOf(serverError(1205))).toBe('busyRow');
+    expect(refusalOf(serverError(1213))).toBe('conflict');
+    expect(refusalOf(serverError(1290))).toBe('readOnly');
+    expect(refusalOf(serverError(4025))).toBe('other');
   });
 
   it.each([
     [1020, 'a row was changed meanwhile'],
     [1213, 'a deadlock'],
     [1568, 'a transaction that somebody left open'],
-  ])('is tried again when whatever was in the way is gone: %i, %s', (errno) => {
-    expect(isConflict(said(errno))).toBe(true);
-    expect(isConflict(said(1205))).toBe(false);
+  ])('is retried after a transient conflict: %i, %s', (errno) => {
+    expect(isConflict(serverError(errno))).toBe(true);
+    expect(isConflict(serverError(1205))).toBe(false);
   });
 
   it.each([
@@ -29,11 +29,11 @@ describe('an error of a MySQL server', () => {
     [1317, 'a statement is interrupted'],
     [1927, 'a connection is killed'],
     [1969, 'a statement took longer than max_statement_time'],
-  ])('is none when it may have been done all the same: %i, %s', (errno) => {
-    expect(refusalOf(said(errno))).toBeUndefined();
+  ])('is not a refusal if the outcome is unknown: %i, %s', (errno) => {
+    expect(refusalOf(serverError(errno))).toBeUndefined();
   });
 
-  it('is none when it is not the server that speaks', () => {
+  it('is distinguished from a socket error', () => {
     expect(refusalOf(Object.assign(new Error('…'), { errno: -104, code: 'ECONNRESET' }))).toBeUndefined();
   });
 });

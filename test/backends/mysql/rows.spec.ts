@@ -10,7 +10,7 @@ import { busy, failureOf, granted, listenTo, until, waitFor } from '../../suppor
 
 const HOUR_US = 3_600_000_000n;
 
-describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({ start }) => {
+describe.each(MYSQL_WORLDS)('lock rows on $name', ({ start }) => {
   let trial: MysqlTrial;
   beforeAll(async () => {
     trial = new MysqlTrial(await start());
@@ -27,7 +27,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     return Number(row?.['n']);
   };
 
-  it('[48] may be deleted by hand: the holder is told, the next has a higher fence, and no orphans stay', async () => {
+  it('[48] can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
@@ -49,13 +49,13 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     await backend.abandon(late);
     await trial.server.query(harm);
     for (let n = 0; n < 2; n++) await backend.release(await granted(backend, trial.claim()));
-    // that client had the key, and has heard nothing of it since
+    // This client has cached the key as uncontended.
     expect(await failureOf(another.claim(late))).toMatchObject({ certainty: 'denied' });
     expect(await backend.inspect('trial:key')).toBeNull();
   });
 
   it.each(['exclusive', 'shared'] as const)(
-    'are left alone by the renewal of another %s lock, however few they are',
+    'are not locked by the renewal of another %s lock, even in a small table',
     async (mode) => {
       const { backend } = await trial.connect();
       const { claim } = await granted(backend, trial.claim({ key: 'trial:renewed', mode }));
@@ -75,7 +75,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     },
   );
 
-  it('[11] are simple again when the marks of those who gave up are over', async () => {
+  it('[11] return to the fast path when their tombstones expire', async () => {
     const { backend } = await trial.connect();
     const crowded = async (): Promise<unknown> =>
       (await trial.server.query('SELECT crowded FROM interlock_lock'))[0]?.['crowded'];
@@ -87,7 +87,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     expect(await crowded()).toBe(0);
   });
 
-  it('[49] are changed in sessions whose lists may be as long as can be, and these stay so', async () => {
+  it('[49] work with the maximum group_concat_max_len and preserve it', async () => {
     const pool = createPool({ uri: trial.server.url, connectionLimit: 1 });
     const longest = async (): Promise<unknown> =>
       (await pool.query('SELECT CAST(@@SESSION.group_concat_max_len AS CHAR) AS longest'))[0];
@@ -103,7 +103,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     await pool.end();
   });
 
-  it('[37] do not keep a dead head of the line alive when the clock of the server is set back', async () => {
+  it('[37] expire a dead first waiter after the server clock is set back', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -111,11 +111,11 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     await backend.release(holder);
     const startMs = performance.now();
     await waitFor(backend, trial.claim({ queue: true }));
-    // a slow machine may take its time, and by the clock it would be an hour
+    // Generous for slow machines; the bug would take an hour.
     expect(performance.now() - startMs).toBeLessThan(15_000);
   });
 
-  it('[48] are swept when they were idle for an hour, never while somebody holds or waits, and leave their fence', async () => {
+  it('[48] are swept after an idle hour unless held or awaited, and raise the floor', async () => {
     const { backend } = await trial.connect();
     let newest = 0n;
     for (let n = 0; n < 50; n++) {
@@ -128,7 +128,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     await granted(backend, trial.claim({ key: 'trial:waited', ttlMs: 600_000 }));
     await busy(backend, trial.claim({ key: 'trial:waited', queue: true }));
     await trial.server.query(`UPDATE interlock_lock SET fence = fence - ${2n * HOUR_US}`);
-    // one that begins in the middle is followed by one that begins at the first
+    // A sweep that starts in the middle wraps around.
     await until(async () => {
       for (let n = 0; n < 50; n++)
         await backend.release(await granted(backend, trial.claim({ key: 'trial:busy' })));
@@ -141,7 +141,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     expect(BigInt(String(floor?.['fence']))).toBeGreaterThanOrEqual(newest - 2n * HOUR_US);
   });
 
-  it('[48] may be emptied to the last one: then locks go on, and what is swept leaves its fence again', async () => {
+  it('[48] keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     for (const table of ['lock', 'floor']) await trial.server.query(`DELETE FROM interlock_${table}`);
@@ -156,7 +156,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     ]);
   });
 
-  it('[2] guard a reader in a READ COMMITTED transaction, and keep nobody out of the keys beside it', async () => {
+  it('[2] guard a reader under READ COMMITTED without blocking adjacent keys', async () => {
     const pool = createPool({ uri: trial.server.url });
     const locks = new Locks(mysql(trial.server.url));
     await locks.start();
@@ -174,7 +174,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
   });
 
   it.each([{ mode: 'shared' }, { permits: 3 }] as const)(
-    '[41] let those who share a key come and go while one of them is in a guarded transaction, and one is dead: %j',
+    '[41] admit and release shared holders while one is in a guarded transaction and one has expired: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
       const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];
@@ -191,7 +191,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
         other = await others.acquire('k', { ...options, wait: 0 });
         return performance.now() - startMs < 300;
       };
-      // a slow machine may need some tries; a turn that waits for the transaction takes longer on any
+      // A slow machine may need several attempts; a blocked one always takes longer.
       await until(async () => {
         await others.acquire('k', { ...options, ttl: 500, renew: false });
         await sleep(510);
@@ -206,7 +206,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
   );
 
   it.each(['shared', 'permits'] as const)(
-    '[47] keep a key from the next one until a guarded transaction ends, though the lease is over: %s',
+    '[47] block the next holder until a guarded transaction ends, even after the lease expires: %s',
     async (mode) => {
       const { backend } = await trial.connect();
       const { fence } = await granted(backend, trial.claim({ mode, ttlMs: 2_000 }));
@@ -222,7 +222,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
     },
   );
 
-  it('[47] guard a write of the same database, by mysql2 and by Knex, and keep the lock until its transaction ends', async () => {
+  it('[47] guard writes through mysql2 and Knex, and keep the lock until the transaction ends', async () => {
     const pool = createPool({ uri: trial.server.url });
     const builder = knex({ client: 'mysql2', connection: trial.server.url });
     const locks = new Locks(mysql(trial.server.url), { prefix: 'shop' });
@@ -264,7 +264,7 @@ describe.each(MYSQL_WORLDS)('the rows that locks in a database of $name are', ({
   });
 
   it.each([{}, { mode: 'shared' }, { permits: 3 }] as const)(
-    '[1] let others be told at once that the lock is held, while a guarded transaction goes on: %j',
+    '[1] report the lock as held without waiting for a guarded transaction: %j',
     async (options) => {
       const pool = createPool({ uri: trial.server.url });
       const [locks, others] = [new Locks(mysql(trial.server.url)), new Locks(mysql(trial.server.url))];

@@ -6,8 +6,8 @@ import { Locks } from '../../../lib/core/locks.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { granted } from '../../support/backends/redis-trial.js';
 
-/** As MariaDB does from 11.6 on. The procedures are called by hand, because a backend would try again. */
-describe('a MariaDB that refuses rows which were changed after a statement had begun to read', () => {
+/** The default since MariaDB 11.6. The procedures are called directly, because the backend would retry. */
+describe('MariaDB with innodb_snapshot_isolation', () => {
   let trial: MysqlTrial;
   let pool: Pool;
   beforeAll(async () => {
@@ -21,7 +21,7 @@ describe('a MariaDB that refuses rows which were changed after a statement had b
     await trial.close();
   });
 
-  it('[11] lets an abandonment wait for a row that somebody is changing', async () => {
+  it('[11] lets an abandon wait for a row that is being updated', async () => {
     const connection = await pool.getConnection();
     await connection.query('BEGIN');
     await connection.query('UPDATE interlock_lock SET fence = fence + 1');
@@ -30,7 +30,7 @@ describe('a MariaDB that refuses rows which were changed after a statement had b
     connection.release();
   });
 
-  it('[1] answers all who try a new key at once, and grants it to one of them', async () => {
+  it('[1] grants a new key to exactly one of many concurrent claims, without errors', async () => {
     const attempt = async (key: string, owner: string): Promise<string> => {
       const call = `CALL interlock_claim_v7(?, ?, 'e', 1, 1, 20000, 0, 0, '')`;
       const [sets] = await pool.query<RowDataPacket[][]>(call, [key, owner]);

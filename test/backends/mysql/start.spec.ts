@@ -12,11 +12,11 @@ import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { busy, failureOf, granted } from '../../support/backends/redis-trial.js';
 
-/** With names that a server of somebody's does not have. */
+/** Names that are unlikely to exist on an external server. */
 const ANN = 'interlock_ann';
 const BOB = 'interlock_bob';
 
-describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
+describe.each(MYSQL_WORLDS)('startup on $name', ({ start }) => {
   let trial: MysqlTrial;
   const dropUsers = (): Promise<unknown> => trial.server.query(`DROP USER IF EXISTS ${ANN}, ${BOB}`);
   beforeAll(async () => {
@@ -35,19 +35,19 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
 
   const refusal = async (backend: LockBackend): Promise<string> => {
     const { message, certainty } = await failureOf(trial.connect(backend));
-    // who cannot be reached may be there in a moment
+    // These failures are retryable.
     expect(certainty).toBe(/cannot be reached|it is read-only/.test(message) ? 'unknown' : 'denied');
     return message;
   };
 
-  it('fails in a sentence when nobody listens there', async () => {
+  it('reports an unreachable server', async () => {
     const address = `127.0.0.1:${await freePort()}`;
     expect(await refusal(mysql(`mysql://${address}/none`))).toBe(
       `MySQL at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to mysql().`,
     );
   });
 
-  it('fails in a sentence, without the password, when the user or the password is wrong', async () => {
+  it('reports a failed login without revealing the password', async () => {
     const failure: unknown = await trial
       .connect(mysql(trial.server.urlOf(`${ANN}:wr0ng`)))
       .catch((error: unknown) => error);
@@ -55,7 +55,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
-  it('fails in a sentence when there is no such database, when none is named, or the user has no right to it', async () => {
+  it('reports a missing, unspecified or inaccessible database', async () => {
     expect(await refusal(mysql(trial.server.urlOf('root', 'none')))).toContain('there is no such database (');
     expect(await refusal(mysql(trial.server.urlOf('root', '')))).toContain('no database is selected');
     expect(await refusal(mysql(trial.server.urlOf(`${ANN}:right`)))).toContain(
@@ -66,7 +66,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     );
   });
 
-  it('fails in a sentence when the user may not do all that locks need, though the tables are there', async () => {
+  it('reports missing privileges on existing tables', async () => {
     await trial.connect();
     await trial.server.query(`GRANT SELECT, INSERT, UPDATE, EXECUTE ON *.* TO ${BOB}`);
     expect(await refusal(mysql(trial.server.urlOf(`${BOB}:right`)))).toMatch(
@@ -74,7 +74,7 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     );
   });
 
-  it('fails in a sentence when the server takes no writes', async () => {
+  it('reports a read-only server', async () => {
     await trial.connect();
     await trial.server.query('SET GLOBAL read_only = 1');
     try {
@@ -86,12 +86,12 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     }
   });
 
-  it('fails in a sentence when there are too many connections', async () => {
+  it('reports the connection limit', async () => {
     const [row] = await trial.server.query('SELECT @@max_connections AS usual');
     await trial.server.query('SET GLOBAL max_connections = 30');
     const many = createPool({ uri: trial.server.url, connectionLimit: 100 });
     const taken: PoolConnection[] = [];
-    // those of the tests before end a little later, so one refusal is not enough
+    // Connections of earlier tests close with a delay, so one refusal is not enough.
     for (let refused = 0; refused < 3;) {
       try {
         taken.push(await many.getConnection());
@@ -104,13 +104,13 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
       expect(await refusal(mysql(trial.server.url))).toContain('it has reached its connection limit');
     } finally {
       for (const one of taken) one.release();
-      // over a connection that there is
+      // Uses an existing connection.
       await many.query(`SET GLOBAL max_connections = ${String(row?.['usual'])}`);
       await many.end();
     }
   });
 
-  it('fails in a sentence when the tables are missing and are not to be made; the migration makes them', async () => {
+  it('reports missing tables with create: false, and succeeds after the migration', async () => {
     const backend = (): LockBackend => mysql(trial.server.url, { name: 'migrated', create: false });
     expect(await refusal(backend())).toContain('run the migration');
     for (const sql of migrationStatements({ name: 'migrated' })) await trial.server.query(sql);
@@ -135,14 +135,14 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     );
   });
 
-  it('[48] makes the tables once, though eight processes begin at the same time', async () => {
+  it('[48] creates the tables once when eight processes start concurrently', async () => {
     const backends = Array.from({ length: 8 }, () => mysql(trial.server.url, { name: 'herd' }));
     const [first, ...others] = await Promise.all(backends.map((backend) => trial.connect(backend)));
     await granted(first!.backend, trial.claim());
     for (const { backend } of others) await busy(backend, trial.claim());
   });
 
-  it('makes tables anew that somebody has dropped, though the procedures are there still', async () => {
+  it('recreates dropped tables whose procedures remain', async () => {
     const backend = (create = true): LockBackend => mysql(trial.server.url, { name: 'dropped', create });
     await trial.connect(backend());
     await trial.stopAll();
@@ -153,21 +153,21 @@ describe.each(MYSQL_WORLDS)('starting on a database of $name', ({ start }) => {
     await granted((await trial.connect(backend())).backend, trial.claim());
   });
 
-  it('[3] refuses settings that are wrong, before anything is sent', () => {
+  it('[3] rejects invalid settings before connecting', () => {
     expect(() => mysql({ schema: 'a`; DROP' })).toThrow(LockConfigurationError);
     expect(() => mysql({ name: 'Locks' })).toThrow('name is "Locks"; use 1 to 40 lowercase letters');
     expect(() => migration({ schema: '' })).toThrow('schema is ""');
   });
 });
 
-describe('starting on a MariaDB server that writes a log for its replicas', () => {
+describe('startup on MariaDB with a binary log', () => {
   let trial: MysqlTrial;
   beforeAll(async () => {
     trial = await MysqlTrial.open('--log-bin', '--server-id=1', '--binlog-format=STATEMENT');
   });
   afterAll(() => trial.close());
 
-  it('fails in a sentence when that is one of statements, and not when it is one of rows or mixed', async () => {
+  it('rejects binlog_format=STATEMENT and accepts ROW and MIXED', async () => {
     const { message, certainty } = await failureOf(trial.connect());
     expect(certainty).toBe('denied');
     expect(message).toContain('it uses statement-based logging (binlog_format = STATEMENT)');

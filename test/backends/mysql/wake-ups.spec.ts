@@ -8,7 +8,7 @@ import { SleepersTrial, WithoutQuestions } from '../../support/backends/mysql-sl
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
 
-describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) => {
+describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
   let trial: SleepersTrial;
   const others: Connection[] = [];
   beforeAll(async () => {
@@ -21,24 +21,24 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
   });
   afterAll(() => trial.close());
 
-  it('are woken when it is given back, and need not ask before', async () => {
+  it('are woken by a release without polling', async () => {
     const { backend: holder } = await trial.connect();
     const waiter = await trial.quiet();
     for (let time = 0; time < 3; time++) {
       const held = await granted(holder, trial.claimOf('holder'));
       const waiting = trial.claimOf('waiter');
       const place = await busy(waiter, waiting);
-      const ear = listenTo(place);
+      const listener = listenTo(place);
       await trial.asleep(1, [waiter, waiting]);
       expect(await holder.release(held)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
+      await until(() => listener.hints === 1, 'the hint');
       const next = await place.retry();
       if (!isGrant(next)) throw new Error('it is not free');
       await waiter.release(next);
     }
   });
 
-  it('are woken by the call that gives it back, for as long as each release finds somebody waiting', async () => {
+  it('are woken by the releasing call itself while consecutive releases have waiters', async () => {
     const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
     const count = async (name: string): Promise<number> => {
       const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE '${name}'`);
@@ -50,67 +50,67 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
       const held = await granted(holder, trial.claimOf('holder', { key }));
       const waiting = trial.claimOf('waiter', { key });
       const place = isWaitedFor ? await busy(waiter, waiting) : undefined;
-      const ear = place && listenTo(place);
+      const listener = place && listenTo(place);
       if (place) await trial.asleep(1, [waiter, waiting]);
       const before = await count('Com_stmt_execute');
       expect(await holder.release(held)).toBe('released');
       plainUpdates.push((await count('Com_stmt_execute')) - before);
-      if (ear) await until(() => ear.hints === 1, 'the hint');
+      if (listener) await until(() => listener.hints === 1, 'the hint');
       if (place) expect(isGrant(await place.retry())).toBe(true);
     }
     expect(plainUpdates).toEqual([1, 0, 0, 0, 1, 1, 0]);
   });
 
-  it('sleep again when the one who was woken has to wait on', async () => {
+  it('sleep again after a spurious wake-up', async () => {
     const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
     await granted(holder, trial.claimOf('holder'));
     const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
-    const ear = listenTo(place);
+    const listener = listenTo(place);
     await trial.asleep(1, [waiter, waiting]);
     for (const id of await trial.sleepers()) await trial.server.query(`KILL QUERY ${id}`);
-    await until(() => ear.hints === 1, 'the hint');
+    await until(() => listener.hints === 1, 'the hint');
     expect(await trial.sleepers()).toEqual([]);
     expect(await place.retry()).toBe(place);
     await trial.asleep(1, [waiter, waiting]);
   });
 
-  it('are woken when it is given back in one step with the next claim of its holder', async () => {
+  it('are woken by a combined release and claim', async () => {
     const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
     const held = await granted(holder, trial.claimOf('holder'));
     const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
-    const ear = listenTo(place);
+    const listener = listenTo(place);
     await trial.asleep(1, [waiter, waiting]);
     await Promise.all([holder.release(held, 0, true), busy(holder, trial.claimOf('holder'))]);
-    await until(() => ear.hints > 0, 'the hint');
+    await until(() => listener.hints > 0, 'the hint');
     expect(isGrant(await place.retry())).toBe(true);
   });
 
-  it('are woken one at a time, in their order', async () => {
+  it('are woken one at a time in FIFO order', async () => {
     const { backend: holder } = await trial.connect();
     const waiters = await Promise.all([trial.quiet(), trial.quiet()]);
     const held = await granted(holder, trial.claimOf('holder'));
-    const ears: { readonly hints: number }[] = [];
+    const listeners: { readonly hints: number }[] = [];
     const waiting: [LockBackend, Claim][] = [];
     for (const [nth, waiter] of waiters.entries()) {
       const one = trial.claimOf(`waiter${nth}`);
-      ears.push(listenTo(await busy(waiter, one)));
+      listeners.push(listenTo(await busy(waiter, one)));
       waiting.push([waiter, one]);
     }
     await trial.asleep(2, ...waiting);
     await holder.release(held);
-    await until(() => ears[0]?.hints === 1, 'the first');
-    expect(ears[1]?.hints).toBe(0);
+    await until(() => listeners[0]?.hints === 1, 'the first');
+    expect(listeners[1]?.hints).toBe(0);
   });
 
-  it('never have a query of somebody else ended', async () => {
+  it('never cause unrelated queries to be killed', async () => {
     const { backend: holder } = await trial.connect();
     const { backend: waiter } = await trial.connect();
     const theirs = Array.from({ length: 12 }, async (_, nth) => {
       const connection = await createConnection(trial.server.url);
       others.push(connection);
-      // some look like ours
+      // Some resemble the wake-up query.
       const [rows] = await connection.query(
         `SELECT SLEEP(1.5) AS ended /* ${nth % 2 ? 'interlock' : 'report'} */`,
       );
@@ -130,14 +130,14 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     for (const rows of await Promise.all(theirs)) expect(rows).toEqual([{ ended: 0 }]);
   });
 
-  describe('when nobody waits any more,', () => {
+  describe('after the last one has left', () => {
     let clock: WithoutQuestions;
     let waiter: LockBackend;
     let session: number | undefined;
     const isThere = async (): Promise<boolean> =>
       (await trial.server.query(`SELECT 1 FROM information_schema.processlist WHERE id = ${session}`))
         .length > 0;
-    /** For a moment; in which session it slept. */
+    /** Waits briefly and returns the ID of the wake-up connection. */
     const wait = async (): Promise<number | undefined> => {
       const waiting = trial.claimOf('waiter');
       const place = await busy(waiter, waiting);
@@ -152,17 +152,17 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
       await granted((await trial.connect()).backend, trial.claimOf('holder'));
       expect(await trial.sleepers()).toEqual([]);
       session = await wait();
-      // not only until the wait is over: time that is skipped before its answer would count as silence
+      // Advancing the clock before the sleep has returned would look like a timeout.
       const idle = `SELECT 1 FROM information_schema.processlist WHERE id = ${session} AND command = 'Sleep'`;
       await until(async () => (await trial.server.query(idle)).length > 0, 'its answer');
     });
 
-    it('keep their session for the next one who does', async () => {
+    it('keep the wake-up connection for reuse', async () => {
       clock.skip(50_000);
       expect(await wait()).toBe(session);
     });
 
-    it('close their session after a minute', async () => {
+    it('close the wake-up connection after a minute', async () => {
       expect(await isThere()).toBe(true);
       await until(async () => {
         clock.skip(60_000);
@@ -170,15 +170,15 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
       }, 'its end');
     });
 
-    it('give their session up when the next sleep in it is not answered in time', async () => {
+    it('drop the wake-up connection if its next sleep times out', async () => {
       clock.skip(10_000);
       listenTo(await busy(waiter, trial.claimOf('waiter')));
       clock.skip(6_000);
       await until(async () => !(await isThere()), 'its end', 5_000);
     });
 
-    it('make another session without a rest, when the server has closed the idle one', async () => {
-      // so that a rest would never be over
+    it('reconnect without delay after the server has closed the idle connection', async () => {
+      // With the clock stopped, a delay would never end.
       jest.spyOn(clock, 'now').mockReturnValue(clock.now());
       await trial.server.query(`KILL ${session}`);
       await until(async () => {
@@ -188,7 +188,7 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     });
   });
 
-  it('leave no session behind when they stop', async () => {
+  it('end their sleep at shutdown', async () => {
     const { backend: holder } = await trial.connect();
     const waiter = await trial.quiet();
     await granted(holder, trial.claimOf('holder'));
@@ -203,23 +203,23 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     ).toEqual([]);
   });
 
-  it('have their turn all the same when the session is cut in which they sleep', async () => {
+  it('fall back to polling when the wake-up connection is killed', async () => {
     const { backend: holder } = await trial.connect();
     const { backend: waiter, reports } = await trial.connect();
     const held = await granted(holder, trial.claimOf('holder'));
     const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
-    const ear = listenTo(place);
+    const listener = listenTo(place);
     await trial.asleep(1, [waiter, waiting]);
     for (const id of await trial.sleepers()) await trial.server.query(`KILL ${id}`);
     await trial.asleep(0, [waiter, waiting]);
     await holder.release(held);
-    await until(() => ear.hints > 0, 'the hint');
+    await until(() => listener.hints > 0, 'the hint');
     expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
     expect(reports).toEqual([]);
   });
 
-  it('ask when the server lets one user not wake another, and are not woken in vain again', async () => {
+  it('poll if the releaser may not wake them, which it then stops attempting', async () => {
     const [{ name } = {}] = await trial.server.query('SELECT DATABASE() AS name');
     for (const user of ['ann', 'bob']) {
       await trial.server.query(`CREATE USER ${user}`);
@@ -236,10 +236,10 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
       const held = await granted(holder, trial.claimOf('holder'));
       const waiting = trial.claimOf('waiter');
       const place = await busy(waiter, waiting);
-      const ear = listenTo(place);
+      const listener = listenTo(place);
       await trial.asleep(1, [waiter, waiting]);
       await holder.release(held);
-      await until(() => ear.hints > 0, 'the hint');
+      await until(() => listener.hints > 0, 'the hint');
       const next = await place.retry();
       if (!isGrant(next)) throw new Error('it is not free');
       await waiter.release(next);
@@ -248,7 +248,7 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     expect(reports).toEqual([]);
   });
 
-  it('ask when there is no connection for the sleep', async () => {
+  it('poll if no wake-up connection can be opened', async () => {
     const [{ name } = {}] = await trial.server.query('SELECT DATABASE() AS name');
     await trial.server.query('CREATE USER eve WITH MAX_USER_CONNECTIONS 2');
     await trial.server.query(`GRANT ALL ON ${String(name)}.* TO eve`);
@@ -257,15 +257,15 @@ describe.each(MYSQL_WORLDS)('those who wait for a lock in $name', ({ start }) =>
     const { backend: waiter, reports } = await trial.connect(one());
     const held = await granted(holder, trial.claimOf('holder'));
     const place = await busy(waiter, trial.claimOf('waiter'));
-    const ear = listenTo(place);
+    const listener = listenTo(place);
     await holder.release(held);
-    await until(() => ear.hints > 0, 'the hint');
+    await until(() => listener.hints > 0, 'the hint');
     expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
     expect(reports).toEqual([]);
   });
 });
 
-describe('after a restart of the server, which gives its numbers out anew', () => {
+describe('after a server restart, which reuses connection IDs', () => {
   let trial: MysqlTrial;
   const others: Connection[] = [];
   beforeEach(async () => {
@@ -276,7 +276,7 @@ describe('after a restart of the server, which gives its numbers out anew', () =
     await trial.close();
   });
 
-  it('nobody has a query ended who has the number of one that slept before', async () => {
+  it('a release does not kill the query that has the old ID of a wake-up connection', async () => {
     const { server } = trial;
     if (!('restart' in server)) throw new Error('it cannot be restarted');
     const { backend: holder } = await trial.connect();
@@ -284,7 +284,7 @@ describe('after a restart of the server, which gives its numbers out anew', () =
     const owner = (name: string): string => `trial~${name}-1`;
     const held = await granted(holder, trial.claim({ owner: owner('holder') }));
     const place = await busy(waiter, trial.claim({ owner: owner('waiter'), queue: true }));
-    const ear = listenTo(place);
+    const listener = listenTo(place);
     const find = `SELECT id AS id FROM information_schema.processlist WHERE info LIKE '%until a lock comes free%' AND id <> CONNECTION_ID()`;
     await until(async () => (await server.query(find)).length === 1, 'the sleep');
     const [{ id: slept } = {}] = await server.query(find);
@@ -304,7 +304,7 @@ describe('after a restart of the server, which gives its numbers out anew', () =
         ),
       'the release',
     );
-    await until(() => ear.hints > 0, 'the hint');
+    await until(() => listener.hints > 0, 'the hint');
     for (const rows of await Promise.all(theirs)) expect(rows).toEqual([{ ended: 0 }]);
   });
 });

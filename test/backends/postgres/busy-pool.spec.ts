@@ -7,10 +7,10 @@ import { Locks } from '../../../lib/core/locks.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, granted, until } from '../../support/backends/redis-trial.js';
 
-/** The connection on which a backend hears messages is none of the pool. */
+/** The LISTEN connection is outside the pool. */
 const LISTENING = 1;
 
-describe('locks in a PostgreSQL pool that the application keeps busy', () => {
+describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
   let trial: PostgresTrial;
   const pools: pg.Pool[] = [];
   const loans: pg.PoolClient[] = [];
@@ -31,15 +31,15 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     pools.push(made);
     return made;
   };
-  /** Takes all connections that it may have. */
+  /** Checks out all connections. */
   const exhaust = async (mine: pg.Pool): Promise<void> => {
     while (mine.idleCount > 0 || mine.totalCount < mine.options.max) loans.push(await mine.connect());
   };
-  /** A server notices some time later that others have ended. */
+  /** The server notices closed connections with a delay. */
   const thereAre = (count: number): Promise<void> =>
     until(async () => (await trial.connections()) === count, `${count} connections`);
 
-  it('[49] are neither lost nor given back late', async () => {
+  it('[49] are neither lost nor released late', async () => {
     const mine = pool({ max: 5 });
     const locks = new Locks(postgres(mine), { prefix: 'busy', ttl: '6s', callTimeout: '3s' });
     const troubles: LockEvent[] = [];
@@ -60,7 +60,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await locks.stop();
   });
 
-  it('[49] take two connections more at most, and leave none behind', async () => {
+  it('[49] open at most two spare connections and close them at shutdown', async () => {
     const mine = pool();
     const { backend, reports } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -69,7 +69,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
       Array.from({ length: 20 }, (_, nth) => granted(backend, trial.claim({ key: `trial:${nth}` }))),
     );
     expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
-    // those that were not used for some seconds may have ended again
+    // Idle ones may have been closed already.
     expect(await trial.connections()).toBeLessThanOrEqual(mine.totalCount + LISTENING + 2);
     expect(mine.waitingCount).toBe(0);
     await backend.stop();
@@ -77,8 +77,8 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     expect(reports).toEqual([]);
   });
 
-  it('[49] leave no socket behind when they end while the server stands still', async () => {
-    // the process has others too, of the files that it played before
+  it('[49] close all sockets at shutdown while the server is paused', async () => {
+    // The process also has sockets from earlier test files.
     const sockets: Socket[] = [];
     const stream = (): Socket => {
       const socket = new Socket();
@@ -99,7 +99,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await claim;
   });
 
-  it('[49] give the further connections back when they were idle for some seconds', async () => {
+  it('[49] close idle spare connections', async () => {
     const mine = pool();
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -107,7 +107,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await thereAre(mine.totalCount + LISTENING);
   });
 
-  it('take none more for a burst that the pool has enough for', async () => {
+  it('open no spare connection for a burst that fits the pool', async () => {
     const mine = pool({ max: 5 });
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -117,7 +117,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await thereAre(mine.totalCount + LISTENING);
   });
 
-  it('[49] have the application set their further connections up like those of its pool', async () => {
+  it('[49] run the connect listeners of the pool on spare connections', async () => {
     const mine = pool();
     mine.on('connect', (client) => void client.query(`SET application_name = 'shop'`));
     const { backend } = await trial.connect(postgres(mine));
@@ -129,7 +129,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     expect(row?.['n']).toBe(3);
   });
 
-  it('[49] connect as the pool does: by its client, and with the password that pg hides in its options', async () => {
+  it('[49] use the client class and hidden password of the pool', async () => {
     const passwords: unknown[] = [];
     class Client extends pg.Client {
       constructor(options?: pg.ClientConfig) {
@@ -145,7 +145,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     expect(passwords).toEqual(['secret']);
   });
 
-  it('[49] wait for the pool when the server allows no connection more', async () => {
+  it('[49] wait for the pool when the server refuses more connections', async () => {
     const mine = pool({ connectionString: trial.server.urlOf('few'), max: 1 });
     const { backend } = await trial.connect(postgres(mine));
     await exhaust(mine);
@@ -156,7 +156,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
     await busy(backend, trial.claim());
   });
 
-  it('[49] say that no connection of the pool was free when they can make none like it', async () => {
+  it('[49] report the exhausted pool if it cannot be cloned', async () => {
     const mine = pool();
     const silent = new Proxy(mine, {
       get: (target, name) => (name === 'Client' ? undefined : valueOf(target, name)),
@@ -175,7 +175,7 @@ describe('locks in a PostgreSQL pool that the application keeps busy', () => {
   });
 });
 
-/** Of the pool itself, whose methods do not know of a proxy. */
+/** Binds methods to the pool, bypassing the proxy. */
 function valueOf(target: pg.Pool, name: string | symbol): unknown {
   const value: unknown = Reflect.get(target, name);
   return typeof value === 'function' ? value.bind(target) : value;

@@ -7,7 +7,7 @@ import { Locks } from '../../../lib/core/locks.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 
-describe('[47] a write that is guarded in the database of the locks', () => {
+describe('[47] a write with fenceGuard on PostgreSQL', () => {
   let server: PostgresServer;
   let pool: pg.Pool;
   let builder: Knex;
@@ -40,14 +40,14 @@ describe('[47] a write that is guarded in the database of the locks', () => {
     ['alone', {}],
     ['together with other readers', { mode: 'shared' }],
     ['by permits', { permits: 3, take: 2 }],
-  ] as const)('is done while the lock is held, %s, and not after it was released', async (_, options) => {
+  ] as const)('succeeds while the lock is held %s, and not after its release', async (_, options) => {
     const lease = await locks.acquire('order:1', options);
     expect(await pay(1, fenceGuard(lease))).toBe(1);
     await lease.release();
     expect(await pay(1, fenceGuard(lease))).toBe(0);
   });
 
-  it('is not done for a stale holder, whoever holds the lock now, and is for the new one', async () => {
+  it('succeeds for the current holder and not for a stale one', async () => {
     const stale = await locks.acquire('order:2', { ttl: 1_000, renew: false });
     await sleep(1_030);
     expect(await pay(2, fenceGuard(stale))).toBe(0);
@@ -80,7 +80,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
   });
 
   it.each([{}, { mode: 'shared' }, { permits: 3 }] as const)(
-    '[1] lets others be told at once that the lock is held, while its transaction goes on: %j',
+    '[1] does not block tryAcquire during its transaction: %j',
     async (options) => {
       const lease = await locks.acquire('order:6');
       await pay(6, 'true');
@@ -95,7 +95,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
   );
 
   it.each([{ mode: 'shared' }, { permits: 3 }] as const)(
-    '[41] lets others who share the key come and go, though one of them is dead: %j',
+    '[41] does not block other shared holders, even if one has expired: %j',
     async (options) => {
       const lease = await locks.acquire('order:8', options);
       let other = await locks.acquire('order:8', options);
@@ -108,7 +108,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
         other = await locks.acquire('order:8', { ...options, wait: 0 });
         return performance.now() - startMs < 300;
       };
-      // a slow machine may need some tries; a turn that waits for the transaction takes longer on any
+      // A slow machine may need several attempts; a blocked one always takes longer.
       await until(async () => {
         await locks.acquire('order:8', { ...options, ttl: 500, renew: false });
         await sleep(510);
@@ -132,7 +132,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
     await lease.release();
   });
 
-  it('works in a transaction of Knex, with odd keys', async () => {
+  it('works in a Knex transaction with unusual keys', async () => {
     await builder('orders').insert({ id: 5, state: 'new' });
     for (const key of ["it's:id?", 'order:id', 'a:b::c', 'é'.repeat(300)]) {
       const lease = await locks.acquire(key);
@@ -147,7 +147,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
     }
   });
 
-  it('has nothing in it that a query builder would take for a parameter', () => {
+  it('contains nothing that a query builder would parse as a parameter', () => {
     const guard = fenceGuard(
       { key: 'order:id', fence: 7n },
       { prefix: 'shop', schema: 'locks', name: 'seats' },
@@ -158,7 +158,7 @@ describe('[47] a write that is guarded in the database of the locks', () => {
     expect(guard).not.toMatch(/[:?$@]/);
   });
 
-  it('is found by an index of the key', async () => {
+  it('uses the key index', async () => {
     const { rows } = await pool.query<Record<string, string>>(
       `EXPLAIN SELECT ${fenceGuard({ key: 'k', fence: 1n })}`,
     );

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll } from '@jest/globals';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 
-/** Plays the recipe of docs/protect-a-write.md as it stands there, test and all. */
+/** Runs the recipe in docs/protect-a-write.md verbatim, including its test. */
 const root = join(dirname(fileURLToPath(import.meta.url)), '../../..');
 const page = readFileSync(join(root, 'docs/protect-a-write.md'), 'utf8');
 const recipe = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].find(([, code]) => code?.includes('\ntest('));

@@ -6,7 +6,7 @@ import { busy, failureOf, granted, waitFor } from '../../support/backends/redis-
 
 const COLUMN = 'ALTER TABLE interlock_holder DROP COLUMN lingers';
 
-describe('tables in PostgreSQL that an older release made', () => {
+describe('PostgreSQL tables from an older release', () => {
   let trial: PostgresTrial;
   let reader: pg.Client;
   beforeAll(async () => {
@@ -26,14 +26,14 @@ describe('tables in PostgreSQL that an older release made', () => {
         `SELECT FROM pg_attribute WHERE attrelid = 'interlock_holder'::regclass AND attname = 'lingers'`,
       )
     ).length === 1;
-  /** Somebody reads a table, and takes his time. */
+  /** Opens a long transaction that reads a table. */
   const read = async (): Promise<void> => {
     reader = new pg.Client({ connectionString: trial.server.url });
     await reader.connect();
     await reader.query('BEGIN; SELECT FROM interlock_holder');
   };
 
-  it('get the columns that they lack, by a start or by the migration', async () => {
+  it('get missing columns at startup or from the migration', async () => {
     await trial.connect();
     await trial.server.query(COLUMN);
     await granted((await trial.connect()).backend, trial.claim({ mode: 'shared' }));
@@ -43,14 +43,14 @@ describe('tables in PostgreSQL that an older release made', () => {
     expect(await hasColumn()).toBe(true);
   });
 
-  it('are changed only when nobody reads them: until then the locks of others go on', async () => {
+  it('are altered once no transaction uses them, without blocking locks meanwhile', async () => {
     const { backend: others } = await trial.connect();
     await trial.server.query(COLUMN);
     await read();
     const starting = trial.connect();
     let isStarted = false;
     void starting.then(() => (isStarted = true));
-    // a plain ALTER would wait for the reader, and everybody behind it
+    // A plain ALTER would wait for the reader and block all later statements.
     for (let turn = 0; turn < 100; turn++) {
       const first = await granted(others, trial.claim());
       const second = waitFor(others, trial.claim({ queue: true }));
@@ -63,7 +63,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     expect(await hasColumn()).toBe(true);
   });
 
-  it('fail a start in a sentence when somebody reads them for long, and the next start may succeed', async () => {
+  it('cause a retryable startup error while a long transaction uses them', async () => {
     await trial.connect();
     await trial.server.query(COLUMN);
     await read();
@@ -76,7 +76,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     await trial.connect();
   });
 
-  it('are left alone when they belong to somebody else: the start says what to run', async () => {
+  it('are not altered if another role owns them, and the startup error has the SQL to run', async () => {
     await trial.connect();
     await trial.server.query(COLUMN);
     await trial.server.query('GRANT ALL ON ALL TABLES IN SCHEMA public TO ann');
@@ -88,7 +88,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     await trial.connect(postgres(trial.server.urlOf('ann')));
   });
 
-  it('lose the foreign keys for which each waiter had to look for the row of the lock, unless somebody reads them', async () => {
+  it('lose their foreign keys once no transaction uses them', async () => {
     await trial.connect();
     const keys = async (): Promise<number> =>
       (
@@ -108,7 +108,7 @@ describe('tables in PostgreSQL that an older release made', () => {
     expect(await keys()).toBe(0);
   });
 
-  it('forget who held and waited for a key when its row is deleted, or all of them are', async () => {
+  it('delete holders and waiters when lock rows are deleted or truncated', async () => {
     const { backend } = await trial.connect();
     for (const harm of ['DELETE FROM interlock_lock', 'TRUNCATE interlock_lock']) {
       await granted(backend, trial.claim({ mode: 'shared' }));

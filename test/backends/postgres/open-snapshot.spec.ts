@@ -8,19 +8,19 @@ import { fastPathSql } from '../../../lib/backends/postgres/fast-path-sql.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, granted, until } from '../../support/backends/redis-trial.js';
 
-/** So many versions of a row are on about a hundred pages. */
+/** Produces about a hundred pages of row versions. */
 const HAND_OFFS = 3_000;
-/** A step reads a few pages of each table that it needs, and of their indexes. */
+/** An operation reads a few pages of each table and index. */
 const FEW_PAGES = 60;
 
 const { claim, pass, release } = fastPathSql(postgresNames(), true);
-const wish = (owner: string, mode = 'e'): string =>
+const claimArguments = (owner: string, mode = 'e'): string =>
   `'trial:key', '${owner}', '${mode}', 1, 1, 60000, 0, true, 'x'`;
 
 describe.each([
   { when: 'before the server has looked at the tables', look: '' },
   { when: 'when the server has found them nearly empty', look: 'ANALYZE' },
-])('while somebody keeps a snapshot of a PostgreSQL database open, $when,', ({ look }) => {
+])('with an open PostgreSQL snapshot, $when,', ({ look }) => {
   let trial: PostgresTrial;
   let reader: pg.Client;
   let client: pg.Client;
@@ -34,9 +34,9 @@ describe.each([
     await client.connect();
     await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
     await client.query(STEADY_PLANS);
-    // each of them stands in the line, and is granted the lock behind the one before
+    // Each owner queues and acquires after its predecessor.
     await client.query(`DO $$ BEGIN
-      PERFORM interlock_claim_v5(${wish('owner0')});
+      PERFORM interlock_claim_v5(${claimArguments('owner0')});
       FOR n IN 1..${HAND_OFFS} LOOP
         PERFORM interlock_claim_v5('trial:key', 'owner' || n, 'e', 1, 1, 60000, 0, true, 'x');
         PERFORM interlock_release_v5('trial:key', 'owner' || n - 1, 0);
@@ -44,7 +44,6 @@ describe.each([
       END LOOP;
       PERFORM interlock_release_v5('trial:key', 'owner${HAND_OFFS}', 0);
     END $$`);
-    // the plans are made anew
     await client.query(`${look}; DISCARD PLANS`);
   });
   afterAll(async () => {
@@ -53,7 +52,10 @@ describe.each([
     await trial.close();
   });
 
-  /** What the server reads for a step, behind others that it does not count. Seldom one begins a new page, which costs more. */
+  /**
+   * Counts the pages that a statement reads after the setup statements. Takes the minimum, since starting a new page
+   * costs more.
+   */
   const pagesOf = async (step: string, ...before: string[]): Promise<number> => {
     const counts: number[] = [];
     for (let n = 0; n < 4; n++) {
@@ -69,8 +71,8 @@ describe.each([
   const given = (text: string, ...values: readonly string[]): string =>
     text.replaceAll(/\$(\d)/g, (_, nth: string) => `'${values[Number(nth) - 1]}'`);
   const take = given(claim, 'a', '60000000', '60000000', 'trial:key', 'x');
-  const held = `SELECT interlock_claim_v5(${wish('a')})`;
-  const waitedFor = `${held}; SELECT interlock_claim_v5(${wish('b')})`;
+  const held = `SELECT interlock_claim_v5(${claimArguments('a')})`;
+  const waitedFor = `${held}; SELECT interlock_claim_v5(${claimArguments('b')})`;
 
   it.each([
     ['a claim', take],
@@ -79,14 +81,14 @@ describe.each([
     ['a claim by the function', held],
     ['a release by the function', `SELECT interlock_release_v5('trial:key', 'a', 0)`, held],
     ['a renewal', `SELECT interlock_renew_v5(ARRAY['trial:key'], ARRAY['a'], ARRAY[60000])`, held],
-    ['joining the line', `SELECT interlock_claim_v5(${wish('b')})`, held],
-    ['asking again', `SELECT interlock_claim_v5(${wish('b')})`, waitedFor],
+    ['joining the line', `SELECT interlock_claim_v5(${claimArguments('b')})`, held],
+    ['asking again', `SELECT interlock_claim_v5(${claimArguments('b')})`, waitedFor],
     ['a sign of life', `SELECT interlock_stay_v5(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
     ['asking whose turn it is', `SELECT interlock_turn_v5(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
     ['a release to somebody who waits', `SELECT interlock_release_v5('trial:key', 'a', 0)`, waitedFor],
     [
       'the claim of who is next',
-      `SELECT interlock_claim_v5(${wish('b')})`,
+      `SELECT interlock_claim_v5(${claimArguments('b')})`,
       `${waitedFor}; SELECT interlock_release_v5('trial:key', 'a', 0)`,
     ],
     [
@@ -94,12 +96,12 @@ describe.each([
       `SELECT interlock_abandon_v5('trial:key', 'b', 60000)`,
       `${waitedFor}; SELECT interlock_abandon_v5('trial:key', 'c', 60000)`,
     ],
-  ])('%s reads no more of a key that changed hands thousands of times', async (_, step, ...before) => {
+  ])('%s reads few pages after thousands of handoffs', async (_, step, ...before) => {
     expect(await pagesOf(step, ...before)).toBeLessThan(FEW_PAGES);
   });
 });
 
-it('a plan that is made for an empty table finds the latest version of a row in the order of an index', async () => {
+it('a plan for an empty table finds the latest row version with a backward index scan', async () => {
   const trial = await PostgresTrial.open();
   const { backend } = await trial.connect();
   await backend.release(await granted(backend, trial.claim()));
@@ -114,7 +116,7 @@ it('a plan that is made for an empty table finds the latest version of a row in 
   expect(JSON.stringify(rows)).toContain('Index Scan Backward using interlock_lock_latest');
 });
 
-describe('a process that locks one key again and again', () => {
+describe('a process that locks one key repeatedly', () => {
   const CYCLES = 3_000;
   const FORGOTTEN = `INSERT INTO interlock_lock (key, fence) SELECT 'other' || n, n FROM generate_series(1, 10000) AS n;
     DELETE FROM interlock_lock WHERE key LIKE 'other%'`;
@@ -123,39 +125,36 @@ describe('a process that locks one key again and again', () => {
     { when: 'which it notices by itself', give: undefined },
     { when: 'also when the server uses places anew that lie before the old versions', give: CYCLES / 4 },
     { when: 'also then when there is always somebody who waits', give: CYCLES / 4, isWanted: true },
-  ])(
-    'reads as little under an open snapshot of the PostgreSQL database, $when',
-    async ({ give, isWanted }) => {
-      const trial = await PostgresTrial.open('autovacuum=off');
-      const { backend } = await trial.connect();
-      const reader = new pg.Client({ connectionString: trial.server.url });
-      await reader.connect();
-      // others, whose versions are forgotten later on
-      if (give !== undefined) await trial.server.query(FORGOTTEN);
-      await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
-      let holder = await granted(backend, trial.claim());
-      for (let n = 0; n < CYCLES; n++) {
-        // the plans of a connection are from when there was next to nothing
-        if (n === give) await trial.server.query('VACUUM ANALYZE');
-        const next = isWanted && (await busy(backend, trial.claim({ queue: true })));
-        await backend.release(holder);
-        const answer = next ? await next.retry() : await backend.claim(trial.claim());
-        if (!isGrant(answer)) throw new Error('It is not granted to who is next.');
-        holder = answer;
-      }
-      // a connection tells what it has read when it ends
-      await trial.stopAll();
-      await until(
-        async () => (await trial.connections()) === 1,
-        'the end of all connections but that of the reader',
-      );
-      const [row] = await trial.server.query(
-        `SELECT heap_blks_hit + heap_blks_read AS pages FROM pg_statio_user_tables WHERE relname = 'interlock_lock'`,
-      );
-      await reader.end();
-      await trial.close();
-      // all versions are on more than a hundred in the end, and a hand-off looks for the latest a dozen times
-      expect(Number(row?.['pages']) / CYCLES).toBeLessThan(isWanted ? 75 : 30);
-    },
-  );
+  ])('reads few pages under an open snapshot, $when', async ({ give, isWanted }) => {
+    const trial = await PostgresTrial.open('autovacuum=off');
+    const { backend } = await trial.connect();
+    const reader = new pg.Client({ connectionString: trial.server.url });
+    await reader.connect();
+    // Dead rows whose space a later VACUUM frees.
+    if (give !== undefined) await trial.server.query(FORGOTTEN);
+    await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+    let holder = await granted(backend, trial.claim());
+    for (let n = 0; n < CYCLES; n++) {
+      // The cached plans date from a nearly empty table.
+      if (n === give) await trial.server.query('VACUUM ANALYZE');
+      const next = isWanted && (await busy(backend, trial.claim({ queue: true })));
+      await backend.release(holder);
+      const answer = next ? await next.retry() : await backend.claim(trial.claim());
+      if (!isGrant(answer)) throw new Error('It is not granted to who is next.');
+      holder = answer;
+    }
+    // A connection flushes its statistics when it closes.
+    await trial.stopAll();
+    await until(
+      async () => (await trial.connections()) === 1,
+      'the end of all connections but that of the reader',
+    );
+    const [row] = await trial.server.query(
+      `SELECT heap_blks_hit + heap_blks_read AS pages FROM pg_statio_user_tables WHERE relname = 'interlock_lock'`,
+    );
+    await reader.end();
+    await trial.close();
+    // The versions end up on over a hundred pages, and a handoff looks up the latest a dozen times.
+    expect(Number(row?.['pages']) / CYCLES).toBeLessThan(isWanted ? 75 : 30);
+  });
 });

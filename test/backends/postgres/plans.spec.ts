@@ -3,7 +3,7 @@ import pg from 'pg';
 import { BY_INDEX, STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 
-/** It has to sort, which is switched off, and so looks very expensive. */
+/** Needs a sort, which is disabled, so its estimated cost is huge. */
 const SORTED = 'SELECT g FROM generate_series(1, 10) AS g ORDER BY g DESC';
 
 let server: PostgresServer;
@@ -23,22 +23,22 @@ const planOf = async (sql: string): Promise<string> => {
   return rows.map((row) => row['QUERY PLAN']).join('\n');
 };
 
-it('a plan of the locks is never compiled, which would take a hundred times longer than to run it', async () => {
+it('lock connections disable JIT compilation, which would dominate execution time', async () => {
   await client.query('SET enable_sort = off');
   const { rows } = await client.query<{ able: boolean }>('SELECT pg_jit_available() AS able');
-  // a server that cannot compile proves nothing
+  // Only meaningful on a server with JIT.
   if (rows[0]?.able) expect(await planOf(SORTED)).toContain('JIT:');
   await client.query(STEADY_PLANS);
   expect(await planOf(SORTED)).not.toContain('JIT:');
 });
 
-it('a connection of the locks sorts nothing, because an index has it in order', async () => {
+it('lock connections disable sorts in favor of index order', async () => {
   await client.query('RESET ALL');
   await client.query(STEADY_PLANS);
   expect((await client.query('SHOW enable_sort')).rows).toEqual([{ enable_sort: 'off' }]);
 });
 
-it('the functions of the locks neither sort nor compile, whatever the connection says', async () => {
+it('lock functions disable sorts and JIT regardless of session settings', async () => {
   await client.query('RESET ALL');
   await client.query(`CREATE FUNCTION says() RETURNS text LANGUAGE plpgsql ${BY_INDEX} AS $$
     BEGIN RETURN current_setting('enable_sort') || ' ' || current_setting('jit'); END $$`);

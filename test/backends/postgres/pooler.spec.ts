@@ -8,7 +8,7 @@ import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
 
-/** Long before it would ask by itself. */
+/** Expects a notification long before the waiter would poll. */
 async function wakesAtOnce(trial: PostgresTrial, url: string, settings = {}): Promise<void> {
   const { backend, reports } = await trial.connect(postgres(url, settings));
   const grant = await granted(backend, trial.claim());
@@ -20,8 +20,8 @@ async function wakesAtOnce(trial: PostgresTrial, url: string, settings = {}): Pr
   expect(reports).toEqual([]);
 }
 
-describe('[49] behind a pooler that leaves each client its connection', () => {
-  it('waiters are woken, as without it', async () => {
+describe('[49] behind a session pooler', () => {
+  it('waiters are notified', async () => {
     const trial = await PostgresTrial.open();
     const bouncer = await Pgbouncer.start(trial.server, 20, 'session');
     try {
@@ -34,7 +34,7 @@ describe('[49] behind a pooler that leaves each client its connection', () => {
   });
 });
 
-describe('[49] behind a pooler that hands each transaction to another connection', () => {
+describe('[49] behind a transaction pooler', () => {
   let trial: PostgresTrial;
   let bouncer: Pgbouncer;
   beforeAll(async () => {
@@ -47,7 +47,7 @@ describe('[49] behind a pooler that hands each transaction to another connection
     await trial.close();
   });
 
-  it('locks work, and it is told once that waiting falls back to polling', async () => {
+  it('locks work, and the fallback to polling is reported once', async () => {
     const { backend, reports } = await trial.connect(postgres(bouncer.url));
     expect(reports.map(String)).toEqual([
       `BackendError: Cannot LISTEN on PostgreSQL at 127.0.0.1:${bouncer.port}, so waiting falls back to polling: the connection goes through a transaction pooler (set \`listen\` to a direct URL).`,
@@ -60,7 +60,7 @@ describe('[49] behind a pooler that hands each transaction to another connection
     expect(reports).toHaveLength(1);
   });
 
-  it('replicas that all start at once notice it, each of them', async () => {
+  it('every instance detects the pooler when many start concurrently', async () => {
     const small = await Pgbouncer.start(trial.server, 2);
     const start = async (): Promise<boolean> => {
       const one = new pg.Client(small.url);
@@ -79,11 +79,11 @@ describe('[49] behind a pooler that hands each transaction to another connection
     }
   });
 
-  it('waiters are woken when the one connection that listens leads past it', async () => {
+  it('waiters are notified if the LISTEN connection bypasses it', async () => {
     await wakesAtOnce(trial, bouncer.url, { listen: trial.server.url });
   });
 
-  it('callers take turns, never two at a time, and a waiter has the key soon after', async () => {
+  it('mutual exclusion holds, and a waiter acquires soon after the release', async () => {
     const services = [new Locks(postgres(bouncer.url)), new Locks(postgres(trial.server.url))];
     for (const locks of services) await locks.start();
     let inside = 0;

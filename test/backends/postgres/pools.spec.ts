@@ -7,7 +7,7 @@ import { Locks } from '../../../lib/core/locks.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
 
-describe('the pools that locks in PostgreSQL work with', () => {
+describe('PostgreSQL pools', () => {
   let trial: PostgresTrial;
   const pools: pg.Pool[] = [];
   beforeAll(async () => {
@@ -39,7 +39,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     { what: 'a pool that pipelines', target: () => postgres(pool({ pipeline: true })) },
   ];
 
-  it.each(cases)('include $what', async ({ target }) => {
+  it.each(cases)('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
       const grant = await granted(backend, trial.claim({ mode }));
@@ -69,7 +69,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(reports).toEqual([]);
   });
 
-  it('[49] of size one do not deadlock: nobody keeps a connection while waiting or holding', async () => {
+  it('[49] of size one do not deadlock, because waiters and holders keep no connection', async () => {
     const mine = pool({ max: 1 });
     const locks = new Locks(postgres(mine), { prefix: 'p' });
     await locks.start();
@@ -84,7 +84,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await locks.stop();
   });
 
-  it('[49] stay open, with the same listeners and session settings, when they were handed in', async () => {
+  it('[49] stay open with unchanged listeners and session settings if user-supplied', async () => {
     const mine = pool({ max: 1 });
     const settings = `SELECT current_setting('lock_timeout') AS lock, current_setting('statement_timeout') AS statement, current_setting('synchronous_commit') AS commit`;
     await mine.query(`SET lock_timeout = '123ms'; SET statement_timeout = '4s'`);
@@ -101,7 +101,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(mine.listenerCount('error')).toBe(before);
   });
 
-  it('are closed when they were made here, and leave no connection behind', async () => {
+  it('close all connections at shutdown if the backend owns them', async () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
     const { backend } = await trial.connect();
     await granted(backend, trial.claim());
@@ -110,14 +110,14 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of our connections');
   });
 
-  it('[49] do not get a broken connection back, and the locks notice', async () => {
+  it('[49] discard broken connections and trigger revalidation', async () => {
     const mine = pool();
     const { backend, doubts, reports } = await trial.connect(postgres(mine));
     const grant = await granted(backend, trial.claim());
     const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
     expect(await trial.server.terminate()).toBeGreaterThan(1);
     await until(() => doubts.includes(undefined), 'the doubt when the listening connection is back');
-    expect(ear.hints).toBe(1); // what was said meanwhile is lost
+    expect(ear.hints).toBe(1); // Notifications may have been lost.
     expect(String(reports[0])).toContain('is down, reconnecting');
     const settled = await Promise.allSettled(Array.from({ length: 5 }, () => backend.renew([grant])));
     for (const one of settled)
@@ -126,7 +126,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(mine.idleCount).toBe(mine.totalCount);
   });
 
-  it('[49] a lock that is held while its row is locked by somebody is neither lost nor denied others', async () => {
+  it('[49] keep a lease whose row is locked, and renew the others', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const other = await granted(backend, trial.claim({ key: 'trial:other' }));
@@ -141,8 +141,8 @@ describe('the pools that locks in PostgreSQL work with', () => {
     expect(await backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('[28, 49] the renewal of many does not wait long for a row that somebody has locked: it has the others locked', async () => {
-    // whatever limit the user has
+  it('[28, 49] do not let a renewal batch wait long for one locked row', async () => {
+    // Regardless of the user's lock_timeout.
     const { backend } = await trial.connect(postgres(trial.server.url, { lock_timeout: 60_000 }));
     const grants = [await granted(backend, trial.claim()), await granted(backend, trial.claim({ key: 'b' }))];
     const client = await pool().connect();
@@ -158,7 +158,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     { what: 'open', left: 'SELECT 1' },
     { what: 'failed', left: 'SELECT 1 / 0' },
   ])(
-    '[49] grant nothing over a connection that came with an $what transaction, and close it',
+    '[49] grant nothing on a connection with a leftover $what transaction, and close it',
     async ({ left }) => {
       const mine = pool({ max: 1 });
       const { backend } = await trial.connect(postgres(mine));
@@ -177,7 +177,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     },
   );
 
-  it('[49] do not get a connection back whose server takes no writes any more', async () => {
+  it('[49] discard a connection whose server has become read-only', async () => {
     const mine = pool({ max: 1 });
     const { backend } = await trial.connect(postgres(mine));
     await mine.query('SET default_transaction_read_only = on');
@@ -187,7 +187,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await granted(backend, trial.claim());
   });
 
-  it('leave no connection behind that listens when a start was given up, and the server answers after all', async () => {
+  it('leak no LISTEN connection if the server responds after startup has timed out', async () => {
     const mine = pool();
     await mine.query('SELECT 1');
     await trial.server.freeze();
@@ -199,7 +199,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     await until(async () => (await trial.connections()) === mine.totalCount, 'the end of all others');
   });
 
-  it('leave no connection behind that listens when a start was given up, and the tables are made after all', async () => {
+  it('leak no LISTEN connection if the migration finishes after startup has timed out', async () => {
     const [mine, others] = [pool(), pool()];
     const maker = await others.connect();
     await maker.query(`BEGIN; ${migration({ name: 'late' })}`);
@@ -223,7 +223,7 @@ describe('the pools that locks in PostgreSQL work with', () => {
     { what: 'a URL', target: () => postgres(trial.server.url) },
     { what: 'options without a limit', target: () => postgres(trial.server.url, { lock_timeout: 0 }) },
     { what: 'a pool', target: () => postgres(pool()) },
-  ])('[49] over $what, every step whose row somebody has locked is denied in time', async ({ target }) => {
+  ])('[49] configured with $what deny every operation on a locked row in time', async ({ target }) => {
     const { backend } = await trial.connect(target());
     const grant = await granted(backend, trial.claim());
     const client = await pool().connect();

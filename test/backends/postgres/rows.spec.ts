@@ -9,7 +9,7 @@ import { busy, failureOf, granted, listenTo, until, waitFor } from '../../suppor
 
 const HOUR_US = 3_600_000_000n;
 
-describe('the rows that locks in PostgreSQL are', () => {
+describe('lock rows on PostgreSQL', () => {
   let trial: PostgresTrial;
   beforeAll(async () => {
     trial = await PostgresTrial.open();
@@ -25,11 +25,11 @@ describe('the rows that locks in PostgreSQL are', () => {
     const [row] = await trial.server.query(`SELECT count(*)::integer AS n FROM interlock_${table}`);
     return Number(row?.['n']);
   };
-  /** Makes the keys look as if their last grant had been two hours ago, or, by a clock set back, in two hours. */
+  /** Moves every key's last grant into the past or the future. */
   const shift = (byUs: bigint): Promise<unknown> =>
     trial.server.query(`UPDATE interlock_lock SET fence = fence + $1`, [String(byUs)]);
 
-  it('[48] may be deleted by hand: the holder is told, the next has a higher fence, and no orphans stay', async () => {
+  it('[48] can be deleted manually: the lease is lost, fencing tokens increase, and no orphans remain', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     const reader = await granted(backend, trial.claim({ key: 'trial:shared', mode: 'shared' }));
@@ -53,7 +53,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     await backend.abandon(late);
     await trial.server.query(harm);
     for (let n = 0; n < 2; n++) await backend.release(await granted(backend, trial.claim()));
-    // that client had the key, and has heard nothing of it since
+    // This client has cached the key as uncontended.
     expect(await failureOf(another.claim(late))).toMatchObject({ certainty: 'denied' });
     expect(await backend.inspect('trial:key')).toBeNull();
   });
@@ -78,7 +78,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     expect(await backend.inspect('trial:key')).toBeNull();
   });
 
-  it('wait for the disk where a lock changed hands, and not where somebody only joined the line', async () => {
+  it('commit synchronously for a handoff, but not for joining the wait queue', async () => {
     const { backend } = await trial.connect();
     const { claim } = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -91,15 +91,17 @@ describe('the rows that locks in PostgreSQL are', () => {
       await client.query('ROLLBACK');
       return rows[0];
     };
-    const wish = `'trial:key', 'next', 'e', 1, 1, 1000, 0, true, ''`;
-    expect(await commitOf(`interlock_pass_v5('${claim.owner}', ${wish})`)).toEqual({
+    const claimArguments = `'trial:key', 'next', 'e', 1, 1, 1000, 0, true, ''`;
+    expect(await commitOf(`interlock_pass_v5('${claim.owner}', ${claimArguments})`)).toEqual({
       synchronous_commit: 'on',
     });
-    expect(await commitOf(`interlock_pass_v5('nobody', ${wish})`)).toEqual({ synchronous_commit: 'off' });
+    expect(await commitOf(`interlock_pass_v5('nobody', ${claimArguments})`)).toEqual({
+      synchronous_commit: 'off',
+    });
     await client.end();
   });
 
-  it('[37] do not keep a dead head of the line alive when the clock of the server is set back', async () => {
+  it('[37] expire a dead first waiter after the server clock is set back', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -107,23 +109,23 @@ describe('the rows that locks in PostgreSQL are', () => {
     await backend.release(holder);
     const startMs = performance.now();
     await waitFor(backend, trial.claim({ queue: true }));
-    // a slow machine may take its time, and by the clock it would be an hour
+    // Generous for slow machines; the bug would take an hour.
     expect(performance.now() - startMs).toBeLessThan(15_000);
   });
 
-  it('[37] do not have a release tell a dead head of the line: the one behind it hears at once', async () => {
+  it('[37] skip an expired first waiter on release and notify the next', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const dead = trial.claim({ queue: true });
     await busy(backend, dead);
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const listener = listenTo(await busy(backend, trial.claim({ queue: true })));
     const silence = `UPDATE interlock_waiter SET seen_at = seen_at - interval '2 seconds' WHERE owner = $1`;
     await trial.server.query(silence, [dead.owner]);
     await backend.release(holder);
-    await until(() => ear.hints === 1, 'the hint');
+    await until(() => listener.hints === 1, 'the hint');
   });
 
-  it('[48] are swept when they were idle for an hour, and never while somebody holds or waits', async () => {
+  it('[48] are swept after an idle hour unless held or awaited', async () => {
     const { backend } = await trial.connect();
     for (let n = 0; n < 50; n++)
       await backend.release(await granted(backend, trial.claim({ key: `trial:${n}` })));
@@ -132,7 +134,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     await granted(backend, trial.claim({ key: 'trial:waited', ttlMs: 600_000 }));
     await busy(backend, trial.claim({ key: 'trial:waited', queue: true }));
     await shift(-2n * HOUR_US);
-    // one that begins in the middle is followed by one that begins at the first
+    // A sweep that starts in the middle wraps around.
     await until(async () => {
       for (let n = 0; n < 50; n++)
         await backend.release(await granted(backend, trial.claim({ key: 'trial:busy' })));
@@ -142,7 +144,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     expect(left.map(({ key }) => key)).toEqual(['trial:busy', 'trial:held', 'trial:read', 'trial:waited']);
   });
 
-  it('[47, 48] leave their fence behind when they are swept, also by a clock that is set back afterwards', async () => {
+  it('[47, 48] keep fencing tokens increasing after a sweep, even if the clock is set back', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await backend.release(first);
@@ -155,7 +157,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     await trial.server.query('UPDATE interlock_floor SET fence = 0');
   });
 
-  it('[48] may be emptied to the last one: then locks go on, and what is swept leaves its fence again', async () => {
+  it('[48] keep working after all tables are emptied, and a sweep restores the floor', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await trial.server.query('TRUNCATE interlock_lock, interlock_holder, interlock_waiter, interlock_floor');
@@ -170,7 +172,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     ]);
   });
 
-  it('[48] a sweep raises the floor to the highest fence that it forgets', async () => {
+  it('[48] raise the floor to the highest swept fencing token', async () => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim());
     await backend.release(grant);
@@ -181,7 +183,7 @@ describe('the rows that locks in PostgreSQL are', () => {
     expect(await count('lock')).toBe(0);
   });
 
-  it('[15] are few for those who wait on, each for a key of its own', async () => {
+  it('[15] cost few page reads per retry and heartbeat with many awaited keys', async () => {
     const count = 1_000;
     await trial.server.query(
       `INSERT INTO interlock_lock (key, fence, owner, lease_until, closed_until, crowded)
@@ -193,9 +195,9 @@ describe('the rows that locks in PostgreSQL are', () => {
     );
     const client = new pg.Client({ connectionString: trial.server.url });
     await client.connect();
-    /** Pages that the server looks at. */
+    /** Counts the pages read. */
     const pagesOf = async (call: string): Promise<number> => {
-      // a place is alive for a second, and the machine may be slow
+      // A queue entry lives for a second, and the machine may be slow.
       await client.query(
         `UPDATE interlock_waiter SET seen_at = clock_timestamp() + interval '900 milliseconds'`,
       );
@@ -206,27 +208,27 @@ describe('the rows that locks in PostgreSQL are', () => {
     };
     const claim = `interlock_claim_v5('trial:7', 'w7', 'e', 1, 1, 1000, 0, true, '')`;
     const stay = `interlock_stay_v5(array_agg('trial:' || n), array_agg('w' || n), 0) FROM generate_series(1, ${count}) AS n`;
-    // what is read of the catalogue for the first time is not meant
+    // Warms the catalog cache.
     for (const call of [claim, stay]) await pagesOf(call);
     expect(await pagesOf(claim)).toBeLessThan(25);
     expect((await pagesOf(stay)) / count).toBeLessThan(12.5);
     await client.end();
   });
 
-  it('[15, 28] cost few statements: one for a thousand renewals, three an acquisition among a hundred waiters', async () => {
+  it('[15, 28] cost one statement per thousand renewals and three per contended acquisition', async () => {
     let statements = 0;
     const pools = [0, 1, 2, 3].map(() => new pg.Pool({ connectionString: trial.server.url }));
     for (const pool of pools) pool.on('acquire', () => statements++);
     const { backend } = await trial.connect(postgres(pools[0]!));
     const grants: Grant[] = [];
-    // by and by, so that nobody waits for a connection for long
+    // In groups, to avoid long waits for a connection.
     while (grants.length < 1_000) {
       const keys = Array.from({ length: 50 }, (_, n) => `trial:${grants.length + n}`);
       grants.push(...(await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))))));
     }
     statements = 0;
     expect(new Set(await backend.renew(grants))).toEqual(new Set(['renewed']));
-    // a sweep may go on beside it
+    // A sweep may run concurrently.
     expect(statements).toBeLessThanOrEqual(2);
 
     const services = pools.map((pool) => new Locks(postgres(pool)));
@@ -238,10 +240,10 @@ describe('the rows that locks in PostgreSQL are', () => {
     );
     await Promise.all(turns);
     const all = statements;
-    const signsOfLife = (services.length * (performance.now() - startMs)) / 300;
+    const heartbeats = (services.length * (performance.now() - startMs)) / 300;
     for (const locks of services) await locks.stop();
     expect(all).toBeGreaterThan(100);
-    expect(all).toBeLessThanOrEqual(300 + signsOfLife);
+    expect(all).toBeLessThanOrEqual(300 + heartbeats);
     await trial.stopAll();
     await Promise.all(pools.map((pool) => pool.end()));
   });

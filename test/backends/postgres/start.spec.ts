@@ -10,7 +10,7 @@ import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { busy, failureOf, granted, until } from '../../support/backends/redis-trial.js';
 import { freePort } from '../../support/network/ports.js';
 
-describe('starting on a PostgreSQL database', () => {
+describe('startup on PostgreSQL', () => {
   let trial: PostgresTrial;
   const pools: pg.Pool[] = [];
   beforeAll(async () => {
@@ -26,7 +26,7 @@ describe('starting on a PostgreSQL database', () => {
 
   const refusal = async (backend: LockBackend): Promise<string> => {
     const { message, certainty } = await failureOf(trial.connect(backend));
-    // who cannot be reached may be there in a moment
+    // An unreachable server is retryable.
     expect(certainty).toBe(message.includes('cannot be reached') ? 'unknown' : 'denied');
     return message;
   };
@@ -36,32 +36,32 @@ describe('starting on a PostgreSQL database', () => {
     return made;
   };
 
-  it('fails in a sentence when nobody listens there', async () => {
+  it('reports an unreachable server', async () => {
     const address = `127.0.0.1:${await freePort()}`;
     expect(await refusal(postgres(`postgres://${address}/none`))).toBe(
       `PostgreSQL at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to postgres().`,
     );
   });
 
-  it('fails in a sentence, without the password, when the user or the password is wrong', async () => {
+  it('reports a failed login without revealing the password', async () => {
     const backend = postgres(trial.server.urlOf('nobody:wr0ng'));
     const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
     expect(String(failure)).toContain('cannot be used: the user name or the password is wrong (');
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
-  it('fails in a sentence when there is no such database', async () => {
+  it('reports a missing database', async () => {
     const backend = postgres(trial.server.urlOf('postgres', 'none'));
     expect(await refusal(backend)).toContain('cannot be used: there is no such database (');
   });
 
-  it('fails in a sentence when there is no such schema', async () => {
+  it('reports a missing schema', async () => {
     expect(await refusal(postgres(trial.server.url, { schema: 'none' }))).toContain(
       'cannot be used: there is no such schema: create it, or select another with `schema` (',
     );
   });
 
-  it('fails in a sentence when the user may not make the tables, or not use them', async () => {
+  it('reports missing privileges to create or use the tables', async () => {
     const ann = trial.server.urlOf('ann');
     expect(await refusal(postgres(ann, { schema: 'closed' }))).toContain(
       'the user lacks a required privilege (',
@@ -72,7 +72,7 @@ describe('starting on a PostgreSQL database', () => {
     );
   });
 
-  it('fails in a sentence when the user may not execute the functions', async () => {
+  it('reports a missing EXECUTE privilege', async () => {
     await trial.connect(postgres(trial.server.url, { name: 'barred' }));
     await trial.server.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON barred_floor, barred_gone, barred_holder, barred_line, barred_lock, barred_waiter TO ann;
@@ -82,21 +82,21 @@ describe('starting on a PostgreSQL database', () => {
     );
   });
 
-  it('fails in a sentence when the tables are missing and are not to be made; the migration makes them', async () => {
+  it('reports missing tables with create: false, and succeeds after the migration', async () => {
     const backend = (): LockBackend => postgres(trial.server.url, { name: 'migrated', create: false });
     expect(await refusal(backend())).toContain('run the migration');
     await trial.server.query(migration({ name: 'migrated' }));
     await granted((await trial.connect(backend())).backend, trial.claim());
-    // once more, where they are already and in use
+    // Again, on tables that are in use.
     await trial.server.query(migration({ name: 'migrated' }));
     await busy((await trial.connect(backend())).backend, trial.claim());
   });
 
-  it('fails in a sentence when the server takes no writes', async () => {
+  it('reports a read-only server', async () => {
     await trial.connect();
     const readOnly = { options: '-c default_transaction_read_only=on' };
     const start = await failureOf(trial.connect(postgres(pool(readOnly))));
-    // it may be over in a moment, as in a fail-over, so the start is tried again
+    // Retryable, since a failover may be in progress.
     expect(start).toMatchObject({
       certainty: 'unknown',
       message: expect.stringContaining(
@@ -113,7 +113,7 @@ describe('starting on a PostgreSQL database', () => {
     expect(message).toContain('it is read-only, possibly a replica: connect to the primary (');
   });
 
-  it('is tried again when the server takes no writes yet, as a standby that becomes the primary', async () => {
+  it('is retried until a read-only server becomes writable', async () => {
     const takesWrites = async (does: boolean): Promise<void> => {
       await trial.server.query(`ALTER SYSTEM SET default_transaction_read_only = ${does ? 'off' : 'on'}`);
       await trial.server.query('SELECT pg_reload_conf()');
@@ -129,7 +129,7 @@ describe('starting on a PostgreSQL database', () => {
     await locks.stop();
   });
 
-  it('listens on, though the server hangs up on those who are silent', async () => {
+  it('keeps the LISTEN connection despite idle_session_timeout', async () => {
     await trial.server.query(`ALTER SYSTEM SET idle_session_timeout = '1s'`);
     await trial.server.query('SELECT pg_reload_conf()');
     try {
@@ -142,12 +142,12 @@ describe('starting on a PostgreSQL database', () => {
     }
   });
 
-  it('fails in a sentence when another isolation level is the default', async () => {
+  it('rejects another default isolation level', async () => {
     const strict = pool({ options: '-c default_transaction_isolation=serializable' });
     expect(await refusal(postgres(strict))).toContain('its default_transaction_isolation is serializable');
   });
 
-  it('fails in a sentence when there are too many connections', async () => {
+  it('reports the connection limit', async () => {
     const many = pool({ max: 45 });
     const taken = await Promise.allSettled(Array.from({ length: 45 }, () => many.connect()));
     try {
@@ -159,7 +159,7 @@ describe('starting on a PostgreSQL database', () => {
     }
   });
 
-  it('does with fewer connections when the server has no more', async () => {
+  it('succeeds with fewer connections near the limit', async () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
     const others = pool({ max: 37 });
     const taken = await Promise.all(Array.from({ length: 37 }, () => others.connect()));
@@ -188,7 +188,7 @@ describe('starting on a PostgreSQL database', () => {
     await until(async () => (await trial.connections()) === 0, 'the end of all connections');
   });
 
-  it('[48] makes the tables once, though twelve processes begin at the same time', async () => {
+  it('[48] creates the tables once when twelve processes start concurrently', async () => {
     const backends = Array.from({ length: 12 }, () => postgres(trial.server.url, { name: 'herd', max: 2 }));
     const clients = await Promise.all(backends.map((backend) => trial.connect(backend)));
     const [first, ...others] = clients;
@@ -201,7 +201,7 @@ describe('starting on a PostgreSQL database', () => {
     expect(transactions).toHaveLength(1);
   });
 
-  it('makes the tables once, though some processes run the migration while others begin', async () => {
+  it('succeeds while other processes run the migration', async () => {
     const replicas = pool({ max: 8 });
     await Promise.all([
       ...Array.from({ length: 8 }, () => replicas.query(migration({ name: 'boot' }))),
@@ -216,44 +216,38 @@ describe('starting on a PostgreSQL database', () => {
       options: { name: 'slow', lock_timeout: 200, statement_timeout: 1_000 },
     },
     { what: 'than a server may take to answer', takesMs: 5_500, options: { name: 'slower' } },
-  ])(
-    'waits for another process that makes the tables, though it takes longer $what',
-    async ({ takesMs, options }) => {
-      const other = await pool().connect();
-      await other.query(`BEGIN; ${migration({ name: options.name })}`);
-      const made = sleep(takesMs).then(() => other.query('COMMIT'));
-      try {
-        await granted((await trial.connect(postgres(trial.server.url, options))).backend, trial.claim());
-      } finally {
-        await made;
-        other.release();
-      }
-    },
-  );
+  ])('waits for a concurrent migration that takes longer $what', async ({ takesMs, options }) => {
+    const other = await pool().connect();
+    await other.query(`BEGIN; ${migration({ name: options.name })}`);
+    const made = sleep(takesMs).then(() => other.query('COMMIT'));
+    try {
+      await granted((await trial.connect(postgres(trial.server.url, options))).backend, trial.claim());
+    } finally {
+      await made;
+      other.release();
+    }
+  });
 
   it.each([
     { what: 'a URL', key: 'trial:cold', options: {} },
     { what: 'options without a limit', key: 'trial:colder', options: { lock_timeout: 0 } },
-  ])(
-    'does without warm connections over $what when somebody keeps the tables locked for a while',
-    async ({ key, options }) => {
-      await trial.connect();
-      const other = await pool().connect();
-      await other.query('BEGIN; LOCK TABLE interlock_waiter IN EXCLUSIVE MODE');
-      try {
-        const { backend } = await trial.connect(postgres(trial.server.url, options));
-        await granted(backend, trial.claim({ key }));
-      } finally {
-        await other.query('ROLLBACK');
-        other.release();
-      }
-    },
-  );
+  ])('skips the warm-up with $what while a table is locked', async ({ key, options }) => {
+    await trial.connect();
+    const other = await pool().connect();
+    await other.query('BEGIN; LOCK TABLE interlock_waiter IN EXCLUSIVE MODE');
+    try {
+      const { backend } = await trial.connect(postgres(trial.server.url, options));
+      await granted(backend, trial.claim({ key }));
+    } finally {
+      await other.query('ROLLBACK');
+      other.release();
+    }
+  });
 
   it.each([
     { what: 'fails', name: 'sick', body: "RAISE 'no'" },
     { what: 'takes for ever', name: 'lame', body: 'PERFORM pg_sleep(60)' },
-  ])('does without warm connections when one of the steps $what', async ({ name, body }) => {
+  ])('skips the warm-up when one of its calls $what', async ({ name, body }) => {
     const backend = (): LockBackend => postgres(trial.server.url, { name });
     await trial.connect(backend());
     await trial.server.query(
@@ -264,7 +258,7 @@ describe('starting on a PostgreSQL database', () => {
     await trial.server.terminate('BEGIN; %');
   });
 
-  it('makes tables anew that somebody has dropped, though the functions are there still', async () => {
+  it('recreates dropped tables whose functions remain', async () => {
     const backend = (create = true): LockBackend => postgres(trial.server.url, { name: 'dropped', create });
     await trial.connect(backend());
     await trial.stopAll();
@@ -275,7 +269,7 @@ describe('starting on a PostgreSQL database', () => {
     await granted((await trial.connect(backend())).backend, trial.claim());
   });
 
-  it('warms a connection up though somebody keeps a table locked for a moment', async () => {
+  it('completes the warm-up if a table is locked only briefly', async () => {
     await trial.connect();
     await trial.stopAll();
     const other = await pool().connect();
@@ -293,10 +287,10 @@ describe('starting on a PostgreSQL database', () => {
     }
   });
 
-  it('waits for no other process that is about to start, however slow that one is', async () => {
+  it('does not wait for the warm-up of another process', async () => {
     await trial.connect();
     const other = await pool().connect();
-    // what each start went through before it had a key of its own
+    // The fixed warm-up keys of older releases.
     const keys = Array.from({ length: 8 }, (_, nth) => `('~${nth}', 1)`);
     await other.query(`BEGIN; INSERT INTO interlock_lock (key, fence) VALUES ${keys.join()}`);
     try {
@@ -307,7 +301,7 @@ describe('starting on a PostgreSQL database', () => {
     }
   });
 
-  it('[3] refuses settings that are wrong, before anything is sent', () => {
+  it('[3] rejects invalid settings before connecting', () => {
     expect(() => postgres({ schema: 'a"; DROP' })).toThrow(LockConfigurationError);
     expect(() => postgres(new pg.Client() as never)).toThrow(
       'postgres() received a single Client, but locks need a pool',

@@ -9,19 +9,19 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import { realProcess } from '../../support/real-process.js';
 
-interface World {
+interface Database {
   readonly name: string;
   start(): Promise<PostgresServer | MariadbServer>;
   backend(url: string): LockBackend;
 }
 
-const WORLDS: readonly World[] = [
+const DATABASES: readonly Database[] = [
   { name: 'PostgreSQL', start: () => PostgresServer.start(), backend: (url) => postgres(url) },
   { name: 'MariaDB', start: () => MariadbServer.start(), backend: (url) => mysql(url) },
 ];
 const TTL_MS = 1_500;
 
-describe.each(WORLDS)('locks on $name, when the server is in trouble', ({ start, backend }) => {
+describe.each(DATABASES)('locks on $name under server faults', ({ start, backend }) => {
   let server: PostgresServer | MariadbServer;
   const services: Locks[] = [];
   const unhandled: unknown[] = [];
@@ -45,7 +45,7 @@ describe.each(WORLDS)('locks on $name, when the server is in trouble', ({ start,
     return locks;
   };
 
-  it('[20, 47] killed and back: a lock stays with its holder, the line goes on, and fences rise', async () => {
+  it('[20, 47] a crash and restart preserves the holder, the waiter and increasing fencing tokens', async () => {
     const [one, two] = [await service(), await service()];
     const lease = await one.acquire('k', { ttl: '30s' });
     const waiter = two.acquire('k', { wait: '1m' });
@@ -70,7 +70,7 @@ describe.each(WORLDS)('locks on $name, when the server is in trouble', ({ start,
     await next.release();
   });
 
-  it('[6, 49] while connections are killed again and again: never two inside, and all get in', async () => {
+  it('[6, 49] repeatedly killed connections break neither mutual exclusion nor progress', async () => {
     const all = [await service(), await service(), await service()];
     let inside = 0;
     let turns = 0;

@@ -22,8 +22,8 @@ const TICK_MS = 1_000;
 
 const keyOf = (n: number): string => `history:${String(n).padStart(7, '0')}`;
 
-/** Everything that a lock may ask of the database, on keys of the history. */
-async function goThrough(trial: BackendTrial, backend: LockBackend): Promise<void> {
+/** Runs every lock operation on existing keys. */
+async function runAllOperations(trial: BackendTrial, backend: LockBackend): Promise<void> {
   for (const mode of ['exclusive', 'shared', 'permits'] as const) {
     const key = keyOf(700_000);
     const grant = await granted(backend, trial.claim({ key, mode }));
@@ -47,7 +47,7 @@ async function renewAThousand(trial: BackendTrial, backend: LockBackend): Promis
   for (const grant of grants) expect(await backend.release(grant)).toBe('released');
 }
 
-/** How many statements go over the wire while a service holds a thousand leases, and what was renewed. */
+/** Counts the statements per renewal interval while a service holds a thousand leases. */
 async function statementsOfATick(
   port: number,
   kind: LineKind,
@@ -89,7 +89,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     );
     await client.query('ANALYZE interlock_lock');
     await client.end();
-    // the plan of every statement within the functions, as the server carries it out
+    // Logs the actual plan of every statement inside the functions.
     pool = new pg.Pool({ connectionString: trial.server.url, max: 1 });
     pool.on('connect', (connection) => {
       connection.on('notice', ({ message }) => void plans.push(message ?? ''));
@@ -103,14 +103,14 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     await trial.close();
   });
 
-  /** Of statements on the table of the locks. */
+  /** Returns the matching plans that involve the lock table. */
   const planned = (word: string): string[] =>
     plans.filter((plan) => plan.includes('interlock_lock') && plan.includes(word));
 
   it.each([
-    ['a claim, a renewal, a release and all that goes with them', goThrough],
+    ['a claim, a renewal, a release and all that goes with them', runAllOperations],
     ['a renewal of a thousand leases', renewAThousand],
-  ])('[48] %s: each finds its rows by the index of the key', async (_, work) => {
+  ])('[48] %s uses the key index', async (_, work) => {
     plans.length = 0;
     const { backend } = await trial.connect(postgres(pool));
     await work(trial, backend);
@@ -119,7 +119,7 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     expect(planned('Seq Scan on interlock_lock')).toEqual([]);
   });
 
-  it('[48] a sweep finds its rows by the index of the key', async () => {
+  it('[48] a sweep uses the key index', async () => {
     plans.length = 0;
     await pool.query(`SELECT interlock_sweep_v5($1, 200)`, [keyOf(300_000)]);
     expect(planned('DELETE FROM "public"."interlock_lock"')).toHaveLength(1);
@@ -129,13 +129,13 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
     expect(Number(rows[0]?.['n'])).toBeLessThan(HISTORY + LEASES);
   });
 
-  it('[48] a statement that reads the table from end to end would be seen', async () => {
+  it('[48] the check detects a full table scan', async () => {
     plans.length = 0;
     await pool.query(`SELECT max(fence) FROM interlock_lock`);
     expect(planned('Seq Scan on interlock_lock')).toHaveLength(1);
   });
 
-  it('[28] a service renews a thousand leases in ten statements a tick at most', async () => {
+  it('[28] renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend =>
       postgres(`postgres://postgres@127.0.0.1:${port}/postgres`);
     const statements = await statementsOfATick(trial.server.port, PostgresLine, backendAt);
@@ -155,8 +155,8 @@ describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database
   afterEach(() => trial.stopAll());
   afterAll(() => trial.close());
 
-  /** How many rows the server has read in the order of a table or of an index, instead of by a key. */
-  const passed = async (): Promise<number> => {
+  /** Counts the rows read by table and index scans. */
+  const rowsScanned = async (): Promise<number> => {
     const rows = await trial.server.query(
       `SHOW GLOBAL STATUS WHERE Variable_name IN ('Handler_read_rnd_next', 'Handler_read_next', 'Handler_read_prev')`,
     );
@@ -164,34 +164,34 @@ describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database
   };
 
   it.each([
-    ['a claim, a renewal, a release and all that goes with them', goThrough],
+    ['a claim, a renewal, a release and all that goes with them', runAllOperations],
     ['a renewal of a thousand leases', renewAThousand],
-  ])('[48] %s: each finds its rows by the index of the key', async (_, work) => {
+  ])('[48] %s uses the key index', async (_, work) => {
     const { backend } = await trial.connect(mysql(trial.server.url, { connectionLimit: 1 }));
-    const before = await passed();
+    const before = await rowsScanned();
     await work(trial, backend);
-    expect((await passed()) - before).toBeLessThan(HISTORY / 10);
+    expect((await rowsScanned()) - before).toBeLessThan(HISTORY / 10);
   });
 
-  it('[48] a sweep finds its rows by the index of the key', async () => {
+  it('[48] a sweep uses the key index', async () => {
     const count = async (): Promise<number> => {
       const [row] = await trial.server.query('SELECT COUNT(*) AS n FROM interlock_lock', undefined, 120_000);
       return Number(row?.['n']);
     };
     const length = await count();
-    const before = await passed();
+    const before = await rowsScanned();
     await trial.server.query(`CALL interlock_sweep_v7('${keyOf(300_000)}', 200)`);
-    expect((await passed()) - before).toBeLessThan(HISTORY / 10);
+    expect((await rowsScanned()) - before).toBeLessThan(HISTORY / 10);
     expect(await count()).toBe(length - 200);
   });
 
-  it('[48] a statement that reads the table from end to end would be seen', async () => {
-    const before = await passed();
+  it('[48] the check detects a full table scan', async () => {
+    const before = await rowsScanned();
     await trial.server.query('SELECT MAX(fence) FROM interlock_lock', undefined, 120_000);
-    expect((await passed()) - before).toBeGreaterThan(HISTORY / 2);
+    expect((await rowsScanned()) - before).toBeGreaterThan(HISTORY / 2);
   });
 
-  it('[28] a service renews a thousand leases in ten statements a tick at most', async () => {
+  it('[28] renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend => {
       const url = new URL(trial.server.url);
       url.hostname = '127.0.0.1';
@@ -204,7 +204,7 @@ describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database
   });
 });
 
-/** In the order of the keys, which is the fastest. */
+/** Inserts in key order, which is fastest. */
 async function fill(uri: string): Promise<void> {
   const connection = await createConnection({ uri });
   const add = (offset: number): Promise<unknown> =>

@@ -4,8 +4,8 @@ import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { until } from '../../support/until.js';
 
-/** For each connection to that port: how soon the system asks whether the other side is alive, in hundredths of a second. */
-async function askedIn(port: number): Promise<readonly number[]> {
+/** Returns the TCP keepalive timer of each connection to the port, in hundredths of a second. */
+async function keepAliveTimers(port: number): Promise<readonly number[]> {
   const remote = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
   const rows = (await readFile('/proc/net/tcp', 'utf8')).split('\n').map((row) => row.trim().split(/\s+/));
   const timers = rows
@@ -17,13 +17,13 @@ async function askedIn(port: number): Promise<readonly number[]> {
 describe.each([
   { name: 'PostgreSQL', open: () => PostgresTrial.open() },
   { name: 'MariaDB', open: () => MysqlTrial.open() },
-])('connections of ours to $name', ({ open }) => {
-  it('are asked after 10 s of silence whether they are alive: a router may have forgotten them', async () => {
+])('owned connections to $name', ({ open }) => {
+  it('send a TCP keepalive after 10 idle seconds', async () => {
     const trial = await open();
     try {
       await trial.connect();
       const isSoon = async (): Promise<boolean> => {
-        const ticks = await askedIn(trial.server.port);
+        const ticks = await keepAliveTimers(trial.server.port);
         return ticks.length > 0 && ticks.every((one) => one <= 1_000);
       };
       await until(isSoon, 'a timer for each of them');

@@ -11,14 +11,14 @@ const KEYS = 520;
 describe.each([
   { name: 'PostgreSQL', open: () => PostgresTrial.open() },
   { name: 'MariaDB', open: () => MysqlTrial.open() },
-])('a list of more locks than one statement answers, on $name,', ({ open }) => {
+])('a listing of several pages on $name', ({ open }) => {
   let trial: PostgresTrial | MysqlTrial;
   beforeAll(async () => {
     trial = await open();
   });
   afterAll(() => trial.close());
 
-  it('has each of them once, and those that are waited for or shared as well', () => patiently(list));
+  it('contains each lock once, including awaited and shared ones', () => patiently(list));
 
   let round = 0;
   async function list(): Promise<void> {
@@ -36,7 +36,7 @@ describe.each([
             ),
         )),
       );
-    // at the end, because those who are silent for a second have left
+    // Last, because queue entries expire after a second.
     await Promise.all(
       grants
         .filter((_, nth) => nth % 20 === 2)
@@ -50,7 +50,7 @@ describe.each([
     const listed: LockSnapshot[] = [];
     for await (const snapshot of backend.list(prefix)) if (snapshot) listed.push(snapshot);
     expect(listed.map(({ key }) => key).sort()).toEqual([...keys].sort());
-    // the same without who holds them, and of some by their names: each is one statement
+    // The key-only listing and the bulk inspection agree.
     const sights: KeySight[] = [];
     for await (const page of backend.keys?.(prefix) ?? []) sights.push(...page);
     expect(sights).toEqual(listed.map(({ key, waiting }) => ({ key, isWaitedFor: waiting > 0 })));

@@ -9,12 +9,12 @@ import { PostgresTrial } from '../../support/backends/postgres-trial.js';
 import { granted, until } from '../../support/backends/redis-trial.js';
 
 const HOLDERS = 1_000;
-/** The least that all of them would have to read, if each looked at those before it. */
+/** The rows read if each holder scanned all earlier ones. */
 const SQUARE = (HOLDERS * HOLDERS) / 2;
 const STEPS = 300;
 const PERMITS = 120;
 
-interface World {
+interface Database {
   readonly name: string;
   open(): Promise<PostgresTrial | MysqlTrial>;
   /** Rows of holders that the server has read since it started. */
@@ -23,7 +23,7 @@ interface World {
   readonly past: string;
 }
 
-const WORLDS: readonly World[] = [
+const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
     open: () => PostgresTrial.open(),
@@ -34,7 +34,7 @@ const WORLDS: readonly World[] = [
                   (SELECT count(*) FROM pg_stat_activity WHERE application_name = 'nestjs-interlock') AS open
              FROM pg_stat_user_tables WHERE relname = 'interlock_holder'`,
         );
-      // a connection tells what it has read when it ends
+      // A connection flushes its statistics when it closes.
       await until(async () => Number((await rows())[0]?.['open']) === 0, 'the end of all connections');
       let before: unknown;
       for (let row = (await rows())[0]; row?.['changed'] !== before; row = (await rows())[0]) {
@@ -45,7 +45,7 @@ const WORLDS: readonly World[] = [
     },
     past: `clock_timestamp() - interval '1 millisecond'`,
   },
-  ...MYSQL_WORLDS.map(({ name, start }): World => ({
+  ...MYSQL_WORLDS.map(({ name, start }): Database => ({
     name,
     open: async () => new MysqlTrial(await start()),
     rowsRead: async ({ server }) => {
@@ -58,7 +58,7 @@ const WORLDS: readonly World[] = [
   })),
 ];
 
-describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRead, past }) => {
+describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past }) => {
   let trial: PostgresTrial | MysqlTrial;
   beforeAll(async () => {
     trial = await open();
@@ -67,7 +67,7 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
   });
   afterAll(() => trial.close());
 
-  /** What the row of the lock says that they add up to, and what they do. */
+  /** Returns the cached holder summary and the actual totals. */
   const sums = async (): Promise<{ kept: string[]; real: string[] }> => {
     const [row] = await trial.server.query(
       `SELECT l.owner AS kept, CONCAT_WS(' ', '+', MIN(h.mode), MIN(h.permits), SUM(h.take), COUNT(*)) AS heads
@@ -79,22 +79,22 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
   const column = (name: string): string => (trial instanceof PostgresTrial ? name : `\`${name}\``);
 
   it.each([{ mode: 'shared' }, { mode: 'permits', of: HOLDERS }] as const)(
-    '[42] come and go without a look at all the others: %j',
+    '[42] acquire, renew and release without scanning each other: %j',
     async (terms) => {
       const claims = Array.from({ length: HOLDERS }, () => trial.claim({ ...terms, ttlMs: 600_000 }));
       const grants: Grant[] = [];
-      const inTurns = async (work: (backend: LockBackend) => Promise<unknown>): Promise<number> => {
+      const countReads = async (work: (backend: LockBackend) => Promise<unknown>): Promise<number> => {
         const before = await rowsRead(trial);
         const { backend } = await trial.connect();
         await work(backend);
         await trial.stopAll();
         return (await rowsRead(trial)) - before;
       };
-      const coming = await inTurns(async (backend) => {
+      const coming = await countReads(async (backend) => {
         for (const claim of claims) grants.push(await granted(backend, claim));
       });
-      const renewing = await inTurns((backend) => backend.renew(grants));
-      const going = await inTurns(async (backend) => {
+      const renewing = await countReads((backend) => backend.renew(grants));
+      const going = await countReads(async (backend) => {
         for (const grant of grants) expect(await backend.release(grant)).toBe('released');
       });
       expect(Math.max(coming, renewing, going)).toBeLessThan(SQUARE / 5);
@@ -104,14 +104,14 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
   );
 
   it.each([1, 2, 3])(
-    '[42] are added up rightly, whatever happens to them: seed %i',
+    '[42] have a correct summary after random operations: seed %i',
     async (seed) => {
       const random = new Random(seed);
       const { backend } = await trial.connect();
       const key = 'trial:key';
       let inside: Grant[] = [];
       const any = (): Grant => inside.splice(random.whole(0, inside.length - 1), 1)[0]!;
-      const wish = (): Claim =>
+      const randomClaim = (): Claim =>
         trial.claim({
           mode: 'permits',
           ttlMs: 600_000,
@@ -124,7 +124,7 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
       for (let step = 0; step < STEPS; step++) {
         const dice = random.next();
         if (dice < 0.6 || inside.length < 40) {
-          const claim = wish();
+          const claim = randomClaim();
           const fits = taken() + claim.take <= least(claim);
           const answer = await backend.claim(claim);
           expect(isGrant(answer)).toBe(fits);
@@ -138,7 +138,7 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
           await trial.server.query(
             `UPDATE interlock_holder SET lease_until = ${past}, closed_until = ${past} WHERE owner = '${owner}'`,
           );
-          // for so long what was counted may be believed
+          // The summary may be trusted for this long.
           await sleep(5);
         } else {
           expect(await backend.evict(key)).toBe(true);
@@ -146,7 +146,7 @@ describe.each(WORLDS)('many who hold a key together, in $name', ({ open, rowsRea
         }
         if (step % 10 > 0) continue;
         const { kept, real } = await sums();
-        // the permits of one who has left may still be the smallest that is known
+        // The cached minimum of permits may come from a holder that has left.
         if (kept.length > 0) expect([kept[1], kept[3], kept[4]]).toEqual([real[1], real[3], real[4]]);
       }
       await backend.evict(key);

@@ -13,19 +13,19 @@ import { granted } from '../../support/backends/redis-trial.js';
 import { CollectingRunner } from '../../testing/collecting-runner.js';
 import { Delegate } from '../../testing/mutants/delegate.js';
 
-/** What is planted into the functions of a database: each text is there, and all of it is replaced. */
+/** A mutation of SQL text. `find` must occur, and every occurrence is replaced. */
 interface Patch {
   readonly find: string;
   readonly replace: string;
-  /** Where other cases find it than in the other databases. */
+  /** Overrides the mutant's cases for this database. */
   readonly caughtBy?: readonly string[];
 }
 
-/** A bug of the database's side, and the cases of the contract that find it. */
+/** A server-side bug, and the conformance cases that catch it. */
 interface SqlMutant {
   readonly bug: string;
   readonly caughtBy: readonly string[];
-  /** The quick ones are for what is done without a function or procedure. */
+  /** The `quick` patches apply to the fast path. */
   readonly patch: {
     readonly postgres?: Patch;
     readonly quickPostgres?: Patch;
@@ -35,7 +35,7 @@ interface SqlMutant {
   readonly mutate?: (inner: LockBackend) => LockBackend;
 }
 
-/** Sends an end by its own clock, as a time left. */
+/** Derives the expiry from the client's clock. */
 class EndsByItsOwnClock extends Delegate {
   private clock: Clock | undefined;
 
@@ -46,7 +46,7 @@ class EndsByItsOwnClock extends Delegate {
 
   override claim(claim: Claim): Promise<Grant | Place> {
     const aheadMs = Math.round((this.clock?.now() ?? 0) - performance.now());
-    // a clock that is right is so within what the test takes to make it
+    // Rounded, so that a correct clock has no offset.
     return this.inner.claim({
       ...claim,
       ttlMs: Math.max(1, claim.ttlMs + Math.round(aheadMs / 1_000) * 1_000),
@@ -159,7 +159,7 @@ const MUTANTS: readonly SqlMutant[] = [
       mysql: {
         find: 'SET v_room = l_closed <= v_now AND',
         replace: 'SET v_room =',
-        // a try is answered by a look before
+        // A non-waiting claim is answered by an earlier read.
         caughtBy: ['retry-decides'],
       },
       quickMysql: { find: ' AND closed_until <= ', replace: ' AND 0 <= ' },
@@ -168,7 +168,7 @@ const MUTANTS: readonly SqlMutant[] = [
   },
 ];
 
-/** No case of the contract waits for an hour, after which a key is forgotten: this one is found by a look at the rows. */
+/** No conformance case waits the hour until a sweep, so this mutant is caught by inspecting rows. */
 const FORGETS_FENCES: SqlMutant['patch'] = {
   postgres: {
     find: 'DO UPDATE SET fence = v_fence WHERE f.fence < v_fence;',
@@ -182,7 +182,7 @@ const FORGETS_FENCES: SqlMutant['patch'] = {
 
 interface Database {
   readonly name: string;
-  /** What its bugs are planted into. */
+  /** The code to mutate. */
   readonly kind: keyof SqlMutant['patch'];
   open(): Promise<PostgresTrial | MysqlTrial>;
   statements(name: string): readonly string[];
@@ -206,7 +206,7 @@ const DATABASES: readonly Database[] = [
     name: 'the functions in PostgreSQL',
     kind: 'postgres',
     ...POSTGRES,
-    // connections with a lock limit of the user's own have the functions do all
+    // A user-defined lock_timeout disables the fast path.
     backend: (url, name) => postgres(url, { name, create: false, max: 2, lock_timeout: 5_000 }),
   },
   {
@@ -219,7 +219,7 @@ const DATABASES: readonly Database[] = [
     name: 'the procedures in MariaDB',
     kind: 'mysql',
     ...MARIADB,
-    // connections that forget their session have the procedures do all
+    // Resetting sessions disables the fast path.
     backend: (url, name) => mysql(url, { name, create: false, resetOnRelease: true }),
   },
   {
@@ -243,14 +243,14 @@ const { of } = FastPath.prototype;
 
 const HOUR_US = 3_600_000_000n;
 
-describe.each(DATABASES)('a bug that is planted into $name', (database) => {
+describe.each(DATABASES)('a mutant of $name', (database) => {
   let trial: PostgresTrial | MysqlTrial;
   let planted = 0;
   const isQuick = database.kind.startsWith('quick');
   beforeAll(async () => {
     trial = await database.open();
     if (!isQuick) return;
-    // tries as well, which are most of what the contract sends, and releases of what was held for long
+    // Forces the fast path for non-waiting claims, which most cases use, and for long-held locks.
     FastPath.prototype.of = function (verb, given) {
       const settings = { ...this['settings'], tries: true, longestHoldMs: Infinity };
       return of.call(Object.create(this, { settings: { value: settings } }) as FastPath, verb, given);
@@ -268,8 +268,8 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
   const inTables = ({ patch }: Pick<SqlMutant, 'patch'>): Patch | undefined =>
     database.kind.endsWith('ostgres') ? patch.postgres : patch.mysql;
 
-  /** Into each statement that is prepared, on its way to the server. */
-  const plantOnTheWay = ({ find, replace }: Patch): void => {
+  /** Mutates prepared statements as they are sent. */
+  const mutateStatements = ({ find, replace }: Patch): void => {
     Connection.prototype.execute = function (sql, values, callback) {
       return execute.call(this, sql.replaceAll(find, replace), values, callback);
     };
@@ -278,8 +278,8 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
     };
   };
 
-  /** Tables and functions of a name of their own. */
-  const plant = async (patch?: Patch): Promise<string> => {
+  /** Creates a mutated schema under a unique name. */
+  const createSchema = async (patch?: Patch): Promise<string> => {
     const name = `planted_${++planted}`;
     const right = database.statements(name);
     const wrong = right.map((sql) => (patch ? sql.replaceAll(patch.find, patch.replace) : sql));
@@ -306,19 +306,19 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
     return results.filter(({ error }) => error !== undefined).map((result) => names.get(result.name) ?? '');
   };
 
-  it('is in none of them: the cases that find bugs pass', async () => {
+  it('is absent from the original, which passes all cases', async () => {
     const all = [...new Set(MUTANTS.flatMap(({ caughtBy }) => caughtBy))];
-    expect(await failuresOf(all, await plant())).toEqual([]);
+    expect(await failuresOf(all, await createSchema())).toEqual([]);
   });
 
   it.each(MUTANTS.filter(({ patch, mutate }) => mutate ?? inTables({ patch })))(
-    'is found by the contract: $bug',
+    'is caught by the conformance suite: $bug',
     async (mutant) => {
       const { patch, mutate } = mutant;
-      const onTheWay = isQuick ? patch[database.kind] : undefined;
-      const { caughtBy } = { ...mutant, ...(onTheWay ?? inTables(mutant)) };
-      if (onTheWay) plantOnTheWay(onTheWay);
-      const name = await plant(onTheWay ? undefined : inTables(mutant));
+      const statementPatch = isQuick ? patch[database.kind] : undefined;
+      const { caughtBy } = { ...mutant, ...(statementPatch ?? inTables(mutant)) };
+      if (statementPatch) mutateStatements(statementPatch);
+      const name = await createSchema(statementPatch ? undefined : inTables(mutant));
       expect([...(await failuresOf(caughtBy, name, mutate))].sort()).toEqual([...caughtBy].sort());
     },
   );
@@ -327,7 +327,7 @@ describe.each(DATABASES)('a bug that is planted into $name', (database) => {
     ['is found by a look at the rows: a row that is swept away together with its fence', true],
     ['is not in the sweep: it leaves the highest fence that it forgets', false],
   ])('%s', async (_, wrong) => {
-    const name = await plant(wrong ? inTables({ patch: FORGETS_FENCES }) : undefined);
+    const name = await createSchema(wrong ? inTables({ patch: FORGETS_FENCES }) : undefined);
     const { backend } = await trial.connect(database.backend(trial.server.url, name));
     const grant = await granted(backend, trial.claim());
     await backend.release(grant);

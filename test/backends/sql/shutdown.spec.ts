@@ -9,7 +9,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';
 import { realProcess } from '../../support/real-process.js';
 
-const WORLDS = [
+const DATABASES = [
   {
     name: 'PostgreSQL',
     start: () => PostgresServer.start(),
@@ -19,14 +19,14 @@ const WORLDS = [
 ];
 const CALL_TIMEOUT_MS = 500;
 const SHUTDOWN_TIMEOUT_MS = 1_500;
-/** What it may take beyond its limits. */
+/** The tolerance beyond the timeouts. */
 const SLACK_MS = 500;
 
 function sockets(): number {
   return process.getActiveResourcesInfo().filter((kind) => kind.startsWith('TCP')).length;
 }
 
-describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }) => {
+describe.each(DATABASES)('shutdown while $name is paused', ({ start, backend }) => {
   let server: PostgresServer | MariadbServer;
   let locks: Locks;
   let before: number;
@@ -51,7 +51,7 @@ describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }
     await server.stop();
   });
 
-  /** Expects the end within the two limits, with nothing left of it though the server is silent still. */
+  /** Expects a complete shutdown within the two timeouts, while the server is still unresponsive. */
   const stops = async (): Promise<void> => {
     expect(await loopMsOf(locks.stop())).toBeLessThan(SHUTDOWN_TIMEOUT_MS + CALL_TIMEOUT_MS + SLACK_MS);
     await until(() => sockets() <= before, 'the end of all sockets');
@@ -59,13 +59,13 @@ describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }
     expect(unhandled).toEqual([]);
   };
 
-  it('[24, 33] ends in time with leases, waiters and calls under way, and leaves no socket', async () => {
+  it('[24, 33] finishes in time with leases, waiters and in-flight calls, and leaves no socket', async () => {
     const leases = await Promise.all([0, 1, 2, 3, 4, 5].map((n) => locks.acquire(`k${n}`)));
     const waiter = locks.acquire('k0', { wait: '1m' }).catch((error: unknown) => error);
     await until(async () => (await locks.inspect('k0'))?.waiting !== undefined, 'the waiter');
     expect(sockets()).toBeGreaterThan(before);
     await server.freeze();
-    // more than there are connections, so that some are being made
+    // More calls than open connections, so that some are still connecting.
     const calls = Array.from({ length: 20 }, (_, n) =>
       locks.tryAcquire(`more${n}`).catch((error: unknown) => error),
     );
@@ -76,7 +76,7 @@ describe.each(WORLDS)('a shutdown while $name stands still', ({ start, backend }
     expect(leases.filter(({ held }) => held)).toEqual([]);
   });
 
-  it('[24, 33] ends in time when it has nothing to do, and leaves no socket', async () => {
+  it('[24, 33] finishes in time when idle, and leaves no socket', async () => {
     await (await locks.acquire('k')).release();
     await server.freeze();
     await stops();

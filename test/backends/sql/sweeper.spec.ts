@@ -5,13 +5,12 @@ import { Random } from '../../faults/simulator/random.js';
 
 const LIVES = 6_000;
 
-describe('the sweep of keys that nobody uses any more', () => {
-  /** Those in use, and those that were used once. */
+describe('sweeping unused keys', () => {
   let used: Set<string>;
   let idle: Set<string>;
   let sweeps: number;
 
-  /** As the databases do it. */
+  /** Models the sweep routine. */
   const step = async (_verb: string, _what: string, [after, most]: [string, number]): Promise<string[]> => {
     sweeps++;
     const page = [...used, ...idle]
@@ -40,7 +39,7 @@ describe('the sweep of keys that nobody uses any more', () => {
 
   afterEach(() => void jest.restoreAllMocks());
 
-  it('[48] comes as often for many short lives as for a long one', async () => {
+  it('[48] runs as often for many short-lived processes as for one long-lived', async () => {
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${n}`]);
     // 24 on average
     expect(sweeps).toBeGreaterThan(5);
@@ -50,7 +49,7 @@ describe('the sweep of keys that nobody uses any more', () => {
     expect(sweeps).toBeGreaterThanOrEqual(LIVES / 250 - 1);
   });
 
-  it('[48] reaches what short lives leave behind, though more keys than one looks at are in use before that', async () => {
+  it('[48] reaches the keys of short-lived processes behind several pages of active keys', async () => {
     for (let n = 0; n < 2_000; n++) used.add(`shop:order:${n}`);
     for (let n = 0; n < LIVES; n++) await live([`shop:tick:${String(n).padStart(9, '0')}`]);
     expect(idle.size).toBeLessThan(LIVES / 2);

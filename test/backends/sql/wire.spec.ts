@@ -28,7 +28,7 @@ const MARIADB: Database = {
   backend: (port) => mysql(`mysql://root@127.0.0.1:${port}/locks`),
 };
 
-describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backend }) => {
+describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open, backend }) => {
   let trial: PostgresTrial | MysqlTrial;
   let wire: Wire;
   beforeAll(async () => {
@@ -43,13 +43,13 @@ describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backe
   });
   afterAll(() => trial.close());
 
-  /** The first claim of a key has to make its row. */
+  /** Creates the key's row first. */
   const known = async (locks: LockBackend, key: string): Promise<Claim> => {
     await locks.release(await granted(locks, trial.claim({ key })));
     return trial.claim({ key });
   };
 
-  it('loses the reply to the n-th step of a kind, which was carried out', async () => {
+  it('drops the response to the nth matching statement after it has run', async () => {
     const { backend: locks } = await trial.connect(backend(wire.port));
     const claims = [await known(locks, 'trial:first'), await known(locks, 'trial:second')] as const;
     const [, claim] = claims;
@@ -62,7 +62,7 @@ describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backe
     expect(await locks.release(first)).toBe('released');
   });
 
-  it('counts the steps', async () => {
+  it('counts statements', async () => {
     const { backend: locks } = await trial.connect(backend(wire.port));
     const claim = await known(locks, 'trial:counted');
     const before = wire.commands;
@@ -74,7 +74,7 @@ describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backe
 
   if (name !== 'PostgreSQL') return;
 
-  it('carries one statement for the release of a lock that somebody had the time to wait for', async () => {
+  it('sees one statement for the release of a contended lock', async () => {
     const { backend: near } = await trial.connect();
     const { backend: far } = await trial.connect(backend(wire.port));
     const grant = await granted(far, await known(far, 'trial:awaited'));
@@ -85,7 +85,7 @@ describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backe
     await until(() => ear.hints > 0, 'the hint');
   });
 
-  it('carries two statements for the first claim of a key that somebody else has, and one for each that follows', async () => {
+  it('sees two statements for the first claim of a held key, and one for each later claim', async () => {
     const { backend: near } = await trial.connect();
     const { backend: far } = await trial.connect(backend(wire.port));
     const claim = await known(far, 'trial:taken');
@@ -99,7 +99,7 @@ describe.each([POSTGRES, MARIADB])('a wire to $name', ({ name, kind, open, backe
     expect(counts).toEqual([2, 1, 1]);
   });
 
-  it('keeps notifications back when it is deaf, and nothing else', async () => {
+  it('can drop notifications only', async () => {
     const { backend: near } = await trial.connect();
     const { backend: far } = await trial.connect(backend(wire.port));
     const hintsOf = async (key: string): Promise<{ hints: number }> => {

@@ -12,7 +12,7 @@ describe('on PostgreSQL', () => {
     return { trial, make: (options = {}) => postgres(trial.server.url, options), close: () => trial.close() };
   });
 
-  it('leaves the next place in the line where it is, and hands the lock on to it in turn', async () => {
+  it('hands the lock to each waiter in FIFO order', async () => {
     const trial = await PostgresTrial.open();
     const handOn = async (): Promise<void> => {
       await trial.stopAll();

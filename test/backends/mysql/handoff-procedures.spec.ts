@@ -7,7 +7,7 @@ const NOW_S = 1_900_000_000;
 const NOW = NOW_S * 1_000_000;
 const [PAST, SOON] = [NOW - 5_000_000, NOW + 5_000_000];
 
-/** Owner, end of the lease, until when it is closed, whether it lingers, fence. */
+/** The columns owner, lease_until, closed_until, lingers and fence. */
 const LOCKS = {
   open: [null, 0, 0, 0, 1],
   'given back': ['holder', 0, 0, 0, 1],
@@ -22,10 +22,10 @@ const LOCKS = {
   'run out': ['holder', PAST, PAST, 0, 1],
   shared: [null, 0, 0, 0, 1],
 };
-/** First come, first; who has fallen silent is in capitals. */
-const LINES = [[], ['me'], ['me', 'a'], ['a', 'me'], ['z', 'a'], ['A', 'me'], ['ME', 'a'], ['A']];
+/** Wait queues in FIFO order; expired waiters are in capitals. */
+const QUEUES = [[], ['me'], ['me', 'a'], ['a', 'me'], ['z', 'a'], ['A', 'me'], ['ME', 'a'], ['A']];
 
-describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start }) => {
+describe.each(MYSQL_WORLDS)('the optimized handoff procedures on $name', ({ start }) => {
   let trial: MysqlTrial;
   let session: Connection;
   let keys = 0;
@@ -40,8 +40,8 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
     await trial.close();
   });
 
-  /** What a procedure answers in that state, and what it leaves. */
-  async function outcomeOf(call: string, lock: keyof typeof LOCKS, line: string[], gone: string) {
+  /** Returns a procedure's reply and the rows that it leaves, starting from the given state. */
+  async function outcomeOf(call: string, lock: keyof typeof LOCKS, waiters: string[], gone: string) {
     const key = `trial:${++keys}`;
     const insert = (into: string, ...row: unknown[]) =>
       session.format(`INSERT INTO interlock_${into} VALUES (?)`, [[key, ...row]]);
@@ -52,7 +52,7 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
         1,
         lock === 'held' ? null : 'holder',
       ),
-      ...line.map((one) =>
+      ...waiters.map((one) =>
         insert('waiter', one.toLowerCase(), null, 'e', 1, 1, /[A-Z]/.test(one) ? PAST : NOW),
       ),
       ...(lock === 'shared' ? [insert('holder', 'reader', 's', 1, 0, 1, SOON, SOON, 0)] : []),
@@ -63,19 +63,19 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
       'SELECT owner, mode, seen_at FROM interlock_waiter WHERE `key` = @key ORDER BY ticket',
     ];
     const [sets] = await session.query<RowDataPacket[][]>(statements.join(';'));
-    return { line, gone, call: call.split('(')[1], sets: sets.filter((set) => Array.isArray(set)) };
+    return { line: waiters, gone, call: call.split('(')[1], sets: sets.filter((set) => Array.isArray(set)) };
   }
 
   it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-    'leave_v7 opens a key that is %s only for its holder, and leaves the line as it is',
+    'leave_v7 releases a key that is %s only for its holder, and keeps the wait queue',
     async (lock) => {
-      const line = ['A', 'z'];
-      const [, [row] = [], places] = (await outcomeOf(`leave_v7(@key, 'nobody')`, lock, line, '')).sets;
+      const waiters = ['A', 'z'];
+      const [, [row] = [], entries] = (await outcomeOf(`leave_v7(@key, 'nobody')`, lock, waiters, '')).sets;
       const [, lease_until, closed_until] = LOCKS[lock];
       expect(row).toMatchObject({ lease_until, closed_until });
       const opened = { ...row, owner: null, lease_until: 0, closed_until: 0, released: 'holder' };
-      expect((await outcomeOf(`leave_v7(@key, 'holder')`, lock, line, '')).sets).toEqual(
-        lock === 'held' ? [[{ reply: '1' }], [opened], places] : [[{ reply: '' }], [row], places],
+      expect((await outcomeOf(`leave_v7(@key, 'holder')`, lock, waiters, '')).sets).toEqual(
+        lock === 'held' ? [[{ reply: '1' }], [opened], entries] : [[{ reply: '' }], [row], entries],
       );
     },
   );
@@ -83,22 +83,23 @@ describe.each(MYSQL_WORLDS)('the short ways of a hand-off on $name', ({ start })
   describe.each([
     ['enter_v7(', 'claim_v7('],
     ["rejoin_v7('holder', ", "pass_v7('holder', "],
-  ])('%s…) does what %s…) does', (short, long) => {
+  ])('%s…) is equivalent to %s…)', (short, long) => {
     it.each(Object.keys(LOCKS) as (keyof typeof LOCKS)[])(
-      'to a key that is %s, whoever waits or gave up',
+      'for a key that is %s, with any waiters and tombstones',
       async (lock) => {
-        for (const line of LINES) {
-          // who gives up loses his place, and what he was handed
-          const marks = /me/i.test(line.join()) || lock === 'handed to him' ? ['', 'late'] : ['', 'me'];
+        for (const waiters of QUEUES) {
+          // An abandoned owner has neither a queue entry nor a grant.
+          const tombstones =
+            /me/i.test(waiters.join()) || lock === 'handed to him' ? ['', 'late'] : ['', 'me'];
           const cases = [
-            ...marks.map((gone) => [gone, 'e', 1] as const),
+            ...tombstones.map((gone) => [gone, 'e', 1] as const),
             ['', 's', 1] as const,
             ['', 'e', 0] as const,
           ];
           for (const [gone, mode, queue] of cases) {
             const terms = `@key, 'me', '${mode}', 1, 1, 2000, 300, ${queue}, '')`;
-            expect(await outcomeOf(short + terms, lock, line, gone)).toEqual(
-              await outcomeOf(long + terms, lock, line, gone),
+            expect(await outcomeOf(short + terms, lock, waiters, gone)).toEqual(
+              await outcomeOf(long + terms, lock, waiters, gone),
             );
           }
         }
