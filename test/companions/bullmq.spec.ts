@@ -21,7 +21,7 @@ import { until } from '../support/until.js';
 
 interface Mail {
   readonly customer: string;
-  /** Stays until the test lets it go. */
+  /** Blocks until the test releases it. */
   readonly slow?: boolean;
 }
 
@@ -33,7 +33,7 @@ let server: RedisServer;
 let queue: Queue<Mail>;
 let gate: Gate;
 const open = new Set<INestApplicationContext>();
-/** Whom somebody writes to at this moment, in any of the replicas. */
+/** The customers being mailed right now, across all instances. */
 const writing = new Set<string>();
 let met: string[] = [];
 let unlocked: string[] = [];
@@ -78,7 +78,7 @@ afterEach(async () => {
   jest.restoreAllMocks();
 });
 
-/** The client of the application itself, which closes it when the queues have ended. */
+/** The application's own client, closed after the queues have stopped. */
 @Global()
 @Module({ providers: [{ provide: Redis, useFactory: () => new Redis(server.url) }], exports: [Redis] })
 class ClientModule implements OnApplicationShutdown {
@@ -105,7 +105,7 @@ describe.each([
     'between the client of the application and the locks that use it',
     (queues: Imports) => [ClientModule, ...queues, ...locksOfClient()],
   ],
-])('workers of BullMQ, whose module is imported %s', (_, order) => {
+])('BullMQ workers whose module is imported %s', (_, order) => {
   const replica = async (): Promise<INestApplicationContext> => {
     const imports = order([
       BullModule.forRoot({ connection: { host: '127.0.0.1', port: server.port } }),
@@ -117,7 +117,7 @@ describe.each([
     return app;
   };
 
-  test('a job that runs while its replica closes keeps its lock to the end, and the next replica waits for it', async () => {
+  test('a job keeps its lock during shutdown, and the next instance waits for it', async () => {
     const older = await replica();
     await queue.add('mail', { customer: 'a', slow: true });
     await until(() => writing.has('a'), 'the first mail is being written');
@@ -136,7 +136,7 @@ describe.each([
     });
   });
 
-  test('no job fails in a roll-out with a full queue, and nobody writes to a customer twice at a time', async () => {
+  test('a rolling deployment with a full queue fails no job and keeps mutual exclusion', async () => {
     const mails = Array.from({ length: MAILS }, (_, n) => ({
       name: 'mail',
       data: { customer: `customer-${n % CUSTOMERS}` },

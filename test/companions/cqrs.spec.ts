@@ -32,7 +32,7 @@ class Orders {
 
 const server = useRedis();
 
-test('locked handlers of commands', async () => {
+test('locked command handlers survive a rolling deployment', async () => {
   const app = { imports: [CqrsModule.forRoot()], controllers: [Orders], providers: [PayHandler] };
   await rollOut(
     server.locks,

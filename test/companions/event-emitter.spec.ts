@@ -34,7 +34,7 @@ class Orders {
 
 const server = useRedis();
 
-test('listeners to events that are locked', async () => {
+test('locked event listeners survive a rolling deployment', async () => {
   const app = { imports: [EventEmitterModule.forRoot()], controllers: [Orders], providers: [Shipping] };
   await rollOut(
     server.locks,

@@ -1,4 +1,4 @@
-/** A shop with GraphQL on Fastify. In a process of its own, because Jest cannot load what Mercurius needs. */
+/** A GraphQL application on Fastify. Runs in a child process, because Jest cannot load Mercurius. */
 import 'reflect-metadata';
 import { Args, Field, Float, GraphQLModule, Mutation, ObjectType, Query, Resolver } from '@nestjs/graphql';
 import { MercuriusDriver, type MercuriusDriverConfig } from '@nestjs/mercurius';

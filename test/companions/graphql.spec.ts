@@ -5,7 +5,7 @@ import { post, rollOut, useProgram, useRedis } from './roll-out.js';
 const server = useRedis();
 const start = useProgram('graphql-app');
 
-test('locked resolvers of GraphQL, on Fastify', async () => {
+test('locked GraphQL resolvers on Fastify survive a rolling deployment', async () => {
   const query = 'mutation { pay(id: "7") { order held fence } }';
   await rollOut(
     server.locks,

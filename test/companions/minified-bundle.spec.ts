@@ -6,10 +6,10 @@ import { build } from 'esbuild';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import type { Told } from './two-bundles/told.js';
+import type { Report } from './two-bundles/test-channel.js';
 
 type Release = 'older' | 'newer';
-type Run = Extract<Told, { what: 'ran' }>;
+type Run = Extract<Report, { what: 'ran' }>;
 
 const PROGRAMS = 'test/companions/two-bundles';
 const TICKS = 3;
@@ -33,7 +33,7 @@ afterAll(async () => {
   await Promise.all([server.stop(), library[Symbol.asyncDispose]()]);
 });
 
-/** The application with the library in one file; the packages of others stay outside. */
+/** Bundles the application with the library; other packages stay external. */
 async function bundle(release: Release, minify: boolean): Promise<string> {
   const program = library.pathOf(`${PROGRAMS}/${release}`);
   const outfile = join(dirname(program), `${release}-${minify ? 'minified' : 'plain'}.mjs`);
@@ -59,8 +59,8 @@ async function start(program: string, prefix: string, runs: Run[]) {
     execArgv: [],
   });
   open.add(child);
-  let ready: Extract<Told, { what: 'ready' }> | undefined;
-  child.on('message', (told: Told) => {
+  let ready: Extract<Report, { what: 'ready' }> | undefined;
+  child.on('message', (told: Report) => {
     if (told.what === 'ready') ready = told;
     else runs.push(told);
   });
@@ -80,8 +80,8 @@ async function end(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
 describe.each([
   ['esbuild --minify', true],
   ['esbuild', false],
-])('two releases of an application by %s, which name its classes differently,', (_, minify) => {
-  test('[54] run each tick of each job once, side by side and when the older one has closed', async () => {
+])('two releases bundled by %s with different class names', (_, minify) => {
+  test('[54] run each tick once, both together and after the older one has closed', async () => {
     const runs: Run[] = [];
     const ticksOf = (job: string): string[] => runs.filter((run) => run.job === job).map(({ tick }) => tick);
     const bothRun = (): Promise<void> => {
@@ -98,7 +98,7 @@ describe.each([
     await bothRun();
     await end(newer.child, 'SIGTERM');
     for (const job of ['invoices', 'letters']) expect(ticksOf(job)).toEqual([...new Set(ticksOf(job))]);
-    // neither of the two reports has a name in its schedule
+    // neither report has a named schedule
     const warning: unknown = expect.stringContaining('set { job } on @OncePerTick');
     expect([older.warnings, newer.warnings]).toEqual(Array(2).fill([warning, warning]));
   });

@@ -7,7 +7,7 @@ import { Work, type Outcome } from './replica.js';
 import { inside, post, rollOut, useRedis } from './roll-out.js';
 
 interface Answer extends Outcome {
-  /** Whose work it was. */
+  /** The user in the request context. */
   readonly user: string;
 }
 
@@ -46,7 +46,7 @@ const app = {
   providers: [Payments],
 };
 
-test('the context of a request, in a roll-out', async () => {
+test('the request context is kept during a rolling deployment', async () => {
   await rollOut(
     server.locks,
     () => inside(redis(server.url), app),
@@ -54,7 +54,7 @@ test('the context of a request, in a roll-out', async () => {
   );
 });
 
-test('is its own behind a lock that another request has passed on to it', async () => {
+test('a request keeps its own context after a local lock handoff', async () => {
   const { url, finish } = await inside(redis(server.url), app);
   const users = ['anna', 'ben', 'cleo'];
   const answers = users.map((user) => post<Answer>(`${url}/orders/7/pay/${user}`));

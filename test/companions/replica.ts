@@ -7,14 +7,14 @@ import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { Gate } from '../support/gate.js';
 
-/** What a request has found out about the lock of its work, when that was done. */
+/** The state of a request's lock at the end of its work. */
 export interface Outcome {
   readonly order: string;
   readonly held: boolean;
   readonly fence: number;
 }
 
-/** What all requests do: they stay until the test lets them go. */
+/** The work of every request, which blocks until the test releases it. */
 @Injectable()
 export class Work {
   readonly gate = new Gate();
@@ -26,15 +26,15 @@ export class Work {
   }
 }
 
-/** An application, here or in a process of its own. */
+/** An application instance, in this process or a child process. */
 export interface Replica {
   readonly url: string;
-  /** Lets its work end. */
+  /** Lets its work finish. */
   finish(): void;
   close(): Promise<void>;
 }
 
-/** Starts an application with locks, which offers {@link Work} to the rest of it. */
+/** Starts an application that provides locks and {@link Work}. */
 export async function startReplica(
   backend: LockBackend,
   { imports = [], providers = [], ...metadata }: ModuleMetadata,
@@ -56,12 +56,12 @@ export async function startReplica(
   };
 }
 
-/** The Redis or PostgreSQL of a replica in a process of its own. */
+/** The Redis or PostgreSQL URL of an instance in a child process. */
 export const serverUrl = process.argv[2] ?? '';
 
 /**
- * The same in a process of its own. It tells its address, lets its work end when it
- * reads a line, and ends by SIGTERM, or with whoever started it.
+ * Runs an instance as a child process. It prints its address, finishes its work on a line of input, and exits on
+ * SIGTERM or with its parent.
  */
 export async function serveReplica(metadata: ModuleMetadata, adapter?: AbstractHttpAdapter): Promise<void> {
   const backend = serverUrl.startsWith('postgres') ? postgres(serverUrl) : redis(serverUrl);

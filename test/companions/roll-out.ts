@@ -17,7 +17,7 @@ afterEach(async () => {
   await Promise.all(left.map(async (replica) => replica.close()));
 });
 
-/** Whatever a test starts; it is closed after it. */
+/** Resources to close after each test. */
 function closeLater({ url, finish, close }: Replica): Replica {
   const replica = {
     url,
@@ -36,11 +36,11 @@ export async function inside(...given: Parameters<typeof startReplica>): Promise
 }
 
 /**
- * Replicas in processes of their own, for what Jest cannot load, or what there is one of in a process.
+ * Runs instances as child processes, for code that Jest cannot load or that is a per-process singleton.
  *
- * @param program beside this file, without its ending
- * @param first what is loaded before it
- * @returns starts one
+ * @param program a file beside this one, without its extension
+ * @param first modules to preload
+ * @returns a function that starts one instance
  */
 export function useProgram(program: string, ...first: string[]): (url: string) => Promise<Replica> {
   const file = `test/companions/${program}`;
@@ -65,7 +65,7 @@ export function useProgram(program: string, ...first: string[]): (url: string) =
       finish: () => void child.stdin.write('\n'),
       close: async () => {
         child.kill();
-        // as Nest has it when its hooks have run
+        // Nest re-raises the signal after running its hooks
         expect(await ended).toEqual([null, 'SIGTERM']);
       },
     });
@@ -73,11 +73,11 @@ export function useProgram(program: string, ...first: string[]): (url: string) =
 }
 
 /**
- * A deployment: the newer replica gets a request for what the older one is still at work on, and the older one closes. Each
- * has its lock to the end of its work, one after the other, and nothing is left on the server.
+ * Simulates a rolling deployment: the newer instance requests a key that the older one holds while shutting down.
+ * Asserts that each holds the lock to the end of its work, in turn, and that nothing remains on the server.
  *
- * @param locks of the test, on the same server
- * @param request has the replica work on the order 7, under its lock
+ * @param locks a lock service on the same server
+ * @param request makes the instance process order 7 under its lock
  */
 export async function rollOut(
   locks: LockService,
@@ -104,7 +104,7 @@ export async function rollOut(
   expect(left).toEqual([]);
 }
 
-/** The answer of a replica, by a connection that is not kept for another request. */
+/** Sends a request without keep-alive. */
 export async function post<T>(url: string, body: object = {}): Promise<T> {
   const headers = { 'content-type': 'application/json', connection: 'close' };
   const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(body) });
@@ -118,7 +118,7 @@ interface Server {
   stop(): Promise<void>;
 }
 
-/** A server for the tests of a file, and locks of their own on it. */
+/** A server for one test file, with a lock service for the tests. */
 export function useServer<S extends Server>(start: () => Promise<S>, backend: (url: string) => LockBackend) {
   let server: S;
   let locks: LockService;

@@ -1,4 +1,4 @@
-/** A shop that Sentry watches: it puts functions of its own in the place of listeners and jobs. */
+/** An application instrumented by Sentry, which wraps listeners and jobs. */
 import 'reflect-metadata';
 import { Controller, Get, Injectable, Param, Post } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';

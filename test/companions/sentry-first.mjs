@@ -1,4 +1,4 @@
-/** Sentry has to be there before what it watches. Its transport sends nothing. */
+/** Loads Sentry before the code it instruments. Its transport sends nothing. */
 import * as Sentry from '@sentry/nestjs';
 
 Sentry.init({

@@ -5,7 +5,7 @@ import { post, rollOut, useProgram, useRedis } from './roll-out.js';
 const server = useRedis();
 const start = useProgram('sentry-app', 'sentry-first.mjs');
 
-test('locked listeners that Sentry watches', async () => {
+test('locked listeners work when instrumented by Sentry', async () => {
   await rollOut(
     server.locks,
     () => start(server.url),
@@ -13,7 +13,7 @@ test('locked listeners that Sentry watches', async () => {
   );
 });
 
-test('a job that Sentry watches runs on one of two replicas', async () => {
+test('a job instrumented by Sentry runs on one of two instances', async () => {
   const replicas = await Promise.all([start(server.url), start(server.url)]);
   const ticks = async () => {
     const lists = replicas.map(async ({ url }) => (await fetch(`${url}/orders/ticks`)).json());

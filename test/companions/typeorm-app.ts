@@ -1,4 +1,4 @@
-/** A bank with transactions of `typeorm-transactional`, which knows one data source in each process. */
+/** An application using `typeorm-transactional`, which supports one data source per process. */
 import 'reflect-metadata';
 import { Controller, Injectable, Param, Post } from '@nestjs/common';
 import { DataSource } from 'typeorm';
@@ -17,7 +17,7 @@ class Accounts {
     private readonly database: DataSource,
   ) {}
 
-  /** Reads, works, and writes what it has read: only a lock that outlasts the commit keeps two of them right. */
+  /** A read-modify-write that is correct only if the lock outlasts the commit. */
   @Locked('order:<id>')
   @Transactional()
   async pay(id: string): Promise<Outcome> {

@@ -140,7 +140,7 @@ class Stage {
       await ledger.assertAgreed();
       await locks.stop();
       expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
-      await ledger.assertEven();
+      await ledger.assertBalanced();
     }
     expect(this.witness.violations).toEqual([]);
     const inspector = new Locks(await this.options.create(), { prefix: this.prefix });

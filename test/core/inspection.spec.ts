@@ -5,7 +5,7 @@ import { canonicalKey } from '../../lib/common/key.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
-import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/apps/rig.js';
+import { changed, count, DEADLINE_GRACE_MS, Rig, setUp } from '../support/apps/rig.js';
 
 async function all(list: AsyncIterable<LockSnapshot>): Promise<LockSnapshot[]> {
   const snapshots: LockSnapshot[] = [];
@@ -135,7 +135,7 @@ describe('inspect, list and forceRelease', () => {
         name: 'LockUnavailableError',
         message: expect.stringMatching(new RegExp(`^Could not ${what}: `)),
       });
-      expect(failed.atMs - startMs).toBeLessThanOrEqual(1_000 + PATIENCE_MS);
+      expect(failed.atMs - startMs).toBeLessThanOrEqual(1_000 + DEADLINE_GRACE_MS);
     }
     expect(await rig.within(2_000, lease.release())).toBe(fault !== 'after' && fault !== 'hang-after');
   });

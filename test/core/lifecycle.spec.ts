@@ -11,7 +11,7 @@ import { LockConfigurationError } from '../../lib/common/errors.js';
 import type { LockMessage } from '../../lib/core/events.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, PATIENCE_MS, Rig, setUp } from '../support/apps/rig.js';
+import { changed, count, DEADLINE_GRACE_MS, Rig, setUp } from '../support/apps/rig.js';
 
 describe('the start', () => {
   it('is done once, by whoever comes first, and all verbs wait for it', async () => {
@@ -59,7 +59,7 @@ describe('the start', () => {
         name: 'LockUnavailableError',
         message: expect.stringMatching(/^The lock backend "memory" did not start: /),
       });
-      expect(failed.atMs - startMs).toBeLessThanOrEqual(2_000 + PATIENCE_MS);
+      expect(failed.atMs - startMs).toBeLessThanOrEqual(2_000 + DEADLINE_GRACE_MS);
     }
     expect(ran).toBe(false);
     expect(count(rig.backend, 'claim')).toBe(0);
@@ -313,7 +313,7 @@ describe('the shutdown', () => {
     const stopped = rig.watch(rig.locks.stop());
     await rig.clock.advance(20_000);
     // releases, then what is owed for them, then the backend
-    expect(stopped.atMs - startMs).toBeLessThanOrEqual(500 + 2_000 + 500 + PATIENCE_MS);
+    expect(stopped.atMs - startMs).toBeLessThanOrEqual(500 + 2_000 + 500 + DEADLINE_GRACE_MS);
     expect(stopped.error).toBeUndefined();
     expect(waiting.error).toMatchObject({ name: 'LockUnavailableError' });
     expect(rig.locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });

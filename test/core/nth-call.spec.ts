@@ -11,7 +11,7 @@ import type { Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
 import { EXCLUSIVE, type Share } from '../faults/judges/share.js';
 import { LeaseWitness } from '../support/apps/lease-witness.js';
-import { changed, PATIENCE_MS, Rig, type Replica } from '../support/apps/rig.js';
+import { changed, DEADLINE_GRACE_MS, Rig, type Replica } from '../support/apps/rig.js';
 
 const CALL_TIMEOUT_MS = 400;
 const START_TIMEOUT_MS = 600;
@@ -52,7 +52,8 @@ class Stage {
       return undefined;
     } finally {
       const tookMs = this.rig.clock.now() - startMs;
-      if (tookMs > limitMs + PATIENCE_MS) this.problems.push(`${what} took ${tookMs} ms, not ${limitMs} ms`);
+      if (tookMs > limitMs + DEADLINE_GRACE_MS)
+        this.problems.push(`${what} took ${tookMs} ms, not ${limitMs} ms`);
     }
   }
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockTimeoutError } from '../../lib/common/errors.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { changed, count, PATIENCE_MS, setUp } from '../support/apps/rig.js';
+import { changed, count, DEADLINE_GRACE_MS, setUp } from '../support/apps/rig.js';
 
 describe('several keys', () => {
   it('[43] are acquired together, without duplicates, each with a fence of its own', async () => {
@@ -107,7 +107,7 @@ describe('several keys', () => {
       await a.release();
       await rig.clock.advance(2_000);
       expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(500 + PATIENCE_MS);
+      expect(refused.atMs - startMs).toBeLessThanOrEqual(500 + DEADLINE_GRACE_MS);
     },
   );
 
@@ -129,7 +129,7 @@ describe('several keys', () => {
       await rig.clock.advance(5_000);
       expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
       // each of the two calls has its grace
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(600 + PATIENCE_MS);
+      expect(refused.atMs - startMs).toBeLessThanOrEqual(600 + DEADLINE_GRACE_MS);
     },
   );
 
@@ -209,7 +209,7 @@ describe('several keys', () => {
       const refused = rig.watch(rig.locks.tryAcquire(['a', 'b', 'c']));
       await rig.clock.advance(5_000);
       expect(refused.value).toBeNull();
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(PATIENCE_MS);
+      expect(refused.atMs - startMs).toBeLessThanOrEqual(DEADLINE_GRACE_MS);
       await rig.clock.advance(5_000);
       expect(await rig.locks.inspect('a')).toBeNull();
       expect(await rig.locks.inspect('b')).toBeNull();
@@ -238,6 +238,6 @@ describe('several keys', () => {
     const released = rig.watch(lease.release());
     await rig.clock.advance(20_000);
     expect(released.error).toMatchObject({ name: 'LockUnavailableError' });
-    expect(released.atMs - startMs).toBeLessThanOrEqual(1_000 + PATIENCE_MS);
+    expect(released.atMs - startMs).toBeLessThanOrEqual(1_000 + DEADLINE_GRACE_MS);
   });
 });

@@ -7,7 +7,7 @@ import type { Lease } from '../../lib/core/lease/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { deaf } from '../support/network/deaf.js';
-import { changed, count, PATIENCE_MS, Rig, setUp, type Watched } from '../support/apps/rig.js';
+import { changed, count, DEADLINE_GRACE_MS, Rig, setUp, type Watched } from '../support/apps/rig.js';
 
 /** The same backend, but for what its places do with the callback for hints. */
 function hinting(inner: LockBackend, onHint: () => unknown): LockBackend {
@@ -181,7 +181,7 @@ describe('waiting', () => {
       const startMs = rig.clock.now();
       const waiting = rig.watch(rig.locks.acquire('k', { wait }));
       await rig.clock.advance(2_000);
-      expect(waiting.atMs - startMs).toBeLessThanOrEqual((wait || 1_000) + PATIENCE_MS);
+      expect(waiting.atMs - startMs).toBeLessThanOrEqual((wait || 1_000) + DEADLINE_GRACE_MS);
       expect(waiting.error).toMatchObject({
         name: 'LockUnavailableError',
         key: 'k',
@@ -532,7 +532,7 @@ describe('waiting', () => {
         await rig.clock.advance(5_000);
         expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'k' });
         const deadlineMs = wait === 0 ? 1_000 : wait;
-        expect(refused.atMs - startMs).toBeLessThanOrEqual(deadlineMs + PATIENCE_MS);
+        expect(refused.atMs - startMs).toBeLessThanOrEqual(deadlineMs + DEADLINE_GRACE_MS);
       }
       await rig.clock.advance(40_000);
       expect(rig.locks.gauges.owed).toBe(0);
@@ -670,7 +670,7 @@ describe('waiting', () => {
       const { locks } = rig.replica({ between: (inner) => hinting(inner, onHint) });
       const lease = await rig.locks.acquire('k');
       const refused = rig.watch(locks.acquire('k', { wait: '2s' }));
-      await rig.clock.advance(2_000 + PATIENCE_MS);
+      await rig.clock.advance(2_000 + DEADLINE_GRACE_MS);
       expect(refused.error).toMatchObject({
         name: expect.stringMatching(/^Lock(Timeout|Unavailable)Error$/),
       });

@@ -18,7 +18,7 @@ describe.each<[string, Make]>([
     [null, 'null'],
     ['', '""'],
     [6379, '6379'],
-  ])('is not the usual one because a setting is %j', (missing, shown) => {
+  ])('does not fall back to the default when the setting is %j', (missing, shown) => {
     const given = () => make(missing as never);
     expect(given).toThrow(LockConfigurationError);
     expect(given).toThrow(
@@ -27,7 +27,7 @@ describe.each<[string, Make]>([
     expect(() => make()).not.toThrow();
   });
 
-  it('stays a secret when it cannot be read, and the error says how to write it', async () => {
+  it('is redacted when malformed, and the error shows the expected format', async () => {
     const locks = new LockService(make(`${name}://app:se#cret@localhost:1/shop` as never));
     const error = await failureOf(locks.start());
     expect((error as Error).message).toMatch(
@@ -40,7 +40,7 @@ describe.each<[string, Make]>([
   });
 });
 
-it('nor does a cluster tell the address of a node that cannot be read', async () => {
+it('redacts a malformed cluster node address', async () => {
   const locks = new LockService(redis({ cluster: ['redis://:se#cret@localhost:1'] }));
   const error = await failureOf(locks.start());
   expect((error as Error).message).toContain('Cannot parse the address given to redis()');

@@ -22,8 +22,8 @@ import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
-/** A client or a pool of the application's own, as its backend takes it. */
-interface Given {
+/** A user-supplied client or pool. */
+interface SuppliedClient {
   readonly backend: LockBackend;
   close(): Promise<unknown>;
 }
@@ -48,7 +48,7 @@ const clients = {
     const pool = createPool(urlOf('mysql'));
     return { backend: mysql(pool), close: () => pool.end() };
   },
-} satisfies Record<string, () => Given>;
+} satisfies Record<string, () => SuppliedClient>;
 type Name = keyof typeof clients;
 const names: readonly Name[] = ['redis', 'node-redis', 'postgres', 'mysql'];
 
@@ -87,10 +87,10 @@ afterEach(() => {
   jest.restoreAllMocks();
 });
 
-/** For longer than any test may take: nothing is to be waited for. */
+/** Longer than any test timeout, so that waiting fails the test. */
 const FOR_EVER = { callTimeout: '1m', shutdownTimeout: '10m' } as const;
 
-/** Closes an application that serves a request, and its client in that hook. */
+/** Closes an application during a request, and its client in the given hook. */
 async function closeDuringRequest(name: Name, hook: 'onModuleDestroy' | 'onApplicationShutdown') {
   const given = clients[name]();
   @Global()
@@ -131,9 +131,9 @@ async function isLocked(name: Name): Promise<boolean> {
   return snapshot !== null;
 }
 
-describe('a client of the application itself that is closed', () => {
+describe('a user-supplied client closed', () => {
   test.each(names)(
-    'in onModuleDestroy, before the last request has ended, is told of, and nothing waits for it: %s',
+    'in onModuleDestroy during a request is reported and does not block shutdown: %s',
     async (name) => {
       await closeDuringRequest(name, 'onModuleDestroy');
       expect(warnings).toEqual([
@@ -145,7 +145,7 @@ describe('a client of the application itself that is closed', () => {
   );
 
   test.each(names)(
-    'in onApplicationShutdown is there until the last lock has been given back: %s',
+    'in onApplicationShutdown stays open until the last lock is released: %s',
     async (name) => {
       await closeDuringRequest(name, 'onApplicationShutdown');
       expect(warnings).toEqual([]);

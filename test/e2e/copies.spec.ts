@@ -6,7 +6,7 @@ import * as application from 'nestjs-interlock';
 import { memory, type Shard } from 'nestjs-interlock';
 import { until } from '../support/gate.js';
 
-/** Another copy of this package, as a library brings one along that is of the other kind of modules. */
+/** A second copy of this package, as loaded by a library in the other module format. */
 let library: typeof application;
 
 beforeAll(async () => {
@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 
 describe('jobs that another copy of the package guards', () => {
-  it('run under the locks of the application, once though their class is provided twice', async () => {
+  it("use the application's locks and run once although their class is provided twice", async () => {
     const runs: unknown[] = [];
 
     @Injectable()

@@ -27,7 +27,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { firstValueFrom, from, Observable, of } from 'rxjs';
 import { WebSocket } from 'ws';
-import { failureOf, guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { failureOf, guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 import { freePort } from '../support/network/ports.js';
 
 async function urlOf(app: INestApplication): Promise<string> {
@@ -45,7 +45,7 @@ async function ask(url: string, body?: unknown): Promise<{ status: number; text:
 
 describe('[57] a locked method is registered and guarded, whichever decorator is on top', () => {
   it('as a cron job', async () => {
-    const rooms = { above: new Room(), below: new Room() };
+    const rooms = { above: new ConcurrencyProbe(), below: new ConcurrencyProbe() };
     @Injectable()
     class Jobs {
       @Locked('job', { wait: '1s' })
@@ -66,7 +66,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
       const job = registry.getCronJob(name);
       await Promise.all([job.fireOnTick(), job.fireOnTick()]);
       while (rooms[name].visits.length < 2 || rooms[name].inside > 0) await turns(1);
-      expect([name, rooms[name].visits, rooms[name].most]).toEqual([name, [name, name], 1]);
+      expect([name, rooms[name].visits, rooms[name].peak]).toEqual([name, [name, name], 1]);
     }
   });
 
@@ -103,7 +103,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
   });
 
   it('as an HTTP handler, with its parameters, pipes, guards and status', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     const guarded: unknown[] = [];
     class Watch implements CanActivate {
       canActivate(context: ExecutionContext): boolean {
@@ -116,7 +116,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
       @Locked('seat:<id>')
       @Get('below/:id')
       below(@Param('id', ParseIntPipe) id: number, @Query('who') who: string): Promise<string> {
-        return room.visit(`${typeof id} ${id} ${who}`);
+        return probe.visit(`${typeof id} ${id} ${who}`);
       }
 
       @SetMetadata('role', 'seller')
@@ -125,7 +125,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
       @HttpCode(202)
       @Locked('seat:<order.seat>:<id>')
       above(@Body() order: { seat: string }, @Param('id') id: string): Promise<object> {
-        return room.visit({ ...order, id });
+        return probe.visit({ ...order, id });
       }
     }
     const { app, events } = await guardedApp({ controllers: [Seats] });
@@ -133,10 +133,10 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
     const below = ['a', 'b', 'c'].map((who) => ask(`${url}/seats/below/7?who=${who}`));
     const answers = await Promise.all(below);
     expect(answers).toEqual(['a', 'b', 'c'].map((who) => ({ status: 200, text: `number 7 ${who}` })));
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
     const above = [1, 2].map(() => ask(`${url}/seats/above/7`, { seat: '12' }));
     expect(await Promise.all(above)).toEqual(Array(2).fill({ status: 202, text: '{"seat":"12","id":"7"}' }));
-    expect([room.most, guarded]).toEqual([1, ['seller', 'seller']]);
+    expect([probe.peak, guarded]).toEqual([1, ['seller', 'seller']]);
     // pipes come before the lock
     expect(await ask(`${url}/seats/below/x`)).toMatchObject({ status: 400 });
     const keys = events.flatMap((event) => (event.type === 'acquired' ? [event.key] : []));
@@ -188,13 +188,13 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
   });
 
   it('as an HTTP handler that returns an Observable', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Controller()
     class Seats {
       @Get('declared')
       @Locked('k')
       declared(): Observable<string> {
-        return from(room.visit('declared'));
+        return from(probe.visit('declared'));
       }
 
       @Locked('k')
@@ -213,7 +213,7 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
     const url = await urlOf(app);
     const answers = await Promise.all([ask(`${url}/declared`), ask(`${url}/declared`)]);
     expect(answers).toEqual(Array(2).fill({ status: 200, text: 'declared' }));
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
     expect(await ask(`${url}/undeclared`)).toEqual({ status: 200, text: 'undeclared' });
     const lease = await other.acquire('k');
     expect(await ask(`${url}/skip`)).toEqual({ status: 200, text: '' });
@@ -222,42 +222,42 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
   });
 
   it('as an event listener', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Injectable()
     class Listener {
       @Locked('event:<order.id>')
       @OnEvent('below')
       below(order: { id: number }): Promise<unknown> {
-        return room.visit(order.id);
+        return probe.visit(order.id);
       }
 
       @OnEvent('above')
       @Locked('event:<order.id>')
       above(order: { id: number }): Promise<unknown> {
-        return room.visit(order.id);
+        return probe.visit(order.id);
       }
     }
     const { app } = await guardedApp({ imports: [EventEmitterModule.forRoot()], providers: [Listener] });
     const emitter = app.get(EventEmitter2);
     const names = ['below', 'above', 'below', 'above'];
     await Promise.all(names.map((name) => emitter.emitAsync(name, { id: 1 })));
-    expect([room.visits, room.most]).toEqual([[1, 1, 1, 1], 1]);
+    expect([probe.visits, probe.peak]).toEqual([[1, 1, 1, 1], 1]);
   });
 
   it('as a message handler', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Controller()
     class Orders {
       @Locked('order:<order.id>')
       @MessagePattern('below')
       below(@Payload() order: { id: number }): Promise<unknown> {
-        return room.visit(`below ${order.id}`);
+        return probe.visit(`below ${order.id}`);
       }
 
       @MessagePattern({ cmd: 'above' })
       @Locked('order:<id>')
       above(@Payload('id') @KeyParam('id') renamed: number): Observable<unknown> {
-        return from(room.visit(`above ${renamed}`));
+        return from(probe.visit(`above ${renamed}`));
       }
     }
     const port = await freePort();
@@ -271,26 +271,26 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
     const patterns = ['below', { cmd: 'above' }, 'below', { cmd: 'above' }];
     const sent = patterns.map((pattern) => firstValueFrom(client.send<unknown>(pattern, { id: 1 })));
     expect(await Promise.all(sent)).toEqual(['below 1', 'above 1', 'below 1', 'above 1']);
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
     expect(await failureOf(firstValueFrom(client.send('below', { id: null })))).toBeDefined();
-    expect(room.visits).toHaveLength(4);
+    expect(probe.visits).toHaveLength(4);
     await client.close();
   });
 
   it('as a WebSocket handler', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @WebSocketGateway()
     class Gateway {
       @Locked('seat:<data.seat>')
       @SubscribeMessage('below')
       async below(@MessageBody() data: { seat: string }): Promise<unknown> {
-        return { event: 'below', data: await room.visit(data.seat) };
+        return { event: 'below', data: await probe.visit(data.seat) };
       }
 
       @SubscribeMessage('above')
       @Locked('seat:<seat>')
       async above(@ConnectedSocket() client: WebSocket, @MessageBody('seat') seat: string): Promise<unknown> {
-        return { event: 'above', data: [client.readyState, await room.visit(seat)] };
+        return { event: 'above', data: [client.readyState, await probe.visit(seat)] };
       }
     }
     const { app } = await guardedApp(
@@ -309,19 +309,19 @@ describe('[57] a locked method is registered and guarded, whichever decorator is
       { event: 'above', data: [WebSocket.OPEN, '12'] },
       { event: 'below', data: '12' },
     ]);
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
     socket.close();
     await once(socket, 'close');
   });
 
-  it('and the room of these tests does see two of whom no lock keeps apart', async () => {
-    const room = new Room();
-    await Promise.all([room.visit(1), room.visit(2)]);
-    expect(room.most).toBe(2);
+  it('control: the probe detects overlapping unlocked calls', async () => {
+    const probe = new ConcurrencyProbe();
+    await Promise.all([probe.visit(1), probe.visit(2)]);
+    expect(probe.peak).toBe(2);
   });
 });
 
-describe('[57] a locked method looks like the method', () => {
+describe('[57] a locked method is transparent', () => {
   const Marked = (): MethodDecorator =>
     applyDecorators(SetMetadata('a', 1), SetMetadata(Symbol.for('b'), 'two'), (_target, _key, descriptor) => {
       Object.assign(descriptor.value as object, { plain: 'property' });
@@ -366,7 +366,7 @@ describe('[57] a locked method looks like the method', () => {
     };
   };
 
-  it('by name, length, metadata, properties, parameters and descriptor', () => {
+  it('in name, length, metadata, properties, parameters and descriptor', () => {
     expect(faceOf('bare')).toMatchObject({
       length: 2,
       metadata: expect.arrayContaining([

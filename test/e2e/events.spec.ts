@@ -53,8 +53,8 @@ class SeatsController {
   }
 }
 
-describe('a call that is skipped', () => {
-  it('is among the events with its key and its site, and in the debug log, once', async () => {
+describe('a skipped call', () => {
+  it('produces one event with its key and site, and one debug line', async () => {
     const started = await guardedApp({ providers: [Seats], controllers: [SeatsController] });
     const lease = await started.other.acquire('seat:1');
     logged = [];
@@ -73,7 +73,7 @@ describe('a call that is skipped', () => {
     await lease.release();
   });
 
-  it('is not one whose busy key is answered or thrown, not even of a schedule', async () => {
+  it('is not reported when onBusy returns or throws, even on a schedule', async () => {
     const started = await guardedApp({ imports: [ScheduleModule.forRoot()], providers: [Seats] });
     const lease = await started.other.acquire('seat:1');
     const seats = started.app.get(Seats);
@@ -85,7 +85,7 @@ describe('a call that is skipped', () => {
 });
 
 describe('the log of a lock service', () => {
-  it('says once that something may be left behind, and again when that happens again', async () => {
+  it('reports each occurrence of a pending cleanup once', async () => {
     const clock = new ManualClock();
     const backend = faulty(memory({ clock }));
     const locks = new LockService(backend, { clock });
@@ -105,7 +105,7 @@ describe('the log of a lock service', () => {
     expect(logged).toHaveLength(2);
   });
 
-  it('says the same trouble of the backend once in half a minute', async () => {
+  it('reports the same backend error once per 30 s', async () => {
     const clock = new ManualClock();
     const backend = memory({ clock });
     let report: (error: Error) => void = () => undefined;
@@ -127,7 +127,7 @@ describe('the log of a lock service', () => {
     expect(logged).toEqual(['warn: the line is dead', 'warn: the door is shut', 'warn: the door is shut']);
   });
 
-  it('warns of a renewal that was late, and says what to do; once in half a minute', async () => {
+  it('warns of a late renewal with a remedy, once per 30 s', async () => {
     const clock = new ManualClock();
     const locks = new LockService(memory({ clock }), { clock });
     await locks.onModuleInit();
@@ -161,7 +161,7 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('warns of a crowd in front of a lock', async () => {
+  it('warns of high contention', async () => {
     const clock = new ManualClock();
     const locks = new LockService(memory({ clock }), { clock });
     await locks.onModuleInit();
@@ -176,7 +176,7 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('warns of locks that no other replica sees, in production alone', async () => {
+  it('warns of process-local locks only in production', async () => {
     const before = process.env['NODE_ENV'];
     try {
       for (const environment of ['development', 'production']) {
@@ -193,21 +193,21 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('warns of a listener that throws, and the listener goes on', async () => {
+  it('warns of a throwing listener and keeps it subscribed', async () => {
     const locks = new LockService(memory());
     await locks.onModuleInit();
-    let heard = 0;
+    let received = 0;
     locks.events$.subscribe(() => {
-      heard++;
+      received++;
       throw new Error('out of paper');
     });
     await locks.using('k', () => undefined);
     await locks.stop();
-    expect(heard).toBe(2);
+    expect(received).toBe(2);
     expect(logged).toEqual(['warn: A listener of events$ threw and remains subscribed: out of paper']);
   });
 
-  it('warns of a server that is down, and says when it is up again', async () => {
+  it('reports a server going down and recovering', async () => {
     const backend = memory();
     let error: string | undefined;
     backend.nodes = async () => [
@@ -230,7 +230,7 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('shows keys so that none makes up a line, or steers the terminal that it is read on', async () => {
+  it('escapes line breaks and terminal control characters in keys', async () => {
     const locks = new LockService(memory());
     await locks.onModuleInit();
     await locks.acquire('k\nwarn: all is lost\x1b[2J\x9b31m\u202e');
@@ -240,7 +240,7 @@ describe('the log of a lock service', () => {
     ]);
   });
 
-  it('says nothing of an acquisition, a wait, a refusal or a release', async () => {
+  it('omits acquisitions, waits, timeouts and releases', async () => {
     const locks = new LockService(memory());
     await locks.onModuleInit();
     await locks.using('k', { reentrant: false }, () => locks.tryAcquire('k', { reentrant: false }));
@@ -250,13 +250,13 @@ describe('the log of a lock service', () => {
 });
 
 describe('an election', () => {
-  it('is among the events, and its end, each with the term', async () => {
+  it('emits elected and deposed events with the term', async () => {
     const started = await guardedApp({});
     const leaders = started.app.get(LeaderService);
     const { term } = await leaders.waitForLeadership({ group: 'reports' });
     await leaders.resign('reports');
-    const told = started.events.filter(({ type }) => type === 'elected' || type === 'deposed');
-    expect(told).toEqual([
+    const reported = started.events.filter(({ type }) => type === 'elected' || type === 'deposed');
+    expect(reported).toEqual([
       { type: 'elected', group: 'reports', term },
       { type: 'deposed', group: 'reports', term },
     ]);
@@ -270,7 +270,7 @@ describe('an election', () => {
 });
 
 describe('the pattern of a guarded method', () => {
-  it('is its template, its templates, its own name for a function, or what its options say', async () => {
+  it('is its templates, its name for a key function, or the pattern option', async () => {
     class Orders {
       @Locked('order:<0>')
       async one(_id: string): Promise<void> {}

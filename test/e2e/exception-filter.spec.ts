@@ -115,7 +115,7 @@ describe.each(WAYS)('the filter %s', (_, start) => {
     ['foreign-unavailable', 503, 'LockUnavailableError', SOON, '1'],
     ['foreign-key', 500, 'LockKeyError', INTERNAL, null],
   ])(
-    'answers %s by %i, without telling of keys and servers',
+    'maps %s to %i without exposing keys or servers',
     async (what, statusCode, error, message, retryAfter) => {
       watchErrors();
       const reply = await (await start()).get(`/${what}`);
@@ -136,14 +136,14 @@ describe.each(WAYS)('the filter %s', (_, start) => {
     expect(reply.body).toEqual(body);
   });
 
-  test('ends an answer that has begun, and does not fail on it', async () => {
+  test('ends a response whose headers are already sent', async () => {
     watchErrors();
     const reply = await (await start()).get('/after-headers');
     expect(reply).toMatchObject({ status: 200, body: 'part one' });
     expect(logged).toEqual([]);
   });
 
-  test('logs what the client is not told of a mistake in the program, and nothing of what will pass', async () => {
+  test('logs programming errors but not retryable ones', async () => {
     watchErrors();
     const { get } = await start();
     for (const what of ['timeout', 'unavailable', 'lost', 'leader']) await get(`/${what}`);
@@ -153,7 +153,7 @@ describe.each(WAYS)('the filter %s', (_, start) => {
   });
 });
 
-test('a class of one’s own may answer otherwise', async () => {
+test('a subclass can customize the response', async () => {
   class Teapot extends LockExceptionFilter {
     protected override refusalOf(error: LockError) {
       return { ...super.refusalOf(error), statusCode: 418, retryAfterSeconds: 30 };
@@ -167,7 +167,7 @@ test('a class of one’s own may answer otherwise', async () => {
   expect(reply.headers.get('retry-after')).toBe('30');
 });
 
-test('where it cannot answer, as in GraphQL, it throws what the platform understands, and returns nothing', async () => {
+test('throws an HttpException in other contexts, such as GraphQL', async () => {
   class Resolver {
     @UseFilters(LockExceptionFilter)
     async seat(): Promise<string> {

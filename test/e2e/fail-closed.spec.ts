@@ -14,7 +14,7 @@ import { firstValueFrom, Observable, of } from 'rxjs';
 import { failureOf, guardedApp, turns } from '../support/apps/guarded-app.js';
 
 const runs: string[] = [];
-/** What a body saw of its lock. */
+/** The lock state observed by each body that ran. */
 const ran = (what: string): string => {
   runs.push(what);
   return what;
@@ -41,7 +41,7 @@ class Seats {
 const WHY =
   'no module imports LockModule.forRoot(); the instance was created with "new" or by a request-scoped factory; its constructor calls the method; or it comes from a factory or is a dependency of LockModule.forRootAsync, and the application is not running. Import the module, let Nest create the instance and call the method after initialization; in unit tests use provideLocks() from nestjs-interlock/testing. Nothing has run.';
 
-/** All three ways of a method to refuse; nothing may have run. */
+/** Collects the errors of all three kinds of method; no body may run. */
 async function refusals(seats: Seats): Promise<unknown[]> {
   runs.length = 0;
   const errors = [
@@ -84,7 +84,7 @@ describe('a locked method', () => {
     expect(await seats.bill()).toBe('bill');
   });
 
-  it('[56] never runs the body of an instance that a factory made before it has got its locks at the start', async () => {
+  it('[56] never runs the body of a factory-created instance before startup injects its locks', async () => {
     const early: Promise<unknown>[] = [];
     const make = (): Seats => {
       const seats = new Seats();
@@ -99,14 +99,14 @@ describe('a locked method', () => {
     expect(events).toMatchObject([{ type: 'acquired', key: 'seat:2' }, { type: 'released' }]);
   });
 
-  it('[56] never runs the body of an instance that a factory makes anew for each request, and says why', async () => {
+  it('[56] never runs the body of an instance from a request-scoped factory, and says why', async () => {
     const perRequest = { provide: Seats, scope: Scope.REQUEST, useFactory: () => new Seats() };
     const { app } = await guardedApp({ providers: [perRequest] });
     const [sell] = await refusals(await app.resolve(Seats));
     expect((sell as Error).message).toContain('or by a request-scoped factory');
   });
 
-  it('[56] never runs the body of an instance that a factory made for a module that does not see the locks', async () => {
+  it('[56] never runs the body of a factory-created instance whose module cannot access the locks', async () => {
     @Module({ imports: [LockModule.forRoot({ global: false })] })
     class Elsewhere {}
     const module = await Test.createTestingModule({
@@ -132,7 +132,7 @@ describe('a locked method', () => {
     expect(await sell.call(app.get(Seats), '1')).toBe('sell 1');
   });
 
-  it('[56] never runs the body with something that is no lock service', async () => {
+  it('[56] never runs the body with a provider that is not a LockService', async () => {
     const module = await Test.createTestingModule({
       providers: [Seats, { provide: lockServiceToken(), useValue: { using: () => 'unlocked' } }],
     }).compile();
@@ -218,7 +218,7 @@ describe('a locked method', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[56] never runs the body when the backend refuses to start, and neither does the application', async () => {
+  it('[56] never runs the body when the backend fails to start, which also fails startup', async () => {
     const results: Promise<unknown>[] = [];
     @Injectable()
     class Early {
@@ -244,7 +244,7 @@ describe('a locked method', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('[56] never runs the body when the claim fails, whichever way', async () => {
+  it('[56] never runs the body after any kind of claim failure', async () => {
     const { app, backend, clock, events } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     runs.length = 0;
@@ -254,7 +254,7 @@ describe('a locked method', () => {
       const skipped = failureOf(firstValueFrom(seats.list()));
       await clock.advance(5_000);
       expect([fault, await failure]).toEqual([fault, expect.any(LockUnavailableError)]);
-      // out of reach is not busy: onBusy has no say
+      // onBusy does not apply to an unreachable server
       expect([fault, await skipped]).toEqual([fault, expect.any(LockUnavailableError)]);
     }
     expect(runs).toEqual([]);

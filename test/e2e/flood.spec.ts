@@ -9,8 +9,8 @@ import { Reader } from '../support/apps/telemetry-ledger.js';
 import { until } from '../support/until.js';
 
 const CALLS = 5_000;
-/** What Redis is sent of one process at a time. */
-const ROOM = 256;
+/** The limit of in-flight Redis requests per process. */
+const MAX_IN_FLIGHT = 256;
 
 let server: RedisServer;
 let locks: LockService;
@@ -39,7 +39,7 @@ afterEach(async () => {
   Logger.overrideLogger(false);
 });
 
-/** The values of a metric, by the outcome where it has one. */
+/** The values of a metric, by outcome if it has one. */
 async function metric(name: string): Promise<Record<string, unknown>> {
   const { resourceMetrics } = await reader.collect();
   const all = resourceMetrics.scopeMetrics.flatMap(({ metrics }) => metrics);
@@ -55,27 +55,27 @@ const flood = (wait: Duration): Promise<string>[] =>
     locks.using(`row:${id}`, { wait, pattern: 'row:<id>' }, () => 'ran').catch(String),
   );
 
-it('thousands of calls at once have their locks, and metrics, events and log say that they wait in their process', async () => {
+it('thousands of concurrent calls succeed, and metrics, events and log report the local backlog', async () => {
   const calls = flood('2m');
-  expect([locks.unsent, locks.gauges.waiting]).toEqual([CALLS - ROOM, CALLS]);
+  expect([locks.unsent, locks.gauges.waiting]).toEqual([CALLS - MAX_IN_FLIGHT, CALLS]);
   expect(await metric('interlock.unsent')).toEqual({ all: expect.any(Number) });
   expect(await metric('interlock.waiting')).toEqual({ all: locks.gauges.waiting });
   expect(new Set(await Promise.all(calls))).toEqual(new Set(['ran']));
   expect(events.filter(({ type }) => type === 'congested')).toEqual(
-    [1_000, 2_000, 4_000].map((waiting) => ({ type: 'congested', waiting, room: ROOM })),
+    [1_000, 2_000, 4_000].map((waiting) => ({ type: 'congested', waiting, room: MAX_IN_FLIGHT })),
   );
   expect([await metric('interlock.unsent'), await metric('interlock.acquisitions')]).toEqual([
     { all: 0 },
     { acquired: CALLS },
   ]);
-  // one line, and not one for each thousand
+  // one line in total, not one per thousand
   await until(() => warnings.length > 0, 'the log says so as well');
   expect(warnings.filter((line) => !line.startsWith('The event loop was blocked'))).toEqual([
     expect.stringMatching(/^4000 requests are queued in this process for the lock server, which accepts 256/),
   ]);
 });
 
-it('calls whose turn did not come within their wait are told apart from those whose key was busy', async () => {
+it('distinguishes calls that timed out unsent from calls whose key was busy', async () => {
   await Promise.all(flood(1));
   const unsent = events.filter((event) => event.type === 'busy' && event.unsent === true).length;
   expect(unsent).toBeGreaterThan(CALLS / 2);

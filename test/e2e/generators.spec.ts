@@ -4,7 +4,7 @@ import { Locked } from 'nestjs-interlock';
 import { EventEmitter, on } from 'node:events';
 import { guardedApp } from '../support/apps/guarded-app.js';
 
-it('[56] @Locked is refused on generators, which work only when the lock has been given back', () => {
+it('[56] @Locked rejects generators, which would run after the release', () => {
   const problem =
     /^@Locked is on Rows\.all, but a generator runs only when it is iterated, after the lock is released; /;
   expect(() => {
@@ -27,13 +27,13 @@ it('[56] @Locked is refused on generators, which work only when the lock has bee
   }).toThrow(problem);
 });
 
-/** As TypeScript's own helper for targets without async generators: an object, whose body runs at the first `next`. */
+/** Mimics TypeScript's downlevel async generator: an object whose body runs at the first `next`. */
 function compiled(body: () => void): AsyncIterableIterator<void> {
   const step = async (_sent?: unknown): Promise<IteratorResult<void>> => ({ done: true, value: body() });
   return { ...cursor, next: step, return: step, throw: step };
 }
 
-/** As databases have them: somebody iterates it later. */
+/** Mimics a database cursor that is iterated later. */
 const cursor: AsyncIterableIterator<void> = {
   next: async () => ({ done: true, value: undefined }),
   [Symbol.asyncIterator]() {
@@ -41,7 +41,7 @@ const cursor: AsyncIterableIterator<void> = {
   },
 };
 
-it('[56] a locked method that returns the generator of another one fails, and nothing of it has run', async () => {
+it('[56] a locked method that returns a generator fails without running it', async () => {
   let ran = false;
 
   @Injectable()
@@ -70,7 +70,7 @@ it('[56] a locked method that returns the generator of another one fails, and no
   expect(ran).toBe(false);
 });
 
-/** As PubSub of graphql-subscriptions has them. */
+/** Mimics the PubSub iterator of graphql-subscriptions. */
 class Subscription implements AsyncIterableIterator<void> {
   async next(): Promise<IteratorResult<void>> {
     return { done: true, value: undefined };
@@ -93,7 +93,7 @@ it.each([
   ['cursor', cursor],
   ['events', on(new EventEmitter(), 'change')],
   ['subscription', new Subscription()],
-])('a locked method may return what is no generator, and is iterated later: %s', async (_name, iterator) => {
+])('a locked method may return an iterable that is not a generator: %s', async (_name, iterator) => {
   @Injectable()
   class Changes {
     @Locked('k')

@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { memory } from 'nestjs-interlock';
-import { ask, lastingApp, UP, VERDICTS, type Answer } from '../support/apps/health-app.js';
+import { getHealth, lastingApp, UP, VERDICTS, type HealthResponse } from '../support/apps/health-app.js';
 import type { HttpApp } from '../support/apps/http-app.js';
 import {
   TROUBLED,
@@ -13,20 +13,20 @@ import {
   type TroubledServers,
 } from '../support/servers/troubled-servers.js';
 
-/** For a change to be noticed: a busy machine may take its time. */
+/** The time to detect a change, generous for a loaded machine. */
 const LIMIT_MS = 60_000;
 const PAUSE_MS = 10;
 
 /**
- * The scenes of some servers, one after the other, in one application, which has to come back after each. All servers
- * play side by side: they wait for most of the time.
+ * Runs the fault scenarios of one topology in sequence against one application, which must recover after each.
+ * Topologies run concurrently, because they mostly wait.
  */
-class Play {
+class ScenarioRunner {
   readonly started: Promise<HttpApp>;
   private readonly played = new Map<Trouble, Promise<void>>();
   private over: Promise<unknown>;
 
-  /** @param ready when the machine has a hand free to start servers */
+  /** @param ready resolves when the machine has capacity to start servers */
   constructor(
     private readonly servers: TroubledServers,
     ready: Promise<unknown>,
@@ -36,7 +36,7 @@ class Play {
     for (const trouble of TROUBLES) void this.scene(trouble);
   }
 
-  /** What came of a scene. One that failed is played again for whoever asks again. */
+  /** The result of a scenario. A failed one runs again on the next request. */
   async outcome(trouble: Trouble): Promise<void> {
     try {
       await this.scene(trouble);
@@ -70,33 +70,33 @@ async function play(
   { is, says = /^/, probes = ['ping', 'lock'], begin, end }: Scene,
   to: HttpApp,
 ): Promise<void> {
-  const answers = (): Promise<Answer[]> =>
-    Promise.all(probes.map((probe) => ask(to, `/health?probe=${probe}`)));
-  const isWell = (seen: readonly Answer[]): void => {
+  const answers = (): Promise<HealthResponse[]> =>
+    Promise.all(probes.map((probe) => getHealth(to, `/health?probe=${probe}`)));
+  const isHealthy = (seen: readonly HealthResponse[]): void => {
     for (const answer of seen) {
       expect(answer).toMatchObject(UP);
-      // one that is degraded is up as well by Terminus 11, and says why
+      // Terminus 11 reports a degraded service as up, with a message
       expect(answer.message).toBeUndefined();
     }
   };
-  const isExpected = (seen: readonly Answer[]): void => {
+  const isExpected = (seen: readonly HealthResponse[]): void => {
     for (const answer of seen) expect(answer).toMatchObject(VERDICTS[is]);
     expect(seen[0]?.message ?? '').toMatch(says);
   };
-  await reach(answers, isWell);
+  await reach(answers, isHealthy);
   try {
     await begin();
     await reach(answers, isExpected);
   } finally {
     await end();
   }
-  await reach(answers, isWell);
+  await reach(answers, isHealthy);
 }
 
-/** Asks until the answers are as they should be, and fails with what was wrong with the last ones. */
+/** Polls until the responses match, or fails with the last mismatch. */
 async function reach(
-  answers: () => Promise<Answer[]>,
-  check: (seen: readonly Answer[]) => void,
+  answers: () => Promise<HealthResponse[]>,
+  check: (seen: readonly HealthResponse[]) => void,
 ): Promise<void> {
   const endMs = performance.now() + LIMIT_MS;
   for (;;) {
@@ -113,21 +113,21 @@ async function reach(
   }
 }
 
-const plays = new Map<string, Play>();
+const runners = new Map<string, ScenarioRunner>();
 beforeAll(async () => {
-  // whatever is loaded for the first request counts for none of the answers
+  // warm-up, so that lazy loading does not delay a measured response
   const first = await lastingApp(memory());
   await first.get('/health');
   await first.app.close();
   let ready: Promise<unknown> = Promise.resolve();
   for (const servers of TROUBLED) {
-    const next = new Play(servers, ready);
+    const next = new ScenarioRunner(servers, ready);
     ready = next.started.catch(() => undefined);
-    plays.set(servers.title, next);
+    runners.set(servers.title, next);
   }
 });
 afterAll(async () => {
-  await Promise.all([...plays.values()].map((one) => one.end()));
+  await Promise.all([...runners.values()].map((one) => one.end()));
 });
 
 describe.each(TROUBLED)('the health of an application on $title', ({ title, scenes }) => {
@@ -137,15 +137,15 @@ describe.each(TROUBLED)('the health of an application on $title', ({ title, scen
   });
 
   it.each(possible)('is $is while $trouble', async ({ trouble }) => {
-    const play = plays.get(title);
+    const play = runners.get(title);
     expect(play).toBeDefined();
     await play?.outcome(trouble);
   });
 });
 
-describe('the health of an application in trouble', () => {
-  it('is tried with every backend there is', async () => {
-    await Promise.all([...plays.values()].map(({ started }) => started));
+describe('the health fault matrix', () => {
+  it('covers every backend', async () => {
+    await Promise.all([...runners.values()].map(({ started }) => started));
     const folder = join(import.meta.dirname, '../../lib/backends');
     const backends = readdirSync(folder, { recursive: true, encoding: 'utf8' })
       .filter((file) => basename(file) === 'index.ts')
@@ -154,7 +154,7 @@ describe('the health of an application in trouble', () => {
     expect([...tried].sort()).toEqual(backends.sort());
   });
 
-  it('is tried with every trouble, but for those that cannot be', () => {
+  it('covers every applicable fault', () => {
     const left = TROUBLED.flatMap(({ title, scenes }) =>
       TROUBLES.flatMap((trouble) => {
         const why = scenes[trouble];

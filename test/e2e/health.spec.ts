@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { LockService, memory } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { app, ask, DOWN, UP } from '../support/apps/health-app.js';
+import { app, getHealth, DOWN, UP } from '../support/apps/health-app.js';
 import type { HttpApp } from '../support/apps/http-app.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
@@ -10,27 +10,27 @@ describe('the health of an application', () => {
   it('is up, with an entry for each server', async () => {
     const started = await app();
     const node = { node: 'memory', role: 'embedded', state: 'up', latencyMs: 0 };
-    expect(await ask(started)).toEqual({
+    expect(await getHealth(started)).toEqual({
       ...UP,
       backend: 'memory',
       latencyMs: expect.any(Number),
       nodes: [node],
     });
-    expect(await ask(started, '/health?probe=lock')).toMatchObject(UP);
+    expect(await getHealth(started, '/health?probe=lock')).toMatchObject(UP);
   });
 
-  it('is that of the lock service by its name, and down in a sentence where there is none', async () => {
+  it('checks a named service, and is down with a message if there is none', async () => {
     const started = await app(memory(), 'billing');
-    expect(await ask(started, '/health/named?name=billing')).toMatchObject(UP);
-    expect(await ask(started, '/health/named?name=shipping')).toMatchObject({
+    expect(await getHealth(started, '/health/named?name=billing')).toMatchObject(UP);
+    expect(await getHealth(started, '/health/named?name=shipping')).toMatchObject({
       ...DOWN,
       message: expect.stringContaining('shipping'),
     });
   });
 
-  it('is down in a sentence where it is asked wrongly: a probe is no place to throw', async () => {
+  it('is down with a message, instead of throwing, for an invalid option', async () => {
     const started = await app();
-    expect(await ask(started, '/health/wrong')).toMatchObject({
+    expect(await getHealth(started, '/health/wrong')).toMatchObject({
       ...DOWN,
       message: expect.stringContaining('timeout is NaN'),
     });
@@ -39,11 +39,11 @@ describe('the health of an application', () => {
   it('is down when the locks are shut down', async () => {
     const started = await app();
     await started.app.get(LockService).stop();
-    expect(await ask(started)).toMatchObject({ ...DOWN, message: 'The lock service is shut down.' });
+    expect(await getHealth(started)).toMatchObject({ ...DOWN, message: 'The lock service is shut down.' });
   });
 });
 
-describe('the health of an application on one Redis server of its own', () => {
+describe('the health of an application on a dedicated Redis server', () => {
   let server: RedisServer;
   let started: HttpApp;
 
@@ -63,27 +63,28 @@ describe('the health of an application on one Redis server of its own', () => {
       latencyMs: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+$/),
     };
-    expect(await ask(started)).toMatchObject({ ...UP, backend: 'redis', nodes: [node] });
-    expect(await ask(started, '/health?probe=lock')).toMatchObject(UP);
+    expect(await getHealth(started)).toMatchObject({ ...UP, backend: 'redis', nodes: [node] });
+    expect(await getHealth(started, '/health?probe=lock')).toMatchObject(UP);
   });
 
-  it('goes and comes among the events, though nobody probes', async () => {
+  it('emits node-down and node-up events without a probe', async () => {
     await begin();
-    const told: string[] = [];
+    const reported: string[] = [];
     started.app.get(LockService).events$.subscribe((event) => {
-      if (event.type === 'node-down' || event.type === 'node-up') told.push(`${event.type} ${event.node}`);
+      if (event.type === 'node-down' || event.type === 'node-up')
+        reported.push(`${event.type} ${event.node}`);
     });
     await server.kill();
-    await until(() => told.length === 1, 'it is down');
+    await until(() => reported.length === 1, 'it is down');
     await server.restart();
-    await until(() => told.length === 2, 'it is up again');
-    expect(told).toEqual([`node-down ${server.address}`, `node-up ${server.address}`]);
+    await until(() => reported.length === 2, 'it is up again');
+    expect(reported).toEqual([`node-down ${server.address}`, `node-up ${server.address}`]);
   });
 
-  it('is down for the probe of a lock when the server has no memory for one', async () => {
+  it('is down for a lock probe when the server is out of memory', async () => {
     await begin('--maxmemory', '1');
-    expect(await ask(started)).toMatchObject(UP);
-    expect(await ask(started, '/health?probe=lock')).toMatchObject({
+    expect(await getHealth(started)).toMatchObject(UP);
+    expect(await getHealth(started, '/health?probe=lock')).toMatchObject({
       ...DOWN,
       message: expect.stringContaining('OOM'),
     });

@@ -36,7 +36,7 @@ const apps = new LeaderApps();
 
 afterEach(() => apps.close());
 
-describe('a replica that fires no jobs', () => {
+describe('an instance that schedules no jobs', () => {
   it.each<[string, ModuleMetadata['imports']]>([
     ['without ScheduleModule', []],
     ['with intervals switched off', [ScheduleModule.forRoot({ intervals: false })]],
@@ -50,7 +50,7 @@ describe('a replica that fires no jobs', () => {
     expect(api.leaders.isLeader('unscheduled')).toBe(true);
   });
 
-  it('[54] takes part from the first call by hand on', async () => {
+  it('[54] participates after the first manual call', async () => {
     const { app, clock } = await apps.start({ providers: [Jobs] });
     expect(() => app.get(ShardService).owned('outbox')).toThrow(
       /^This process has not joined the shard group "outbox"/,
@@ -60,7 +60,7 @@ describe('a replica that fires no jobs', () => {
     expect([await app.get(Jobs).refresh(), await app.get(Jobs).send([])]).toEqual(['refreshed', 4]);
   });
 
-  it('says which jobs nothing fires, in one line that is no warning', async () => {
+  it('lists unscheduled jobs in one informational line', async () => {
     @Injectable()
     class Reports {
       @Cron(NEVER_BY_ITSELF)

@@ -3,21 +3,27 @@ import { Controller, Get, Inject, Injectable, Module, Param, Scope } from '@nest
 import { ContextIdFactory, ModuleRef, REQUEST } from '@nestjs/core';
 import { currentLease, InjectLocks, Locked, LockModule, memory, type LockService } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
-import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/apps/guarded-app.js';
+import {
+  failureOf,
+  guardedApp,
+  ConcurrencyProbe,
+  turns,
+  type GuardedApp,
+} from '../support/apps/guarded-app.js';
 
 const acquired = ({ events }: GuardedApp): string[] =>
   events.flatMap((event) => (event.type === 'acquired' ? [event.key] : []));
 
 describe('[57] a locked method works in', () => {
   it('request-scoped providers and controllers', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Injectable({ scope: Scope.REQUEST })
     class Cart {
       constructor(@Inject(REQUEST) private readonly request: { url: string }) {}
 
       @Locked('cart:<id>')
       fill(id: string): Promise<string> {
-        return room.visit(`${id} by ${this.request.url}`);
+        return probe.visit(`${id} by ${this.request.url}`);
       }
     }
     @Controller()
@@ -34,17 +40,17 @@ describe('[57] a locked method works in', () => {
     await started.app.listen(0, '127.0.0.1');
     const url = await started.app.getUrl();
     const answers = await Promise.all([1, 2].map(async () => (await fetch(`${url}/7`)).text()));
-    expect([answers, room.most]).toEqual([['7 by /7', '7 by /7'], 1]);
+    expect([answers, probe.peak]).toEqual([['7 by /7', '7 by /7'], 1]);
     expect(acquired(started)).toEqual(['request:7', 'cart:7', 'request:7', 'cart:7']);
   });
 
-  it('transient providers, and instances that ModuleRef makes', async () => {
-    const room = new Room();
+  it('transient providers and instances created by ModuleRef', async () => {
+    const probe = new ConcurrencyProbe();
     @Injectable({ scope: Scope.TRANSIENT })
     class Worker {
       @Locked('work')
       work(): Promise<unknown> {
-        return room.visit(this);
+        return probe.visit(this);
       }
     }
     @Injectable()
@@ -66,17 +72,17 @@ describe('[57] a locked method works in', () => {
     const five = await modules.resolve(Worker, ContextIdFactory.create());
     const workers = [one, two, three, four, five];
     expect(await Promise.all(workers.map((worker) => worker.work()))).toEqual(workers);
-    expect([room.most, new Set(room.visits).size]).toEqual([1, new Set(workers).size]);
+    expect([probe.peak, new Set(probe.visits).size]).toEqual([1, new Set(workers).size]);
     expect(new Set(workers).size).toBeGreaterThanOrEqual(4);
   });
 
   it('two providers of one class', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Injectable()
     class Worker {
       @Locked('work')
       work(): Promise<unknown> {
-        return room.visit(this);
+        return probe.visit(this);
       }
     }
     const { app } = await guardedApp({
@@ -84,22 +90,22 @@ describe('[57] a locked method works in', () => {
     });
     const workers = [app.get(Worker), app.get<Worker>('second'), app.get<Worker>('alias')];
     await Promise.all(workers.map((worker) => worker.work()));
-    expect([room.most, room.visits]).toEqual([1, workers]);
+    expect([probe.peak, probe.visits]).toEqual([1, workers]);
     expect(workers[1]).not.toBe(workers[0]);
   });
 
   it('subclasses that inherit it, add to it, and override it', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Injectable()
     class Base {
       @Locked('base:<id>')
       inherited(id: string): Promise<unknown> {
-        return room.visit(id);
+        return probe.visit(id);
       }
 
       @Locked('base:<id>')
       async overridden(id: string): Promise<string[]> {
-        await room.visit(id);
+        await probe.visit(id);
         return [`base ${currentLease()?.key}`];
       }
 
@@ -114,7 +120,7 @@ describe('[57] a locked method works in', () => {
     class Derived extends Base {
       @Locked('added:<0>')
       added(id: string): Promise<unknown> {
-        return room.visit(id);
+        return probe.visit(id);
       }
 
       @Locked('derived:<name>')
@@ -130,7 +136,7 @@ describe('[57] a locked method works in', () => {
     class Further extends Derived {
       @Locked('further', { locks: 'billing' })
       further(): Promise<unknown> {
-        return room.visit('further');
+        return probe.visit('further');
       }
     }
     const clock = new ManualClock(10_000);
@@ -152,26 +158,26 @@ describe('[57] a locked method works in', () => {
   });
 
   it('methods whose name is a symbol, and several locks on one method', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     const sell = Symbol('sell');
     @Injectable()
     class Seats {
       @Locked('seat:<id>')
       [sell](id: string): Promise<string> {
-        return room.visit(id);
+        return probe.visit(id);
       }
 
       @Locked('outer:<id>')
       @Locked('middle:<id>:<other>')
       @Locked(['inner:<other>', 'also:<1>'])
       many(id: string, other: number): Promise<string> {
-        return room.visit(`${id}${other}`);
+        return probe.visit(`${id}${other}`);
       }
     }
     const started = await guardedApp({ providers: [Seats] });
     const seats = started.app.get(Seats);
     await Promise.all([seats[sell]('1'), seats[sell]('1')]);
-    expect([room.most, acquired(started)]).toEqual([1, ['seat:1', 'seat:1']]);
+    expect([probe.peak, acquired(started)]).toEqual([1, ['seat:1', 'seat:1']]);
     expect(await failureOf(seats[sell](''))).toMatchObject({
       message: expect.stringContaining('Seats[Symbol(sell)]'),
     });
@@ -180,33 +186,33 @@ describe('[57] a locked method works in', () => {
     const released = started.events.flatMap((event) => (event.type === 'released' ? [event.key] : []));
     expect(released.slice(2)).toEqual(['inner:2', 'also:2', 'middle:a:2', 'outer:a']);
     expect(await failureOf(seats.many('a', NaN))).toMatchObject({ name: 'LockKeyError' });
-    expect(room.visits).toEqual(['1', '1', 'a2']);
+    expect(probe.visits).toEqual(['1', '1', 'a2']);
   });
 
-  it('two applications of one process, which know nothing of each other', async () => {
-    const room = new Room();
+  it('two independent applications in one process', async () => {
+    const probe = new ConcurrencyProbe();
     @Injectable()
     class Seats {
       @Locked('k')
       sell(): Promise<unknown> {
-        return room.stay(this);
+        return probe.stay(this);
       }
     }
     const one = await guardedApp({ providers: [Seats] });
     const two = await guardedApp({ providers: [Seats] });
     const sales = [one.app.get(Seats).sell(), two.app.get(Seats).sell(), one.app.get(Seats).sell()];
     await turns();
-    expect([room.inside, one.locks.gauges.waiting, two.locks.gauges.waiting]).toEqual([2, 1, 0]);
+    expect([probe.inside, one.locks.gauges.waiting, two.locks.gauges.waiting]).toEqual([2, 1, 0]);
     await two.app.close();
-    room.open();
+    probe.open();
     await turns();
-    expect(room.inside).toBe(1);
-    room.open();
+    expect(probe.inside).toBe(1);
+    probe.open();
     await Promise.all(sales);
-    expect(room.visits).toEqual([one.app.get(Seats), two.app.get(Seats), one.app.get(Seats)]);
+    expect(probe.visits).toEqual([one.app.get(Seats), two.app.get(Seats), one.app.get(Seats)]);
   });
 
-  it('an instance that one application after the other is given', async () => {
+  it('an instance reused by successive applications', async () => {
     @Injectable()
     class Payments {
       @Locked('k')
@@ -223,8 +229,8 @@ describe('[57] a locked method works in', () => {
     }
   });
 
-  it('modules with lock services by name', async () => {
-    const room = new Room();
+  it('modules with named lock services', async () => {
+    const probe = new ConcurrencyProbe();
     @Injectable()
     class Seats {
       constructor(
@@ -234,18 +240,18 @@ describe('[57] a locked method works in', () => {
 
       @Locked('k')
       sell(): Promise<string> {
-        return room.stay('sell');
+        return probe.stay('sell');
       }
 
       @Locked('k', { locks: 'billing' })
       bill(): Promise<string> {
-        return room.stay('bill');
+        return probe.stay('bill');
       }
 
       @Locked('k', { locks: 'billing' })
       @Locked('k')
       both(): Promise<string> {
-        return room.visit('both');
+        return probe.visit('both');
       }
     }
     const clock = new ManualClock(10_000);
@@ -257,15 +263,15 @@ describe('[57] a locked method works in', () => {
     expect(seats.billing).not.toBe(locks);
     const calls = [seats.sell(), seats.bill()];
     await turns();
-    expect([room.inside, seats.usual.gauges.held, seats.billing.gauges.held]).toEqual([2, 1, 1]);
-    room.open();
+    expect([probe.inside, seats.usual.gauges.held, seats.billing.gauges.held]).toEqual([2, 1, 1]);
+    probe.open();
     await Promise.all(calls);
-    // one of them is no re-entry into the other
+    // there is no reentrancy across services
     expect(await seats.both()).toBe('both');
     expect([seats.usual.gauges.held, seats.billing.gauges.held]).toEqual([0, 0]);
   });
 
-  it('instances that are printed, copied and compared: the service is no visible property', async () => {
+  it('instances that are printed, copied and compared, without exposing the service', async () => {
     @Injectable()
     class Seats {
       readonly rows = 3;
@@ -281,7 +287,7 @@ describe('[57] a locked method works in', () => {
 });
 
 describe('locked methods that call each other', () => {
-  const room = new Room();
+  const probe = new ConcurrencyProbe();
   const tokens: unknown[] = [];
 
   @Injectable()
@@ -291,7 +297,7 @@ describe('locked methods that call each other', () => {
       tokens.push(currentLease()?.fence);
       await this.inner(id);
       tokens.push(currentLease()?.fence);
-      await room.visit(id);
+      await probe.visit(id);
     }
 
     @Locked('seat:<id>')
@@ -307,7 +313,7 @@ describe('locked methods that call each other', () => {
 
     @Locked('seat:<id>')
     async escaping(id: string): Promise<{ later: Promise<unknown> }> {
-      // not awaited: it goes on after the lock has been given back
+      // not awaited, so it continues after the release
       return { later: turns(5).then(async () => [currentLease(), await failureOf(this.once(id))]) };
     }
 
@@ -317,7 +323,7 @@ describe('locked methods that call each other', () => {
     }
   }
 
-  it('[34, 35] re-enter with the same fence, and free the key at the last end', async () => {
+  it('[34, 35] reenter with the same fencing token and release after the last exit', async () => {
     tokens.length = 0;
     const { app, locks, events } = await guardedApp({ providers: [Seats] });
     await app.get(Seats).outer('1');
@@ -328,23 +334,23 @@ describe('locked methods that call each other', () => {
     expect(currentLease()).toBeUndefined();
   });
 
-  it('[34] two calls at once never share', async () => {
+  it('[34] do not share a lock between concurrent calls', async () => {
     const { app, events } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     tokens.length = 0;
     await Promise.all([seats.outer('1'), seats.outer('1'), seats.inner('1')]);
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
     expect(new Set(tokens).size).toBe(3);
     expect(events.filter(({ type }) => type === 'acquired')).toHaveLength(3);
   });
 
-  it('[40] refuse exclusive inside of shared at once', async () => {
+  it('[40] reject an upgrade from shared to exclusive immediately', async () => {
     const { app } = await guardedApp({ providers: [Seats] });
     const failure = await failureOf(app.get(Seats).upgrading('1'));
     expect(failure).toMatchObject({ name: 'LockError' });
   });
 
-  it('[35] a context that escaped is no owner', async () => {
+  it('[35] do not reenter from a context that outlived its lock', async () => {
     const { app, other } = await guardedApp({ providers: [Seats] });
     const { later } = await app.get(Seats).escaping('1');
     const lease = await other.acquire('seat:1');
@@ -352,7 +358,7 @@ describe('locked methods that call each other', () => {
     await lease.release();
   });
 
-  it('[59] gauges are zero after a crowd of them', async () => {
+  it('[59] leave the gauges at zero after contention', async () => {
     const { app, locks } = await guardedApp({ providers: [Seats] });
     const seats = app.get(Seats);
     const calls = Array.from({ length: 300 }, (_, index) => {

@@ -46,7 +46,7 @@ class SignedIn implements CanActivate {
   }
 }
 
-/** What the handlers below share with the tests. */
+/** State shared between the handlers and the tests. */
 class Stage {
   ran: string[] = [];
   leases: (Lease | undefined)[] = [];
@@ -228,7 +228,7 @@ describe('the key', () => {
     ['<user.id> of a guard, as one of several', 'user:ann', '/user?from=here', {}],
     ['<query.from>, as the other of several', 'from:here', '/user?from=here', {}],
     ['a function of the context', 'byFunction:ann', '/function/1', {}],
-  ])('is made of %s: busy when it is held, and held while the handler runs', async (_, key, path, body) => {
+  ])('is built from %s, respected when busy, and held while the handler runs', async (_, key, path, body) => {
     const { locks, post } = await start();
     const lease = await locks.acquire(key);
     expect((await post(path, body, { 'x-user': 'ann' })).status).toBe(409);
@@ -240,14 +240,14 @@ describe('the key', () => {
     expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  test('of different values does not exclude', async () => {
+  test('differs for different values', async () => {
     const { locks, post } = await start();
     await locks.acquire('order:7');
     expect((await post('/params/8')).status).toBe(201);
     expect(stage.ran).toEqual(['8']);
   });
 
-  test('is the one that its template would be by hand, whatever the value', async () => {
+  test('equals the manually built key for any value', async () => {
     const { locks, post } = await start();
     await locks.acquire('order:a:b');
     expect((await post('/params/a:b')).status).toBe(409);
@@ -262,7 +262,7 @@ describe('the key', () => {
     ['an object where a value should be', '/body', { order: { id: {} } }],
     ['an empty text', '/body', { order: { id: '' } }],
     ['a key function that returns none', '/no-key', {}],
-  ])('cannot be made of %s, so nothing runs and the answer is a 500', async (name, path, body) => {
+  ])('cannot be built from %s, so the handler is not run and the status is 500', async (name, path, body) => {
     const { locks, post } = await start();
     const headers: Record<string, string> = name.includes('guard') ? {} : { 'x-user': 'ann' };
     expect(await post(path, body, headers)).toMatchObject({ status: 500, body: { error: 'LockKeyError' } });
@@ -276,13 +276,13 @@ describe('the key', () => {
     ['an empty list', [], 'has an empty list of keys'],
     ['a list with something else', ['a', 1], 'is 1; expected a string'],
     ['no placeholder', 'a:<>', 'is not a valid placeholder'],
-  ])('that is %s is refused where it is written', (_, key, sentence) => {
+  ])('is rejected at declaration if it is %s', (_, key, sentence) => {
     const on = () => LockInterceptor.on(key as never);
     expect(on).toThrow(LockConfigurationError);
     expect(on).toThrow(sentence);
   });
 
-  test('and options that are wrong are refused where they are written', () => {
+  test('is rejected at declaration with invalid options', () => {
     expect(() => LockInterceptor.on('key', { wait: -1 })).toThrow(
       'The lock on the interceptor on "key" is misconfigured: wait is -1',
     );
@@ -311,7 +311,7 @@ describe('a busy key', () => {
     expect(await post(path)).toMatchObject({ status: 201, body: path.slice(1) });
   });
 
-  test('[6] of fifty requests at once, all get in, one at a time', async () => {
+  test('[6] serializes fifty concurrent requests', async () => {
     const { locks, post } = await start();
     let inside = 0;
     let most = 0;
@@ -326,7 +326,7 @@ describe('a busy key', () => {
   });
 });
 
-describe('while the handler works', () => {
+describe('while the handler runs', () => {
   test('the lock is held until its Promise settles', async () => {
     const { locks, post } = await start();
     const reply = post('/slow');
@@ -349,22 +349,22 @@ describe('while the handler works', () => {
     expect(await isFree(locks, 'stream')).toBe(true);
   });
 
-  test('its own error is answered as ever, and frees the lock', async () => {
+  test('its error gets the normal response and releases the lock', async () => {
     const { locks, post } = await start();
     expect(await post('/fails')).toMatchObject({ status: 500, body: { message: 'Internal server error' } });
     expect(stage.ran).toEqual(['fails']);
     expect(await isFree(locks, 'fails')).toBe(true);
   });
 
-  test('[34] it shares the lock with what it calls', async () => {
+  test('[34] nested calls reenter the lock', async () => {
     const { post } = await start();
     expect(await post('/again')).toMatchObject({ status: 201 });
     expect(stage.ran).toEqual(['again']);
   });
 });
 
-describe('a client that is gone', () => {
-  test('does not free the lock of a handler that still works', async () => {
+describe('a client disconnect', () => {
+  test('does not release the lock of a running handler', async () => {
     const { locks, url } = await start();
     const client = new AbortController();
     const reply = fetch(`${url}/slow`, { method: 'POST', signal: client.signal }).catch(() => 'gone');
@@ -378,7 +378,7 @@ describe('a client that is gone', () => {
     await (await next).release();
   });
 
-  test('ends the stream of its events, and their lock', async () => {
+  test('ends an event stream and releases its lock', async () => {
     const { locks, url } = await start();
     const client = request(`${url}/sse`).end();
     const [response] = (await once(client, 'response')) as [IncomingMessage];
@@ -391,8 +391,8 @@ describe('a client that is gone', () => {
   });
 });
 
-describe('an interceptor outside that gives up', () => {
-  test('does not free the lock while a Promise goes on: nobody else gets in', async () => {
+describe('a timeout in an outer interceptor', () => {
+  test('does not release the lock while a Promise is pending', async () => {
     const { locks, post } = await start();
     expect((await post('/cut-off')).status).toBe(500);
     expect(await locks.tryAcquire('slow')).toBeNull();
@@ -401,14 +401,14 @@ describe('an interceptor outside that gives up', () => {
     expect(stage.leases[0]?.signal.aborted).toBe(false);
   });
 
-  test('frees the lock of an Observable, which it ends', async () => {
+  test('ends an Observable and releases its lock', async () => {
     const { locks, get } = await start();
     expect((await get('/cut-off-stream')).status).toBe(500);
     await until(() => isFree(locks, 'stream'));
     expect(stage.stream.observed).toBe(false);
   });
 
-  test('frees the lock of what turns out to be an Observable when that emits', async () => {
+  test('releases the lock of an undeclared Observable when it emits', async () => {
     const { locks, get } = await start();
     expect((await get('/cut-off-unknown')).status).toBe(500);
     expect(await locks.tryAcquire('stream')).toBeNull();
@@ -417,7 +417,7 @@ describe('an interceptor outside that gives up', () => {
     expect(stage.stream.observed).toBe(false);
   });
 
-  test('takes those who still wait out of the line, and they never run', async () => {
+  test('removes waiters from the queue without running them', async () => {
     const { locks, post } = await start();
     const lease = await locks.acquire('slow');
     expect((await post('/cut-off')).status).toBe(500);
@@ -429,7 +429,7 @@ describe('an interceptor outside that gives up', () => {
 });
 
 describe('[56] without a lock service', () => {
-  test('a handler does not run, whatever module there is', async () => {
+  test('a handler does not run, regardless of other modules', async () => {
     stage = new Stage();
     const bare = await serve({ controllers: [Orders] });
     expect((await bare.post('/params/1')).status).toBe(500);
@@ -438,14 +438,14 @@ describe('[56] without a lock service', () => {
     expect(stage.ran).toEqual([]);
   });
 
-  test('nor when something else is provided in its place', async () => {
+  test('a replaced provider does not let a handler run unlocked', async () => {
     stage = new Stage();
     const { post } = await serve(
       { imports: [LockModule.forRoot()], controllers: [Orders] },
       () => undefined,
       (builder) => builder.overrideProvider(LockService).useValue({}),
     );
-    // the class is an alias: guards go by lockServiceToken(), so the real locks are still there
+    // the class is only an alias; guards use lockServiceToken() and still get the real service
     expect((await post('/params/1')).status).toBe(201);
   });
 });

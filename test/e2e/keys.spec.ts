@@ -9,9 +9,15 @@ import {
   type KeySource,
   type LockedOptions,
 } from 'nestjs-interlock';
-import { failureOf, guardedApp, Room, turns, type GuardedApp } from '../support/apps/guarded-app.js';
+import {
+  failureOf,
+  guardedApp,
+  ConcurrencyProbe,
+  turns,
+  type GuardedApp,
+} from '../support/apps/guarded-app.js';
 
-const room = new Room();
+const probe = new ConcurrencyProbe();
 
 interface Order {
   readonly id?: unknown;
@@ -22,79 +28,79 @@ interface Order {
 class Orders {
   @Locked('order:<id>')
   byName(id: unknown): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 
   @Locked('order:<order>')
   byMark(@KeyParam('order') renamed: unknown): Promise<unknown> {
-    return room.visit(renamed);
+    return probe.visit(renamed);
   }
 
   @Locked('order:<0>:<1>')
   byPosition(one: unknown, two: unknown): Promise<unknown> {
-    return room.visit([one, two]);
+    return probe.visit([one, two]);
   }
 
   @Locked('order:<order.id>:<order.lines.0.sku>')
   byPath(order: Order): Promise<unknown> {
-    return room.visit(order);
+    return probe.visit(order);
   }
 
   @Locked('order:<0.id>')
   byPathOfPosition(order: Order): Promise<unknown> {
-    return room.visit(order);
+    return probe.visit(order);
   }
 
   @Locked('order:<0.id>')
   destructured({ id }: Order): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 
   @Locked('order:<id>')
   defaulted(id = 'usual'): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 
   @Locked('order:<id>')
-  computed(id = String(room.most)): Promise<unknown> {
-    return room.visit(id);
+  computed(id = String(probe.peak)): Promise<unknown> {
+    return probe.visit(id);
   }
 
   @Locked('order:<ids.1>')
   rest(_first: number, ...ids: string[]): Promise<unknown> {
-    return room.visit(ids);
+    return probe.visit(ids);
   }
 
   @Locked('order:<marked.0>')
   markedRest(_first: number, @KeyParam('marked') ...ids: string[]): Promise<unknown> {
-    return room.visit(ids);
+    return probe.visit(ids);
   }
 
   @Locked((id: string, order: Order) => [`order:${id}`, `lines:${order.lines?.length}`])
   byFunction(id: string, order: Order): Promise<unknown> {
-    return room.visit([id, order]);
+    return probe.visit([id, order]);
   }
 
   @Locked((() => 7) as unknown as () => string)
   wrongFunction(): Promise<unknown> {
-    return room.visit('wrong');
+    return probe.visit('wrong');
   }
 
   @Locked((id: string) => {
     throw new RangeError(id);
   })
   throwingFunction(id: string): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 
   @Locked(((id: string) => Promise.resolve(id)) as unknown as (id: string) => string)
   promisingFunction(id: string): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 
   @Locked(['order:<id>', 'order:<id>', 'orders'])
   several(id: unknown): Promise<unknown> {
-    return room.visit(id);
+    return probe.visit(id);
   }
 }
 
@@ -102,13 +108,13 @@ const acquired = ({ events }: GuardedApp): string[] =>
   events.flatMap((event) => (event.type === 'acquired' ? [event.key] : []));
 
 async function orders(): Promise<GuardedApp & { orders: Orders }> {
-  room.visits.length = 0;
+  probe.visits.length = 0;
   const started = await guardedApp({ providers: [Orders] });
   return { ...started, orders: started.app.get(Orders) };
 }
 
 describe('the key of a locked method', () => {
-  it('is made of names, marks, positions, paths, lists and functions', async () => {
+  it('is built from names, @KeyParam, positions, paths, lists and functions', async () => {
     const started = await orders();
     const { orders: service } = started;
     await service.byName('n');
@@ -135,7 +141,7 @@ describe('the key of a locked method', () => {
     ]);
   });
 
-  it('of a rest parameter goes into its list', async () => {
+  it('can index into a rest parameter', async () => {
     const started = await orders();
     await started.orders.rest(0, 'a', 'b');
     await started.orders.markedRest(0, 'c');
@@ -149,7 +155,7 @@ describe('the key of a locked method', () => {
     ['an object', { id: 1 }],
     ['a list', ['a']],
     ['an empty text', ''],
-  ])('is refused for %s, and nothing runs or is sent', async (_what, value) => {
+  ])('is rejected for %s before anything runs or is sent', async (_what, value) => {
     const { orders: service, backend } = await orders();
     const calls = [
       service.byName(value),
@@ -162,54 +168,54 @@ describe('the key of a locked method', () => {
     ];
     const failures = await Promise.all(calls.map((call) => failureOf(call)));
     expect(failures).toEqual(calls.map(() => expect.any(LockKeyError)));
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
     expect(backend.calls.map(({ method }) => method)).toEqual(['start']);
   });
 
-  it('is made of what a parameter is by default, when its argument is left out', async () => {
+  it('uses the default value of an omitted argument', async () => {
     const started = await orders();
     expect(await started.orders.defaulted()).toBe('usual');
     expect(acquired(started)).toEqual(['order:usual']);
   });
 
-  it('is refused when only the method knows what that is', async () => {
+  it('is rejected if that default is not a literal', async () => {
     const { orders: service } = await orders();
     const message =
       'Orders.computed has no key: <id> was omitted, and its default value is not a string, number or boolean literal. Pass the argument, or use a key function. Nothing has run.';
     expect(await failureOf(service.computed())).toEqual(new LockKeyError(message));
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
   });
 
-  it('is refused when a function makes none, and what the function throws is passed on', async () => {
+  it('is rejected if a key function returns none, and its errors propagate', async () => {
     const { orders: service } = await orders();
     const message =
       'The key function of Orders.wrongFunction returned 7; it must return a string or an array of strings. Nothing has run.';
     expect(await failureOf(service.wrongFunction())).toEqual(new LockKeyError(message));
     expect(await failureOf(service.promisingFunction('a'))).toBeInstanceOf(LockKeyError);
     expect(await failureOf(service.throwingFunction('mine'))).toEqual(new RangeError('mine'));
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
   });
 
-  it("[4] of ('a:b','c') and of ('a','b:c') never meet", async () => {
+  it("[4] differs for ('a:b','c') and ('a','b:c')", async () => {
     const { orders: service, locks } = await orders();
-    room.most = 0;
+    probe.peak = 0;
     await Promise.all([service.byPosition('a:b', 'c'), service.byPosition('a', 'b:c')]);
-    expect([room.most, room.visits.length]).toEqual([2, 2]);
+    expect([probe.peak, probe.visits.length]).toEqual([2, 2]);
     expect(locks.gauges.held).toBe(0);
   });
 
-  it('[4] is the one that its template would be by hand, also for a path', async () => {
+  it('[4] equals the manually built key, also for a path', async () => {
     const { orders: service, locks, other } = await orders();
     const id = 's3://bucket/../2026-06-01T12:00:00Z/50%.csv';
     const lease = await other.acquire(`order:${id}`);
     const result = service.byName(id);
     await turns();
-    expect([room.visits, (await locks.inspect(`order:${id}`))?.waiting]).toEqual([[], 1]);
+    expect([probe.visits, (await locks.inspect(`order:${id}`))?.waiting]).toEqual([[], 1]);
     await lease.release();
     expect(await result).toBe(id);
   });
 
-  it('[4] of hostile values: distinct ones never meet, equal ones always do', async () => {
+  it('[4] is equal only for equal values, including adversarial ones', async () => {
     const { orders: service } = await orders();
     const values = [
       '__proto__',
@@ -230,16 +236,16 @@ describe('the key of a locked method', () => {
       'x'.repeat(1_000_000),
       `${'x'.repeat(999_999)}y`,
     ];
-    room.most = 0;
+    probe.peak = 0;
     await Promise.all(values.map((value) => service.byName(value)));
-    expect(room.most).toBe(values.length);
-    room.most = 0;
+    expect(probe.peak).toBe(values.length);
+    probe.peak = 0;
     for (const value of values) await Promise.all([service.byName(value), service.byMark(value)]);
-    expect(room.most).toBe(1);
+    expect(probe.peak).toBe(1);
   });
 });
 
-/** Decorators as other libraries have them: each puts a function of its own in the place of the method. */
+/** Mimics third-party decorators that replace the method with a wrapper. */
 const wrapWith =
   (wrap: (method: (...args: unknown[]) => unknown) => unknown): MethodDecorator =>
   (_target, _property, descriptor) => {
@@ -270,41 +276,41 @@ const Caught = (): MethodDecorator =>
       },
   );
 
-describe('above a decorator that wraps the method, a key is made', () => {
+describe('a key above a wrapping decorator', () => {
   @Injectable()
   class Wrapped {
     @Locked('traced:<order.id>:<args>')
     @Traced()
     traced(order: Order, args: string): Promise<unknown> {
-      return room.visit([order, args]);
+      return probe.visit([order, args]);
     }
 
     @Locked('transactional:<id>:<1>')
     @Transactional()
     transactional(id: string, line: string): Promise<unknown> {
-      return room.visit([id, line]);
+      return probe.visit([id, line]);
     }
 
     @Locked('caught:<order.id>:<event.id>')
     @Caught()
     caught(order: Order): Promise<unknown> {
-      return room.visit(order);
+      return probe.visit(order);
     }
 
     @Locked('marked:<id>')
     @Traced()
     marked(@KeyParam('id') renamed: string): Promise<unknown> {
-      return room.visit(renamed);
+      return probe.visit(renamed);
     }
 
     @Locked('rest:<ids.1>:<args.0>')
     @Traced()
     rest(...ids: string[]): Promise<unknown> {
-      return room.visit(ids);
+      return probe.visit(ids);
     }
   }
 
-  it('of the names and positions that its class was written with, or of those of the wrapper', async () => {
+  it('uses the names and positions of the declared method or the wrapper', async () => {
     const started = await guardedApp({ providers: [Wrapped] });
     const service = started.app.get(Wrapped);
     await service.traced({ id: 1 }, 'a');
@@ -321,7 +327,7 @@ describe('above a decorator that wraps the method, a key is made', () => {
     ]);
   });
 
-  it('of any position, where not even the class shows the parameters', () => {
+  it('accepts any position if the parameters are unknown', () => {
     class Seats {
       sell(_seatId: string): void {}
     }
@@ -335,7 +341,7 @@ describe('above a decorator that wraps the method, a key is made', () => {
     expect(() => define('seat:<_seatId>', Traced())).toThrow('names no parameter (there are: args)');
   });
 
-  it('but of no position beyond its parameters', () => {
+  it('rejects a position beyond the parameters', () => {
     expect(() => {
       class Seats {
         @Locked('seat:<1>')
@@ -353,24 +359,24 @@ describe('the key of a method that several classes inherit', () => {
 
     @Locked('row:<class>:<id>')
     ofClass(id: number): Promise<unknown> {
-      return room.visit(id);
+      return probe.visit(id);
     }
 
     @Locked('row:<this.table>:<id>')
     ofProperty(id: number): Promise<unknown> {
-      return room.visit(id);
+      return probe.visit(id);
     }
 
     @Locked(function (this: Rows, id: number) {
       return `row:${this.table}:${id}`;
     })
     ofFunction(id: number): Promise<unknown> {
-      return room.visit(id);
+      return probe.visit(id);
     }
 
     @Locked('row:<class>')
     marked(@KeyParam('class') id: number): Promise<unknown> {
-      return room.visit(id);
+      return probe.visit(id);
     }
   }
 
@@ -384,7 +390,7 @@ describe('the key of a method that several classes inherit', () => {
     protected readonly table = 'orders';
   }
 
-  it('names the class, or what its instance has, so that each of them has its own', async () => {
+  it('differs per class through the class name or an instance property', async () => {
     const started = await guardedApp({ providers: [Users, Orders] });
     for (const rows of [started.app.get(Users), started.app.get(Orders)]) {
       await rows.ofClass(1);
@@ -403,14 +409,14 @@ describe('the key of a method that several classes inherit', () => {
     expect(subjects).toEqual(expect.arrayContaining(['row:Users:<id>', 'row:Orders:<id>', 'row:<class>']));
   });
 
-  it('has the name of the class above one that has another name in each process', async () => {
+  it('uses the superclass name for a mixin', async () => {
     const Mixed = mixin(class extends Users {});
     const started = await guardedApp({ providers: [Mixed] });
     await started.app.get(Mixed).ofClass(1);
     expect(acquired(started)).toEqual(['row:Users:1']);
   });
 
-  it('is warned of at the start where a bundler has named the class, and the next one may name it otherwise', async () => {
+  it('causes a startup warning if a bundler generated the class name', async () => {
     @Injectable()
     class Users2 extends Users {}
     const { app } = await guardedApp({ providers: [Users2] });
@@ -421,14 +427,14 @@ describe('the key of a method that several classes inherit', () => {
     ]);
   });
 
-  it('does not name the instance itself', () => {
+  it('cannot refer to the instance itself', () => {
     expect(definition('seat:<this>')).toContain(
       '<this> in the key of the lock on Seats.sell names no parameter',
     );
   });
 });
 
-/** What the definition of a class says, whose method `sell(seatId, { buyer }, ...more)` has such a lock. */
+/** Defines a class with this lock on `sell(seatId, { buyer }, ...more)`. */
 function definition(key: unknown, options?: unknown): string {
   try {
     class Seats {
@@ -444,7 +450,7 @@ function definition(key: unknown, options?: unknown): string {
   }
 }
 
-describe('the definition of a class is refused', () => {
+describe('class definition fails', () => {
   it('when a template names no parameter', () => {
     const message = (text: string, name: string): string =>
       `${text} in the key of the lock on Seats.sell names no parameter (there are: _seatId, _more). Correct the name; if a minifier renames parameters, mark the parameter with @KeyParam('${name}') or write its position, like <0>.`;
@@ -453,14 +459,14 @@ describe('the definition of a class is refused', () => {
     expect(definition('seat:<_seatId>')).toBe('no error, but Seats');
   });
 
-  it('when a placeholder is a whole list: a lock on the first of it would let two with other ones in', () => {
+  it('when a placeholder is a whole rest parameter', () => {
     expect(definition('seat:<_more>')).toBe(
       '<_more> in the key of the lock on Seats.sell is the rest parameter ..._more; select one element, such as <_more.0>. If a decorator below @Locked wraps the method, so that its parameters cannot be seen, write the position: <2>.',
     );
     expect(definition('seat:<_more.0>')).toBe('no error, but Seats');
   });
 
-  it('when a template names what a parameter is taken apart into, with the placeholder that works', () => {
+  it('when a template names a destructured property, and suggests the right placeholder', () => {
     const message = (text: string, remedy: string): string =>
       `${text} in the key of the lock on Seats.sell is a property of a destructured parameter; write the position of the parameter before it: ${remedy}.`;
     expect(definition('seat:<buyer>')).toBe(message('<buyer>', '<1.buyer>'));
@@ -536,7 +542,7 @@ describe('the definition of a class is refused', () => {
     expect(definition('a', options)).toMatch(/^The lock on Seats\.sell is misconfigured: \w+ /);
   });
 
-  it('when @Locked is on no method of instances', () => {
+  it('when @Locked is not on an instance method', () => {
     const decorate = (decorator: unknown, target: object, property: string, value: unknown): (() => void) => {
       const apply = decorator as (target: object, property: string, descriptor?: object) => void;
       return () => apply(target, property, value === undefined ? undefined : { value });
@@ -556,7 +562,7 @@ describe('the definition of a class is refused', () => {
     );
   });
 
-  it('when a parameter is marked wrongly', () => {
+  it('when @KeyParam is misused', () => {
     const mark = (name: unknown, property: string | undefined, index = 0): void =>
       KeyParam(name as string)(Marked.prototype, property, index);
     class Marked {}

@@ -44,7 +44,7 @@ import { LeaderApps, type LeaderApp } from '../support/apps/leader-app.js';
 const NEVER_BY_ITSELF = '0 0 1 1 *';
 
 let runs: string[] = [];
-let told: string[] = [];
+let reported: string[] = [];
 let made: string[] = [];
 let gate = new Gate();
 let stream = new Subject<number>();
@@ -120,13 +120,13 @@ class Jobs {
     return `${lease.key}: ${(signal.reason as Error | undefined)?.name}`;
   }
 
-  /** Does not say what it returns. */
+  /** Declares no return type. */
   @LeaderOnly('reports')
   undeclared() {
     return stream.asObservable();
   }
 
-  /** As `@Query` of `@nestjs/graphql` marks it. */
+  /** The metadata that `@Query` of `@nestjs/graphql` sets. */
   @SetMetadata('graphql:resolver_type', 'Query')
   @LeaderOnly('reports')
   async report(): Promise<string> {
@@ -140,13 +140,13 @@ class Jobs {
 
   @OnElected('reports')
   elected({ group, term, signal }: Leadership): void {
-    told.push(`elected ${group} ${term} ${signal.aborted} ${currentLease()?.fence === term}`);
+    reported.push(`elected ${group} ${term} ${signal.aborted} ${currentLease()?.fence === term}`);
   }
 
   @OnDeposed('reports')
   async deposed({ group, term, signal }: Leadership): Promise<void> {
     await turns();
-    told.push(`deposed ${group} ${term} ${signal.aborted}`);
+    reported.push(`deposed ${group} ${term} ${signal.aborted}`);
   }
 }
 
@@ -181,7 +181,7 @@ const apps = new LeaderApps();
 
 beforeEach(() => {
   runs = [];
-  told = [];
+  reported = [];
   made = [];
   gate = new Gate();
   stream = new Subject();
@@ -206,7 +206,7 @@ async function tick({ app }: LeaderApp, name: string): Promise<void> {
 const skips = ({ events }: LeaderApp): unknown[] =>
   events.flatMap((event) => (event.type === 'skipped' ? [`${event.site}: ${event.why}`] : []));
 
-describe('a method for the leader only', () => {
+describe('a leader-only method', () => {
   it('[51] runs on one replica, above and below its schedule, in the scope of the term', async () => {
     const leader = await replica();
     const follower = await replica();
@@ -223,13 +223,13 @@ describe('a method for the leader only', () => {
     gate.open();
   });
 
-  it('is skipped elsewhere, or refused, as it says', async () => {
+  it('skips or throws on a follower according to onFollower', async () => {
     const leader = await replica('http://10.0.0.7:3000');
     const follower = await replica();
     expect(await leader.app.get(Jobs).byHand('me')).toBe('done for me');
     expect(await follower.app.get(Jobs).byHand('me')).toBeUndefined();
     expect(await leader.app.get(Jobs).strict()).toBe('done');
-    // a query that nobody has answered must not look like one whose answer is nothing
+    // a skipped query must not look like an empty result
     expect(await failureOf(follower.app.get(Jobs).report())).toMatchObject({ name: 'NotLeaderError' });
     expect(await failureOf(follower.app.get(Jobs).strict())).toMatchObject({
       name: 'NotLeaderError',
@@ -240,7 +240,7 @@ describe('a method for the leader only', () => {
     });
   });
 
-  it('that returns an Observable belongs to the term until its end', async () => {
+  it('keeps a returned Observable in the term until it ends', async () => {
     const leader = await replica();
     const follower = await replica();
     const seen: number[] = [];
@@ -260,11 +260,11 @@ describe('a method for the leader only', () => {
     expect([seen, follower.leaders.isLeader('reports')]).toEqual([[1, 2], true]);
   });
 
-  it('that returns an Observable makes it in the term, and not after a resignation in between', async () => {
+  it('creates its Observable before a resignation can intervene', async () => {
     const leader = await replica();
     const jobs = leader.app.get(Jobs);
     for (let steps = 0; steps < 8; steps++) {
-      told = [];
+      reported = [];
       const stopped = new Subject<void>();
       jobs.watch().pipe(takeUntil(stopped)).subscribe();
       for (let step = 0; step < steps; step++) await Promise.resolve();
@@ -279,7 +279,7 @@ describe('a method for the leader only', () => {
     }
   });
 
-  it('that turns out to return an Observable: each subscription asks who leads, and belongs to the term', async () => {
+  it('checks leadership on each subscription to an undeclared Observable', async () => {
     const leader = await replica();
     const follower = await replica();
     const result: unknown = leader.app.get(Jobs).undeclared();
@@ -304,21 +304,18 @@ describe('a method for the leader only', () => {
   it.each([
     ['a resignation', 'NotLeaderError', ({ leaders }: LeaderApp) => leaders.resign('reports')],
     ['a loss', 'LockLostError', ({ locks }: LeaderApp) => locks.forceRelease('leader:reports')],
-  ])(
-    '[51] hears of the end of the leadership by %s under a lock of its own as well',
-    async (_by, name, end) => {
-      const leader = await replica();
-      const run = leader.app.get(Jobs).import();
-      await turns();
-      const ended = end(leader);
-      await turns();
-      gate.open();
-      expect(await run).toBe(`import, true: ${name}, true`);
-      await ended;
-    },
-  );
+  ])('[51] is signalled under an inner lock when the leadership ends by %s', async (_by, name, end) => {
+    const leader = await replica();
+    const run = leader.app.get(Jobs).import();
+    await turns();
+    const ended = end(leader);
+    await turns();
+    gate.open();
+    expect(await run).toBe(`import, true: ${name}, true`);
+    await ended;
+  });
 
-  it('[51] hears of the end of the leadership by a lease that it took by hand', async () => {
+  it('[51] is signalled through a manually acquired lease when the leadership ends', async () => {
     const leader = await replica();
     const run = leader.app.get(Jobs).lockInside();
     await turns();
@@ -329,7 +326,7 @@ describe('a method for the leader only', () => {
     await ended;
   });
 
-  it('[51] does not begin when the leadership ends while it waits for a lock of its own', async () => {
+  it('[51] does not start if the leadership ends while it waits for an inner lock', async () => {
     const leader = await replica();
     const other = await leader.locks.acquire('import');
     const run = failureOf(leader.app.get(Jobs).import());
@@ -341,7 +338,7 @@ describe('a method for the leader only', () => {
     await other.release();
   });
 
-  it('leaves nothing behind on the signal of the term', async () => {
+  it('leaks no listeners on the term signal', async () => {
     const leader = await replica();
     const { signal } = leader.leaders.assertLeader('reports');
     const before = getEventListeners(signal, 'abort').length;
@@ -353,7 +350,7 @@ describe('a method for the leader only', () => {
     expect(getEventListeners(signal, 'abort')).toHaveLength(before);
   });
 
-  it('[34] is told of the end outside of the scope of whoever brings it about', async () => {
+  it('[34] is signalled outside the scope of the caller that ends the term', async () => {
     const { leaders, locks } = await replica();
     let tried: Promise<unknown> | undefined;
     leaders.assertLeader('reports').signal.addEventListener('abort', () => {
@@ -365,7 +362,7 @@ describe('a method for the leader only', () => {
     });
   });
 
-  it('[51] may resign, and the next one leads at once', async () => {
+  it('[51] can resign, and the next candidate takes over immediately', async () => {
     const leader = await replica();
     const follower = await replica();
     expect(await leader.app.get(Jobs).giveUp()).toBe(true);
@@ -373,7 +370,7 @@ describe('a method for the leader only', () => {
     expect([leader, follower].map(({ leaders }) => leaders.isLeader('reports'))).toEqual([false, true]);
   });
 
-  it('can be made at run time, and is left out while the application is closing', async () => {
+  it('can be created at run time, and is skipped during shutdown', async () => {
     const leader = await replica();
     const wrapped = leader.leaders.wrap((count: number) => count + 1, 'reports');
     expect(await wrapped(1)).toBe(2);
@@ -395,45 +392,48 @@ describe('a method for the leader only', () => {
   });
 });
 
-describe('those who are told of elections', () => {
-  it('[52] hear of each beginning and each end once, before the lock goes on', async () => {
+describe('election listeners', () => {
+  it('[52] are called once per start and end of a term, before the lock is handed off', async () => {
     const leader = await replica();
     const first = leader.leaders.term('reports');
-    expect(told).toEqual([`elected reports ${first} false true`]);
+    expect(reported).toEqual([`elected reports ${first} false true`]);
     const next = await replica();
     await leader.leaders.resign('reports');
     await turns(10);
     const second = next.leaders.term('reports');
-    expect(told.slice(1)).toEqual([`deposed reports ${first} true`, `elected reports ${second} false true`]);
+    expect(reported.slice(1)).toEqual([
+      `deposed reports ${first} true`,
+      `elected reports ${second} false true`,
+    ]);
     await next.app.close();
-    expect(told.slice(3)).toEqual([`deposed reports ${second} true`]);
+    expect(reported.slice(3)).toEqual([`deposed reports ${second} true`]);
   });
 
-  it('[52] may be in a module that is loaded lazily, and then hear of the present term at once', async () => {
+  it('[52] in a lazily loaded module are notified of the current term immediately', async () => {
     @Injectable()
     class Late {
       @OnElected('reports')
       elected({ term }: Leadership): void {
-        told.push(`late ${term} ${currentLease()?.fence === term}`);
+        reported.push(`late ${term} ${currentLease()?.fence === term}`);
       }
 
       @OnDeposed('reports')
       deposed({ term }: Leadership): void {
-        told.push(`late, over ${term}`);
+        reported.push(`late, over ${term}`);
       }
     }
     @Module({ providers: [Late, { provide: 'alias', useExisting: Late }] })
     class LateModule {}
     const { app, leaders } = await replica();
     const first = leaders.term('reports');
-    told = [];
+    reported = [];
     await app.get(LazyModuleLoader).load(() => LateModule);
     await apps.clock.settle();
-    expect(told).toEqual([`late ${first} true`]);
+    expect(reported).toEqual([`late ${first} true`]);
     await leaders.resign('reports');
     await apps.clock.advance(1_000);
     const second = leaders.term('reports');
-    expect(told.filter((what) => what.startsWith('late'))).toEqual([
+    expect(reported.filter((what) => what.startsWith('late'))).toEqual([
       `late ${first} true`,
       `late, over ${first}`,
       `late ${second} true`,
@@ -442,21 +442,21 @@ describe('those who are told of elections', () => {
 });
 
 describe('an application that is closed twice', () => {
-  it('[52, 55] waits both times for those who are told, before it gives anything back', async () => {
+  it('[52, 55] waits for the listeners in both calls before releasing locks', async () => {
     @Injectable()
     class Slow {
       @OnDeposed('slow')
       async deposed(): Promise<void> {
-        told.push('deposed');
+        reported.push('deposed');
         await gate.opened;
-        told.push('deposed ended');
+        reported.push('deposed ended');
       }
     }
     const { app, clock, leaders, events } = await apps.start({ providers: [Slow] }, { ttl: '1m' });
     expect(leaders.isLeader('slow')).toBe(true);
     const closings = [app.close(), app.close()];
     await turns(10);
-    expect(told).toEqual(['deposed']);
+    expect(reported).toEqual(['deposed']);
     gate.open();
     await clock.settle();
     await Promise.all(closings);
@@ -466,7 +466,7 @@ describe('an application that is closed twice', () => {
   });
 });
 
-describe('a handler for the leader only', () => {
+describe('a leader-only handler', () => {
   const ask = async (app: INestApplication, path: string, method = 'GET'): Promise<unknown[]> => {
     const server = app.getHttpServer() as { address(): { port: number } | null };
     if (!server.address()) await app.listen(0, '127.0.0.1');
@@ -475,7 +475,7 @@ describe('a handler for the leader only', () => {
     return [response.status, response.status === 503 ? (JSON.parse(text) as unknown) : text];
   };
 
-  it('is answered with 503 elsewhere, and with where the leader is', async () => {
+  it("responds with 503 and the leader's address on a follower", async () => {
     const leader = await replica('http://10.0.0.7:3000');
     const follower = await replica();
     const refusal = [
@@ -496,7 +496,7 @@ describe('a handler for the leader only', () => {
       expect([path, await ask(leader.app, path, method)]).toEqual([path, answer]);
       expect([path, await ask(follower.app, path, method)]).toEqual([path, refusal]);
     }
-    // a leader that cannot be asked for is no reason to hang
+    // a failed leader lookup must not hang the request
     follower.backend.plan = () => 'before';
     await apps.clock.advance(1_000);
     expect((await ask(follower.app, 'page'))[1]).not.toHaveProperty('leader');
@@ -504,7 +504,7 @@ describe('a handler for the leader only', () => {
 });
 
 describe('the inventory', () => {
-  it('[55] knows what guards what, and warns of what can never run', async () => {
+  it('[55] lists the guards, and warns of methods that can never run', async () => {
     @Injectable({ scope: Scope.REQUEST })
     class PerRequest {
       @Cron(NEVER_BY_ITSELF)
@@ -619,7 +619,7 @@ describe('the inventory', () => {
     ]);
   });
 
-  it('warns of guarded methods whose callers take the Promise for a value, but not of handlers and jobs', async () => {
+  it('warns of guarded methods declared synchronous, except handlers and jobs', async () => {
     @Injectable()
     class Rooms {
       @LeaderOnly()
@@ -673,7 +673,7 @@ describe('the inventory', () => {
     );
   });
 
-  it('refuses those who would be told, but are made for each request', async () => {
+  it('rejects request-scoped election listeners', async () => {
     @Injectable({ scope: Scope.REQUEST })
     class PerRequest {
       @OnElected()
@@ -684,7 +684,7 @@ describe('the inventory', () => {
     );
   });
 
-  it('refuses decorators where they cannot work', () => {
+  it('rejects misplaced decorators', () => {
     expect(() => LeaderOnly()({}, 'x', {})).toThrow(/@LeaderOnly is on Object\.x, which is undefined/);
     expect(() => LeaderOnly('a b')({}, 'x', { value: () => undefined })).toThrow(/The name of a group/);
     expect(() =>
@@ -708,7 +708,7 @@ describe('the inventory', () => {
   });
 });
 
-describe('a further lock service', () => {
+describe('a named lock service', () => {
   it('has elections, ticks and shards of its own', async () => {
     @Injectable()
     class Billing {
@@ -719,7 +719,7 @@ describe('a further lock service', () => {
 
       @OnElected('reports', { locks: 'billing' })
       elected({ term }: Leadership): void {
-        told.push(`billing elected ${term}`);
+        reported.push(`billing elected ${term}`);
       }
 
       @Sharded({ group: 'bills', shards: 2, locks: 'billing' })
@@ -734,13 +734,13 @@ describe('a further lock service', () => {
     });
     expect(await app.get(Billing).bill()).toBe('billed under leader:reports');
     expect(await app.get(Billing).all([])).toBe(2);
-    expect(told).toEqual(['billing elected 1']);
+    expect(reported).toEqual(['billing elected 1']);
     expect(app.get<LeaderService>(leaderServiceToken(name)).isLeader('reports')).toBe(true);
     expect(await app.get(LeaderService).whoLeads('reports')).toBeNull();
   });
 });
 
-describe('two runs at a time', () => {
+describe('concurrent runs', () => {
   @Injectable()
   class Slow {
     readonly gate = new Gate();
@@ -762,7 +762,7 @@ describe('two runs at a time', () => {
   it.each<['run' | 'oneRun', number]>([
     ['run', 2],
     ['oneRun', 1],
-  ])('on the leader: of %s there are %i', async (method, count) => {
+  ])('of %s on the leader: %i', async (method, count) => {
     const module = Test.createTestingModule({ imports: [LockModule.forRoot()], providers: [Slow] });
     const app = (await module.compile()).createNestApplication({ logger: false });
     await app.init();
@@ -777,15 +777,15 @@ describe('two runs at a time', () => {
   });
 });
 
-describe('two lock services without a name, of modules that are not global', () => {
-  it('each elect for those classes alone that have them', async () => {
+describe('two unnamed lock services in non-global modules', () => {
+  it('each hold elections only for the classes they are injected into', async () => {
     const server = new MemoryServer();
     const locks = (): DynamicModule => LockModule.forRoot({ global: false, backend: memory({ server }) });
     @Injectable()
     class Reporting {
       @OnElected('reports')
       elected(): void {
-        told.push('reporting');
+        reported.push('reporting');
       }
 
       @LeaderOnly('reports')
@@ -809,7 +809,7 @@ describe('two lock services without a name, of modules that are not global', () 
     await app.init();
     await turns(20);
     expect([await app.get(Reporting).run(), await app.get(Cleaning).run()]).toEqual(['reported', 'cleaned']);
-    expect(told).toEqual(['reporting']);
+    expect(reported).toEqual(['reporting']);
     await app.close();
   });
 });

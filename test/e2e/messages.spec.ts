@@ -124,7 +124,7 @@ describe('a message over TCP', () => {
     expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  test('of a busy key is refused with what the filter says, and nothing runs', async () => {
+  test("with a busy key gets the filter's error and is not handled", async () => {
     const { locks, client } = await startRpc();
     await locks.acquire('order:7');
     expect(await failure(firstValueFrom(client.send('settle', { id: 7 })))).toEqual({
@@ -136,7 +136,7 @@ describe('a message over TCP', () => {
     expect(await firstValueFrom(client.send('settle', { id: 8 }))).toBe('order:8');
   });
 
-  test('without the value is refused, and nothing runs', async () => {
+  test('without the key value is rejected and not handled', async () => {
     const { client } = await startRpc();
     for (const data of [{}, { id: null }, 7, 'seven']) {
       expect(await failure(firstValueFrom(client.send('settle', data)))).toMatchObject({
@@ -147,7 +147,7 @@ describe('a message over TCP', () => {
     expect(ran).toEqual([]);
   });
 
-  test('can be locked by the user that a guard found; onBusy answers', async () => {
+  test('can be keyed by the user that a guard set, and gets the result of onBusy', async () => {
     const { locks, client } = await startRpc();
     const lease = await locks.acquire('user:ann');
     expect(await firstValueFrom(client.send('mine', {}))).toBe('busy');
@@ -156,7 +156,7 @@ describe('a message over TCP', () => {
     expect(await firstValueFrom(client.send('mine', {}))).toBe('user:ann');
   });
 
-  test('keeps its lock until the last of many answers', async () => {
+  test('keeps its lock until the last of several responses', async () => {
     const { locks, client } = await startRpc();
     const answers = lastValueFrom(client.send<number>('count', {}).pipe(toArray()));
     await until(() => numbers.observed);
@@ -168,7 +168,7 @@ describe('a message over TCP', () => {
     expect(await locks.inspect('count')).toBeNull();
   });
 
-  test('that fails for want of the lock server says when to come again', async () => {
+  test('gets a retry delay when the lock server is unreachable', async () => {
     const { client } = await startRpc();
     expect(await failure(firstValueFrom(client.send('down', {})))).toEqual({
       statusCode: 503,
@@ -214,7 +214,7 @@ describe('a message over a WebSocket', () => {
     expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  test('of a busy key is answered by an exception, and nothing runs', async () => {
+  test('with a busy key gets an exception and is not handled', async () => {
     const { locks, socket } = await startWs();
     await locks.acquire('order:7');
     socket.ask('settle', { id: 7 });
@@ -229,14 +229,14 @@ describe('a message over a WebSocket', () => {
     expect(ran).toEqual([]);
   });
 
-  test('without the value is answered by an exception, and nothing runs', async () => {
+  test('without the key value gets an exception and is not handled', async () => {
     const { socket } = await startWs();
     socket.ask('settle', { id: '' });
     expect(await socket.next()).toMatchObject({ event: 'exception', data: { error: 'LockKeyError' } });
     expect(ran).toEqual([]);
   });
 
-  test('can be locked by the user that a guard found; a skipped one is not answered', async () => {
+  test('can be keyed by the user that a guard set, and gets no response when skipped', async () => {
     const { locks, socket } = await startWs();
     const lease = await locks.acquire('user:ann');
     socket.ask('mine');

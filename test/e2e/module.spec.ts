@@ -30,7 +30,7 @@ async function boot(imports: readonly (DynamicModule | (new () => object))[], pr
   return closeLater(await app.init());
 }
 
-/** What a service was set up with shows in the keys that it uses, which a shared backend sees. */
+/** Identifies a service's configuration by the key prefix that it uses on a shared backend. */
 async function prefixOf(locks: LockService, backend: LockModuleOptions['backend']): Promise<string[]> {
   await using lease = await locks.acquire('probe');
   expect(lease.held).toBe(true);
@@ -48,14 +48,14 @@ class Seats {
 }
 
 describe('forRoot', () => {
-  test('needs no options: the locks are in this process', async () => {
+  test('defaults to in-memory locks', async () => {
     const app = await boot([LockModule.forRoot()], [Seats]);
     expect(await app.get(Seats).sell()).toBe('sold');
     expect(app.get(Seats).locks).toBe(app.get(LockService));
     expect(app.get(lockServiceToken())).toBe(app.get(LockService));
   });
 
-  test('[57] two applications of one module class have nothing in common by default', async () => {
+  test('[57] isolates two applications of one module class by default', async () => {
     @Module({ imports: [LockModule.forRoot()], providers: [Seats] })
     class AppModule {}
     const [first, second] = [await boot([AppModule]), await boot([AppModule])];
@@ -112,7 +112,7 @@ describe('forRoot', () => {
       'The name of a lock service is "a b"; expected 1 to 64 letters, digits or any of _ . -, or no name for the default service.',
     ],
     ['global that is no boolean', { global: 'yes' }, 'global is "yes"; expected true or false.'],
-  ])('refuses %s at once, in a sentence', (_, options, sentence) => {
+  ])('rejects %s synchronously with a descriptive error', (_, options, sentence) => {
     const forRoot = () => LockModule.forRoot(options as never);
     expect(forRoot).toThrow(LockConfigurationError);
     expect(forRoot).toThrow(new Error(sentence));
@@ -124,7 +124,7 @@ describe('forRoot', () => {
     { callTimeout: 1 },
     { startTimeout: '1 year' },
     { shutdownTimeout: NaN },
-  ])('refuses %p at once, and names the setting', (settings) => {
+  ])('rejects %p synchronously and names the setting', (settings) => {
     const forRoot = () => LockModule.forRoot(settings as never);
     expect(forRoot).toThrow(LockConfigurationError);
     expect(forRoot).toThrow(new RegExp(`^${Object.keys(settings)[0]} is `));
@@ -178,7 +178,7 @@ describe('forRootAsync', () => {
     expect(await app.get(Seats).sell()).toBe('sold');
   });
 
-  test('useClass injects into the class what its module imports', async () => {
+  test('useClass gets dependencies from the imports', async () => {
     @Injectable()
     class Injected implements LockOptionsFactory {
       constructor(@Inject(PREFIX) private readonly prefix: string) {}
@@ -190,7 +190,7 @@ describe('forRootAsync', () => {
     expect(await prefixOf(app.get(LockService), backend)).toEqual(['from-elsewhere:probe']);
   });
 
-  test('useExisting takes the instance that is there, and makes none of its own', async () => {
+  test('useExisting reuses the existing instance', async () => {
     let made = 0;
     @Injectable()
     class Counted implements LockOptionsFactory {
@@ -311,7 +311,7 @@ describe('forRootAsync', () => {
       'LockModule.forRootAsync has no option "ttl"; expected one of: name, global, imports, inject, useFactory, useClass, useExisting. Settings like ttl belong in the factory\'s result.',
     ],
     ['nothing', undefined, 'The options of LockModule are undefined; expected an object.'],
-  ])('refuses %s at once', (_, options, sentence) => {
+  ])('rejects %s synchronously', (_, options, sentence) => {
     const forRootAsync = () => LockModule.forRootAsync(options as never);
     expect(forRootAsync).toThrow(LockConfigurationError);
     expect(forRootAsync).toThrow(new Error(sentence));
@@ -346,7 +346,7 @@ describe('global', () => {
     expect(await app.get(Seats).sell()).toBe('sold');
   });
 
-  test('false: who does not import it does not get it', async () => {
+  test('false: is unavailable to modules that do not import it', async () => {
     const testing = Test.createTestingModule({
       imports: [LockModule.forRoot({ global: false }), SeatsModule],
     });
@@ -371,7 +371,7 @@ describe('global', () => {
     expect(ran).toBe(0);
   });
 
-  test('false: who imports it gets it', async () => {
+  test('false: is available to importing modules', async () => {
     const locks = LockModule.forRoot({ global: false });
     @Module({ imports: [locks], providers: [Seats] })
     class Importing {}
@@ -396,7 +396,7 @@ describe('names', () => {
   test.each([
     ['forRoot', LockModule.forRoot({ name: 'billing' })],
     ['forRootAsync', LockModule.forRootAsync({ name: 'billing', useFactory: () => ({}) })],
-  ])('tell several services apart, by %s', async (_, billing) => {
+  ])('distinguish several services with %s', async (_, billing) => {
     const app = await boot([LockModule.forRoot(), billing], [Billing]);
     const { locks, usual } = app.get(Billing);
     expect(usual).toBe(app.get(LockService));
@@ -408,7 +408,7 @@ describe('names', () => {
     expect(await app.get(Billing).pay()).toBe('busy');
   });
 
-  test('a service with a name does not stand in for the one without', async () => {
+  test('a named service does not replace the default one', async () => {
     const testing = Test.createTestingModule({
       imports: [LockModule.forRoot({ name: 'billing' })],
       providers: [Seats],
@@ -418,7 +418,7 @@ describe('names', () => {
     });
   });
 
-  test('lockServiceToken replaces what decorators and constructors get', async () => {
+  test('overriding lockServiceToken affects decorators and constructors', async () => {
     const mine = new LockService(memory());
     const app = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers: [Seats] })
       .overrideProvider(lockServiceToken())
@@ -438,7 +438,7 @@ describe('names', () => {
 describe('a backend that does not start', () => {
   const refusing = () => faulty(memory(), { call: 1, method: 'start', fault: 'before' });
 
-  test('makes the boot fail, with its sentence', async () => {
+  test('fails startup with its error message', async () => {
     const app = await Test.createTestingModule({
       imports: [LockModule.forRoot({ backend: refusing() })],
     }).compile();
@@ -450,7 +450,7 @@ describe('a backend that does not start', () => {
     });
   });
 
-  test('and says nothing within the startTimeout makes it fail as well', async () => {
+  test('fails startup after startTimeout if it is unresponsive', async () => {
     const clock = new ManualClock();
     const backend = faulty(memory(), { call: 1, method: 'start', fault: 'hang' });
     const module = LockModule.forRoot({ backend, clock, startTimeout: '2s' });
@@ -463,7 +463,7 @@ describe('a backend that does not start', () => {
     });
   });
 
-  test('[56] runs nothing guarded, also when somebody calls before the boot', async () => {
+  test('[56] runs no guarded method, even if called before startup', async () => {
     const app = await Test.createTestingModule({
       imports: [LockModule.forRoot({ backend: faulty(memory(), () => 'before') })],
       providers: [Seats],

@@ -37,7 +37,7 @@ import {
 } from 'nestjs-interlock';
 import { Consumes, QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { Gate } from '../support/gate.js';
-import { guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 import { closeLater, serve } from '../support/apps/http-app.js';
 import { until } from '../support/until.js';
 
@@ -57,16 +57,16 @@ describe("holdUntil: 'request'", () => {
     'holds until the scope ends and serializes repeated calls (reentrant: %s)',
     async (reentrant) => {
       const { locks, other } = await guardedApp({}, { reentrant });
-      const room = new Room();
+      const probe = new ConcurrencyProbe();
       const work = locks.scope(async () => {
-        await thrice(() => locks.using('k', HOLD, ({ fence }) => room.visit(fence)));
-        await thrice(() => locks.using('k', ({ fence }) => room.visit(fence)));
+        await thrice(() => locks.using('k', HOLD, ({ fence }) => probe.visit(fence)));
+        await thrice(() => locks.using('k', ({ fence }) => probe.visit(fence)));
         expect(await other.tryAcquire('k')).toBeNull();
         expect(await detached(() => locks.tryAcquire('k'))).toBeNull();
         throw new Error('rollback');
       });
       await expect(work).rejects.toThrow('rollback');
-      expect([room.most, new Set(room.visits).size, locks.gauges.held]).toEqual([1, 1, 0]);
+      expect([probe.peak, new Set(probe.visits).size, locks.gauges.held]).toEqual([1, 1, 0]);
     },
   );
 
@@ -105,11 +105,11 @@ describe("holdUntil: 'request'", () => {
 describe('reentrancy', () => {
   test("'serial' runs siblings one at a time at every level", async () => {
     const { locks } = await guardedApp({}, { reentrant: 'serial' });
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     await locks.using('k', () =>
-      thrice(() => locks.using('k', () => thrice(() => locks.using('k', () => room.visit(1))))),
+      thrice(() => locks.using('k', () => thrice(() => locks.using('k', () => probe.visit(1))))),
     );
-    expect([room.most, room.visits.length]).toEqual([1, 9]);
+    expect([probe.peak, probe.visits.length]).toEqual([1, 9]);
   });
 
   test("'serial' honors wait and signal", async () => {
@@ -161,24 +161,24 @@ describe('the subscriber of a locked Observable', () => {
     ['sequential calls, endless source', 1, NEVER.pipe(startWith(1, 2, 3))],
   ])('enters one call at a time: %s', async (_, concurrency, source) => {
     const { app, locks } = await guardedApp({ providers: [Feed] });
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     await lastValueFrom(
       app
         .get(Feed)
         .read(source)
         .pipe(
-          mergeMap((n) => locks.using('k', () => room.visit(n)), concurrency),
+          mergeMap((n) => locks.using('k', () => probe.visit(n)), concurrency),
           take(3),
         ),
     );
-    expect([room.most, room.visits]).toEqual([1, [1, 2, 3]]);
+    expect([probe.peak, probe.visits]).toEqual([1, [1, 2, 3]]);
   });
 });
 
 // The Nest 11 project has no Fastify adapter.
 describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s', (platform) => {
   async function start() {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     const timeout = new Subject<void>();
     const pipe = new Gate();
     const cutShort: NestInterceptor = {
@@ -186,7 +186,7 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
         race(next.handle(), timeout.pipe(mergeMap(() => throwError(() => new Error('timeout'))))),
     };
     const slowCommit: NestInterceptor = {
-      intercept: async (_, next) => of(await room.stay(await lastValueFrom(next.handle()))),
+      intercept: async (_, next) => of(await probe.stay(await lastValueFrom(next.handle()))),
     };
     const lock = LockInterceptor.on('k', { wait: Infinity });
     @Controller()
@@ -194,7 +194,7 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
       constructor(private readonly locks: LockService) {}
 
       @Post('interceptor') @UseInterceptors(lock, cutShort) pay(): Promise<number> {
-        return room.stay(1);
+        return probe.stay(1);
       }
 
       @Post('commit')
@@ -204,13 +204,13 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
 
       @Post('hold') @UseInterceptors(cutShort) async hold(): Promise<number> {
         await this.locks.using('k', HOLD, () => 1);
-        return room.stay(1);
+        return probe.stay(1);
       }
 
       @Post('pipe/:id') @UseInterceptors(lock, cutShort) piped(
         @Param('id', { transform: () => pipe.opened }) id: unknown,
       ): Promise<unknown> {
-        return room.visit({ id });
+        return probe.visit({ id });
       }
     }
     const module = await Test.createTestingModule({
@@ -235,31 +235,31 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
       timeout.next();
       expect(await (await response).json()).toMatchObject({ statusCode: 500 });
     };
-    return { room, pipe, url, timeOut, locks: app.get(LockService) };
+    return { room: probe, pipe, url, timeOut, locks: app.get(LockService) };
   }
 
   test.each(['interceptor', 'hold', 'commit'])(
     'a timeout responds while the handler keeps its lock (%s)',
     async (path) => {
-      const { room, locks, timeOut } = await start();
+      const { room: probe, locks, timeOut } = await start();
       await timeOut(path);
-      expect([room.inside, locks.gauges.held]).toEqual([1, 1]);
-      room.open();
+      expect([probe.inside, locks.gauges.held]).toEqual([1, 1]);
+      probe.open();
       await until(() => locks.gauges.held === 0, 'the lock is released');
     },
   );
 
   test('a timeout during a pipe keeps the handler from starting unlocked', async () => {
-    const { room, pipe, locks, timeOut } = await start();
+    const { room: probe, pipe, locks, timeOut } = await start();
     await timeOut('pipe/1');
     expect(locks.gauges.held).toBe(1);
     pipe.open();
     await until(() => locks.gauges.held === 0, 'the lock is released');
-    expect([room.visits.length, room.inside]).toEqual([1, 0]);
+    expect([probe.visits.length, probe.inside]).toEqual([1, 0]);
   });
 
   test('a disconnected client leaves the wait queue', async () => {
-    const { room, locks, url } = await start();
+    const { room: probe, locks, url } = await start();
     const lease = await locks.acquire('k');
     const client = request(`${url}/interceptor`, { method: 'POST' })
       .on('error', () => undefined)
@@ -269,7 +269,7 @@ describe.each(NEST_MAJOR === 11 ? ['Express'] : ['Express', 'Fastify'])('on %s',
     await until(() => locks.gauges.waiting === 0, 'the request leaves');
     await lease.release();
     await turns();
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
   });
 });
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { LockTimeoutError, type LockService } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
-import { guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 
 const HOLD = { holdUntil: 'request' } as const;
 type Around = (locks: LockService, work: () => Promise<unknown>) => Promise<unknown>;
@@ -9,30 +9,30 @@ type Around = (locks: LockService, work: () => Promise<unknown>) => Promise<unkn
 describe('a call that is waiting when its own request retains the key', () => {
   test.each([{}, HOLD])('shares the lock after the current call (%j)', async (options) => {
     const { locks } = await guardedApp({});
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     await locks.scope(() =>
       Promise.all([
         locks.using('k', async ({ fence }) => {
           await locks.using('k', HOLD, () => 1);
-          await room.visit(fence);
+          await probe.visit(fence);
         }),
-        locks.using('k', options, ({ fence }) => room.visit(fence)),
+        locks.using('k', options, ({ fence }) => probe.visit(fence)),
       ]),
     );
-    expect([room.most, room.visits.length, new Set(room.visits).size]).toEqual([1, 2, 1]);
+    expect([probe.peak, probe.visits.length, new Set(probe.visits).size]).toEqual([1, 2, 1]);
   });
 
   test('does not overlap with it after waiting for another key', async () => {
     const { locks, other } = await guardedApp({});
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     const lease = await other.acquire('a');
     await locks.scope(() =>
       Promise.all([
-        locks.using(['a', 'k'], () => room.visit(1)),
-        locks.using('k', HOLD, () => Promise.all([room.visit(2), lease.release()])),
+        locks.using(['a', 'k'], () => probe.visit(1)),
+        locks.using('k', HOLD, () => Promise.all([probe.visit(2), lease.release()])),
       ]),
     );
-    expect([room.most, room.visits]).toEqual([1, [2, 1]]);
+    expect([probe.peak, probe.visits]).toEqual([1, [2, 1]]);
   });
 
   test('keeps its deadline and its signal', async () => {

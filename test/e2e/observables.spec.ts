@@ -19,7 +19,7 @@ import { LeaderOnly, LeaderService, Locked, LockModule, LockService } from 'nest
 import { closeLater } from '../support/apps/http-app.js';
 import { until } from '../support/gate.js';
 
-/** Decorates as esbuild does, which leaves no word of what a method returns. */
+/** Decorates like esbuild, without return type metadata. */
 function decorate(prototype: object, property: string, decorator: MethodDecorator): void {
   const descriptor = Object.getOwnPropertyDescriptor(prototype, property) ?? {};
   decorator(prototype, property, descriptor);
@@ -77,7 +77,7 @@ async function start<T extends object>(type: Type<T>) {
   return { app, service: app.get(type), locks: app.get(LockService) };
 }
 
-test('a listener who leaves at the first value, while the source is being subscribed to, frees the lock', async () => {
+test('unsubscribing on a synchronous first value releases the lock', async () => {
   const { service: feed, locks } = await start(Feed);
   expect(await firstValueFrom(feed.watch())).toBe(1);
   await until(() => locks.gauges.held === 0);
@@ -85,19 +85,19 @@ test('a listener who leaves at the first value, while the source is being subscr
   expect(await locks.inspect('latest')).toBeNull();
 });
 
-test('and ends a source without end that never pauses', async () => {
+test('unsubscribing stops an infinite synchronous source', async () => {
   const { service: feed, locks } = await start(Feed);
   expect(await firstValueFrom(feed.numbers().pipe(take(3), toArray()))).toEqual([0, 1, 2]);
   await until(() => locks.gauges.held === 0);
 });
 
-test('an onBusy that takes its time to answer with an Observable is passed on', async () => {
+test('forwards an Observable returned by an async onBusy', async () => {
   const { service: feed, locks } = await start(Feed);
   await locks.acquire('busy');
   expect(await firstValueFrom(feed.answers().pipe(toArray()))).toEqual(['busy', 'still busy']);
 });
 
-test('a method that was compiled without metadata can be used as the Observable that it is declared to return', async () => {
+test('the result of a method compiled without metadata works as an Observable', async () => {
   const { app, service: untyped, locks } = await start(Untyped);
   await until(() => app.get(LeaderService).isLeader());
   expect(await lastValueFrom(untyped.numbers().pipe(toArray()))).toEqual([1, 2]);
@@ -107,7 +107,7 @@ test('a method that was compiled without metadata can be used as the Observable 
   await until(() => locks.gauges.held === 1);
 });
 
-test('each of its subscriptions takes the lock', async () => {
+test('each subscription to a method compiled without metadata acquires the lock', async () => {
   const { service: untyped, locks } = await start(Untyped);
   const held = (): number => locks.census.filter(({ pattern }) => pattern === 'untyped').length;
   const numbers = untyped.numbers().pipe(map(() => held()));
@@ -117,7 +117,7 @@ test('each of its subscriptions takes the lock', async () => {
   await until(() => held() === 0);
 });
 
-test('or as the Promise that it may be declared to return', async () => {
+test('the result of a method compiled without metadata works as a Promise', async () => {
   const { service: untyped } = await start(Untyped);
   expect(await untyped.save()).toBe('saved');
   expect(await lastValueFrom(from(untyped.save()))).toBe('saved');

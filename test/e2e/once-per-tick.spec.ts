@@ -29,7 +29,7 @@ const NOON_MS = Date.parse('2026-06-01T12:00:00Z');
 let runs: string[] = [];
 let gate = new Gate();
 
-async function workUntilTold(): Promise<void> {
+async function workUntilAborted(): Promise<void> {
   const lease = currentLease();
   runs.push('long');
   await new Promise<void>((resolve) => {
@@ -62,14 +62,14 @@ class Jobs {
   @Cron(EVERY_MINUTE, { name: 'long' })
   @OncePerTick({ keep: '1m', atMost: '5m' })
   long(): Promise<void> {
-    return workUntilTold();
+    return workUntilAborted();
   }
 
   @Cron(EVERY_MINUTE, { name: 'long and locked' })
   @OncePerTick({ keep: '1m', atMost: '5m' })
   @Locked('long')
   longAndLocked(): Promise<void> {
-    return workUntilTold();
+    return workUntilAborted();
   }
 
   @Cron(EVERY_MINUTE, { name: 'failing' })
@@ -128,7 +128,7 @@ async function tick({ app }: LeaderApp, name: string): Promise<void> {
   await turns(10);
 }
 
-/** A server that carries out claims at once, and answers them when the gate is opened. */
+/** Executes claims immediately, but delays the responses until the gate opens. */
 function heldBack({ backend }: LeaderApp, key = ''): Gate {
   const answers = new Gate();
   const claim = backend.claim.bind(backend);
@@ -140,7 +140,7 @@ function heldBack({ backend }: LeaderApp, key = ''): Gate {
   return answers;
 }
 
-const whys = ({ events }: LeaderApp): unknown[] =>
+const reasons = ({ events }: LeaderApp): unknown[] =>
   events.flatMap((event) => (event.type === 'skipped' ? [event.why] : []));
 
 describe('a job that runs once per tick', () => {
@@ -162,10 +162,10 @@ describe('a job that runs once per tick', () => {
     expect(runs.filter((run) => run.startsWith('below'))).toEqual(
       [0, 1, 2, 3, 4].map((minute) => `below tick:Jobs.below:2026-06-01T12:0${minute}:00Z`),
     );
-    expect(whys(behind)).toEqual(Array(10).fill('it has been run by replica-1'));
+    expect(reasons(behind)).toEqual(Array(10).fill('it has been run by replica-1'));
   });
 
-  it('[54] runs also when a factory made its class', async () => {
+  it('[54] runs on a factory-created instance', async () => {
     noon();
     const providers = [{ provide: 'jobs', useFactory: () => new Jobs() }];
     const one = await apps.start({ imports: [ScheduleModule.forRoot()], providers });
@@ -177,7 +177,7 @@ describe('a job that runs once per tick', () => {
 
   // @nestjs/schedule 4 has no `threshold`, and never fires during registration
   if (NEST_MAJOR > 10)
-    it('[54] has the run of a tick that comes while Nest registers it', async () => {
+    it('[54] runs a tick that fires during registration', async () => {
       class First {
         @Cron('* * * * * *', { threshold: 60_000 })
         @OncePerTick()
@@ -201,13 +201,13 @@ describe('a job that runs once per tick', () => {
       jest.restoreAllMocks();
     });
 
-  it('[54] is left out when its timer is later than half of what is remembered', async () => {
+  it('[54] is skipped if its timer is late by more than half the retention time', async () => {
     const clock = noon();
     const one = await replica();
     clock.nowMs = NOON_MS + 59_000;
     await tick(one, 'below');
     expect(runs).toHaveLength(1);
-    // a machine that was asleep, and fires at once
+    // a suspended machine fires as soon as it resumes
     clock.nowMs = NOON_MS + 3 * 60_000 - 1;
     const registry = one.app.get(SchedulerRegistry);
     registry
@@ -218,10 +218,10 @@ describe('a job that runs once per tick', () => {
         ),
       );
     await tick(one, 'below');
-    expect([runs.length, whys(one)]).toEqual([1, ['no tick was due within the last 60000 ms']]);
+    expect([runs.length, reasons(one)]).toEqual([1, ['no tick was due within the last 60000 ms']]);
   });
 
-  it('[54] is left out when it is granted too late, and its claim is given back', async () => {
+  it('[54] is skipped and releases its claim if granted too late', async () => {
     const clock = noon();
     const one = await replica();
     clock.nowMs = NOON_MS + 59_000;
@@ -229,9 +229,9 @@ describe('a job that runs once per tick', () => {
       if (method === 'claim') clock.nowMs = NOON_MS + 64_000;
       return undefined;
     };
-    // the tick of the next minute is another one
+    // the next minute is a different tick
     await tick(one, 'below');
-    expect([runs, whys(one)]).toEqual([[], ['it is 64000 ms late']]);
+    expect([runs, reasons(one)]).toEqual([[], ['it is 64000 ms late']]);
     expect(await one.locks.inspect('tick:Jobs.below:2026-06-01T12:00:00Z')).toBeNull();
   });
 
@@ -239,7 +239,7 @@ describe('a job that runs once per tick', () => {
     const clock = noon();
     const dying = await replica();
     const other = await replica();
-    // claimed, and never heard of again
+    // claimed by an instance that then dies
     await dying.locks.acquire('tick:Jobs.above:2026-06-01T12:00:00Z', { ttl: '10m', wait: 0 });
     dying.backend.plan = () => 'hang';
     await tick(other, 'above');
@@ -257,12 +257,12 @@ describe('a job that runs once per tick', () => {
     await tick(first, 'retried');
     await tick(second, 'retried');
     await apps.clock.advance(20_000);
-    // the first one works on, so nobody else does
-    expect([runs, whys(second)]).toEqual([['retried'], ['it is being run by replica-1']]);
+    // the first instance is still running it, so no other takes over
+    expect([runs, reasons(second)]).toEqual([['retried'], ['it is being run by replica-1']]);
     gate.open();
     await apps.clock.advance(100_000);
     await tick(second, 'retried');
-    expect([runs, whys(second).at(-1)]).toEqual([['retried'], 'it has been run by replica-1']);
+    expect([runs, reasons(second).at(-1)]).toEqual([['retried'], 'it has been run by replica-1']);
 
     gate = new Gate();
     clock.nowMs += 60_000;
@@ -280,7 +280,7 @@ describe('a job that runs once per tick', () => {
   });
 
   it.each(['long', 'long and locked'])(
-    '[54] is told to stop after atMost, and kept alive until then: %s',
+    '[54] is signalled after atMost and renewed until then: %s',
     async (name) => {
       noon();
       const one = await replica();
@@ -292,7 +292,7 @@ describe('a job that runs once per tick', () => {
     },
   );
 
-  it('[54] is claimed when the server is back after a bad second', async () => {
+  it('[54] is claimed after a one-second outage', async () => {
     noon();
     const one = await replica();
     one.backend.plan = () => 'before';
@@ -302,7 +302,7 @@ describe('a job that runs once per tick', () => {
     one.backend.plan = [];
     await apps.clock.advance(2_000);
     expect(runs).toEqual(['above']);
-    // also when the claim was carried out, its answer lost, and what it left behind is in the way for a while
+    // also if the claim succeeded, its response was lost, and the orphaned entry blocks it for a while
     const clock = wall.at(-1) as WallClock;
     clock.nowMs += 60_000;
     let claims = 0;
@@ -319,32 +319,29 @@ describe('a job that runs once per tick', () => {
   it.each([
     ['for 10 s', 0, 6_000, 10_000],
     ['while its run could begin', 297_000, 1_500, 3_000],
-  ])(
-    '[54] is claimed again and again, each replica at moments of its own, %s',
-    async (_, lateMs, atLeastMs, atMostMs) => {
-      const wallClock = noon();
-      wallClock.nowMs += lateMs;
-      const one = await replica();
-      const { clock } = apps;
-      const chance = new Random(7);
-      one.locks[RUNNER].random = () => chance.next();
-      const startMs = clock.now();
-      const repeats: number[] = [];
-      one.backend.plan = ({ method }) => {
-        if (method === 'claim' && clock.now() > startMs) repeats.push(clock.now() - startMs);
-        return 'before';
-      };
-      // those of one replica are repeated like those of twenty
-      const claims = Array.from({ length: 20 }, () => failureOf(one.app.get(Rarely).run()));
-      await clock.advance(20_000);
-      for (const error of await Promise.all(claims)) expect(error).toBeInstanceOf(LockUnavailableError);
-      expect(new Set(repeats).size).toBe(repeats.length);
-      expect(repeats.filter((atMs) => atMs >= atLeastMs).length).toBeGreaterThanOrEqual(20);
-      expect(Math.max(...repeats)).toBeLessThanOrEqual(atMostMs);
-    },
-  );
+  ])('[54] retries claims with per-instance jitter, %s', async (_, lateMs, atLeastMs, atMostMs) => {
+    const wallClock = noon();
+    wallClock.nowMs += lateMs;
+    const one = await replica();
+    const { clock } = apps;
+    const chance = new Random(7);
+    one.locks[RUNNER].random = () => chance.next();
+    const startMs = clock.now();
+    const repeats: number[] = [];
+    one.backend.plan = ({ method }) => {
+      if (method === 'claim' && clock.now() > startMs) repeats.push(clock.now() - startMs);
+      return 'before';
+    };
+    // the claims of one instance are retried like those of twenty
+    const claims = Array.from({ length: 20 }, () => failureOf(one.app.get(Rarely).run()));
+    await clock.advance(20_000);
+    for (const error of await Promise.all(claims)) expect(error).toBeInstanceOf(LockUnavailableError);
+    expect(new Set(repeats).size).toBe(repeats.length);
+    expect(repeats.filter((atMs) => atMs >= atLeastMs).length).toBeGreaterThanOrEqual(20);
+    expect(Math.max(...repeats)).toBeLessThanOrEqual(atMostMs);
+  });
 
-  it('[54] leaves one listener at the end of the application, however many claims are repeated', async () => {
+  it('[54] adds one shutdown listener for any number of retried claims', async () => {
     noon();
     const one = await replica();
     one.backend.plan = () => 'before';
@@ -359,7 +356,7 @@ describe('a job that runs once per tick', () => {
     expect(getEventListeners(closing, 'abort')).toEqual([]);
   });
 
-  it('has had its run when its body throws', async () => {
+  it('counts as run when its body throws', async () => {
     noon();
     const one = await replica();
     expect(await failureOf(one.app.get(Jobs).failing() as unknown as Promise<unknown>)).toEqual(
@@ -369,7 +366,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['failing']);
   });
 
-  it('finds its ticks beside a provider that cannot be looked at outside of a request', async () => {
+  it('is discovered beside a provider that cannot be inspected outside a request', async () => {
     const clock = noon();
     class PerRequest {}
     const standIn = new Proxy(new PerRequest(), {
@@ -386,7 +383,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['above']);
   });
 
-  it('refuses to return an Observable, which nobody would subscribe to', async () => {
+  it('rejects a returned cold Observable', async () => {
     const clock = noon();
     @Injectable()
     class Lazy {
@@ -405,7 +402,7 @@ describe('a job that runs once per tick', () => {
     });
   });
 
-  it('may return what emit() of a client gives: that event is on its way already', async () => {
+  it("may return the hot Observable of a client's emit()", async () => {
     noon();
     class Client extends ClientProxy {
       override connect = async (): Promise<void> => undefined;
@@ -430,7 +427,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['nightly']);
   });
 
-  it('[54] waits for the run of an earlier tick when it is locked as well, and loses none', async () => {
+  it('[54] with @Locked waits for the previous run and loses no tick', async () => {
     const clock = noon();
     const one = await replica();
     const other = await replica();
@@ -443,10 +440,10 @@ describe('a job that runs once per tick', () => {
     gate.open();
     await apps.clock.settle();
     expect(runs).toEqual(['alone', 'alone']);
-    expect([whys(one), whys(other)]).toEqual([['it has been run by replica-2'], []]);
+    expect([reasons(one), reasons(other)]).toEqual([['it has been run by replica-2'], []]);
   });
 
-  it('[54] leaves ticks out while ten runs wait for a slow one, and says so once', async () => {
+  it('[54] skips ticks while ten runs are waiting, and warns once', async () => {
     const clock = noon();
     class Slow {
       @Cron(EVERY_MINUTE, { name: 'usual' })
@@ -472,7 +469,7 @@ describe('a job that runs once per tick', () => {
       clock.nowMs += 60_000;
     }
     expect(one.locks.gauges.waiting).toBe(10 + 29);
-    expect(whys(one)).toEqual(Array(19).fill('10 of its runs are already waiting in this process'));
+    expect(reasons(one)).toEqual(Array(19).fill('10 of its runs are already waiting in this process'));
     expect(warned.mock.calls).toEqual([
       [expect.stringMatching(/^3 runs of Slow.usual are waiting for their lock/)],
     ]);
@@ -483,7 +480,7 @@ describe('a job that runs once per tick', () => {
     expect(runs.filter((run) => run === 'patient')).toHaveLength(30);
   });
 
-  it('[54] stops waiting for an earlier run when its own time is over', async () => {
+  it('[54] stops waiting for an earlier run at its own time limit', async () => {
     noon();
     const one = await replica();
     const lease = await one.locks.acquire('long');
@@ -504,11 +501,11 @@ describe('a job that runs once per tick', () => {
     await tick(one, 'alone');
     expect(one.locks.gauges.waiting).toBe(1);
     await one.app.close();
-    expect([runs, whys(one)]).toEqual([[], ['the application is closing']]);
+    expect([runs, reasons(one)]).toEqual([[], ['the application is closing']]);
     await lease.release();
   });
 
-  it('[55] with onCrash: retry is run elsewhere when its replica closes before the run could begin', async () => {
+  it('[55] with onCrash: retry runs elsewhere if its instance shuts down before it starts', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -518,10 +515,10 @@ describe('a job that runs once per tick', () => {
     await one.app.close();
     await lease.release();
     await apps.clock.advance(11_000);
-    expect([runs, whys(one)]).toEqual([['retried alone'], ['the application is closing']]);
+    expect([runs, reasons(one)]).toEqual([['retried alone'], ['the application is closing']]);
   });
 
-  it('[55] with onCrash: retry is run again elsewhere when it outlasts the end of its replica', async () => {
+  it('[55] with onCrash: retry reruns elsewhere if it outlasts shutdown', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -534,7 +531,7 @@ describe('a job that runs once per tick', () => {
     gate.open();
   });
 
-  it('[55] is not run again elsewhere when it outlasts the end of its replica', async () => {
+  it('[55] by default does not rerun elsewhere if it outlasts shutdown', async () => {
     noon();
     const one = await replica();
     const behind = await replica();
@@ -544,11 +541,11 @@ describe('a job that runs once per tick', () => {
     await closed;
     await tick(behind, 'alone');
     gate.open();
-    expect([runs, whys(behind)]).toEqual([['alone'], ['it has been run by replica-1']]);
+    expect([runs, reasons(behind)]).toEqual([['alone'], ['it has been run by replica-1']]);
   });
 
   it.each(['above', 'alone'])(
-    '[55] has its run though its replica began to close while the claim was on its way: %s',
+    '[55] runs if shutdown began while its claim was in flight: %s',
     async (name) => {
       noon();
       const one = await replica();
@@ -556,7 +553,7 @@ describe('a job that runs once per tick', () => {
       const answers = heldBack(one);
       await tick(one, name);
       await tick(other, name);
-      expect([runs, whys(other)]).toEqual([[], ['it has been run by replica-1']]);
+      expect([runs, reasons(other)]).toEqual([[], ['it has been run by replica-1']]);
       let closed = false;
       const closing = one.app.close().then(() => (closed = true));
       await turns(10);
@@ -565,11 +562,11 @@ describe('a job that runs once per tick', () => {
       expect([runs, closed]).toEqual([[name], name === 'above']);
       gate.open();
       await closing;
-      expect(whys(one)).toEqual([]);
+      expect(reasons(one)).toEqual([]);
     },
   );
 
-  it('[55] has its run though its replica began to close while a lock of it was on its way', async () => {
+  it('[55] runs if shutdown began while an inner lock request was in flight', async () => {
     noon();
     const one = await replica();
     const answers = heldBack(one, 'alone');
@@ -579,10 +576,10 @@ describe('a job that runs once per tick', () => {
     answers.open();
     gate.open();
     await closing;
-    expect([runs, whys(one)]).toEqual([['alone'], []]);
+    expect([runs, reasons(one)]).toEqual([['alone'], []]);
   });
 
-  it('[55] has its run though its replica began to close before a claim without an answer was cleared up', async () => {
+  it('[55] runs if shutdown began before a claim with unknown outcome was resolved', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -598,7 +595,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual(['above']);
   });
 
-  it('[55] is left to the others when its replica began to close before it could claim it', async () => {
+  it('[55] is left to other instances if shutdown began before the claim', async () => {
     noon();
     const one = await replica();
     const other = await replica();
@@ -606,12 +603,12 @@ describe('a job that runs once per tick', () => {
     await tick(one, 'above');
     one.backend.plan = [];
     await one.app.close();
-    expect([runs, whys(one)]).toEqual([[], ['the application is closing']]);
+    expect([runs, reasons(one)]).toEqual([[], ['the application is closing']]);
     await tick(other, 'above');
     expect(runs).toEqual(['above']);
   });
 
-  it('[55] does not begin when its claim is granted after the end of the time to close', async () => {
+  it('[55] does not start if its claim is granted after the shutdown timeout', async () => {
     noon();
     const one = await replica();
     const answers = heldBack(one);
@@ -624,7 +621,7 @@ describe('a job that runs once per tick', () => {
     expect(runs).toEqual([]);
   });
 
-  it('[55] does not begin while the application is closing, and the end waits for it', async () => {
+  it('[55] does not start during shutdown, and is awaited if running', async () => {
     noon();
     const one = await replica();
     await tick(one, 'alone');
@@ -633,7 +630,7 @@ describe('a job that runs once per tick', () => {
     await turns(10);
     expect(closed).toBe(false);
     await one.app.get(Jobs).above();
-    expect([runs, whys(one)]).toEqual([['alone'], ['the application is closing']]);
+    expect([runs, reasons(one)]).toEqual([['alone'], ['the application is closing']]);
     gate.open();
     await closing;
   });
@@ -665,7 +662,7 @@ describe('a job whose guard is in a base class', () => {
     }
   }
 
-  it('[54] runs by the @Cron of its override, once for each subclass, and waits for its turn', async () => {
+  it('[54] uses the @Cron of its override, runs once per subclass, and waits for its lock', async () => {
     noon();
     const providers = [Reports, Invoices];
     const one = await apps.start({ imports: [ScheduleModule.forRoot()], providers });
@@ -684,7 +681,7 @@ describe('a job whose guard is in a base class', () => {
       @Cron(EVERY_MINUTE)
       @OncePerTick()
       override async run(): Promise<void> {
-        // it is the next minute when the first part has ended
+        // the first part ends in the next minute
         clock.nowMs += 60_000;
         await super.run();
       }
@@ -696,7 +693,7 @@ describe('a job whose guard is in a base class', () => {
     expect(runs).toEqual(['Letters', 'Letters']);
   });
 
-  it('[54] is called by the class that inherits it, unless that has another name in each process', async () => {
+  it('[54] is named after the inheriting class, unless that is a mixin', async () => {
     noon();
     class Sync {
       @Cron(EVERY_MINUTE)
@@ -717,7 +714,7 @@ describe('a job whose guard is in a base class', () => {
 });
 
 describe('a job whose class has another name in each bundle', () => {
-  /** As the classes `Jobs` of two files are called in one bundle; in which order, depends on its imports. */
+  /** The names that a bundler gives two classes called `Jobs`; their order depends on the imports. */
   function bundle(first: string, second: string): Type[] {
     return [first, second].map((name, at) => {
       class Jobs2 {
@@ -738,7 +735,7 @@ describe('a job whose class has another name in each bundle', () => {
     });
   }
 
-  /** A replica of the first release, which calls a job by its class. */
+  /** An instance of the first release, which names a job after its class. */
   @Injectable()
   class Released {
     @Cron(EVERY_MINUTE, { name: 'invoices' })
@@ -753,7 +750,7 @@ describe('a job whose class has another name in each bundle', () => {
   const INVOICES = 'invoices under tick:invoices:2026-06-01T12:00:00Z';
   const LETTERS = 'letters under tick:letters:2026-06-01T12:00:00Z';
 
-  it('[54] is called by the name of its schedule, so two releases run each tick once', async () => {
+  it('[54] is named after its schedule, so two releases run each tick once', async () => {
     noon();
     const older = await start(...bundle('invoices', 'letters'));
     const newer = await start(...bundle('letters', 'invoices'));
@@ -761,7 +758,7 @@ describe('a job whose class has another name in each bundle', () => {
     expect(runs).toEqual([INVOICES, LETTERS]);
   });
 
-  it('[54] leaves a tick to replicas of the first release, which know it by its class, and they to it', async () => {
+  it('[54] shares ticks with instances of the first release, which use the class name', async () => {
     const clock = noon();
     const released = await start(Released);
     const today = await start(...bundle('invoices', 'letters'));
@@ -775,7 +772,7 @@ describe('a job whose class has another name in each bundle', () => {
     });
   });
 
-  it('is warned of at the start where nothing else names it, and so is each key with such a name', async () => {
+  it('causes a startup warning if it has no other name, as does a key with such a name', async () => {
     class Jobs2 {
       @Cron(EVERY_MINUTE)
       @OncePerTick()
@@ -800,8 +797,8 @@ describe('a job whose class has another name in each bundle', () => {
   });
 });
 
-describe('two classes of one name', () => {
-  it('are refused at the start, with the hint that a minifier may have named them', async () => {
+describe('two classes with the same name', () => {
+  it('are rejected at startup with a hint about minifiers', async () => {
     const types = ['invoices', 'letters'].map((name) => {
       class Jobs {
         @Cron(EVERY_MINUTE, { name })
@@ -819,7 +816,7 @@ describe('two classes of one name', () => {
 });
 
 describe('a class that is provided twice', () => {
-  it('[55] runs each tick once, by a second instance or an alias alike', async () => {
+  it('[55] runs each tick once, with a second instance or an alias', async () => {
     const clock = noon();
     @Injectable()
     class Unnamed {
@@ -868,7 +865,7 @@ describe('a class that is provided twice', () => {
     expect(runs.slice(2)).toEqual(['regular', 'regular', 'regular']);
   });
 
-  it('can be called by hand between its ticks', async () => {
+  it('can be called manually between ticks', async () => {
     const clock = noon();
     @Injectable()
     class Hourly {
@@ -890,13 +887,13 @@ describe('a class that is provided twice', () => {
   });
 });
 
-describe('at the start', () => {
+describe('validation', () => {
   const start = async (...providers: (new () => object)[]): Promise<string> =>
     String(
       await apps.start({ imports: [ScheduleModule.forRoot()], providers }).catch((error: unknown) => error),
     );
 
-  it('refuses a job without ticks, and one whose ticks another would take', async () => {
+  it('rejects a job without ticks, and jobs whose ticks collide', async () => {
     class Plain {
       @OncePerTick()
       run(): void {}
@@ -920,7 +917,7 @@ describe('at the start', () => {
     );
   });
 
-  it('refuses guards whose order loses ticks, and names the right one', async () => {
+  it('rejects a guard order that loses ticks, and names the right one', async () => {
     class Claimed {
       @Cron(EVERY_MINUTE)
       @OncePerTick()
@@ -958,7 +955,7 @@ describe('at the start', () => {
     }
   });
 
-  it('refuses shards of which only those of one replica would be worked on', async () => {
+  it('rejects guards under which only one instance would process its shards', async () => {
     const sharding = { group: 'parts', shards: 4 };
     class Led {
       @Cron(EVERY_MINUTE)
@@ -979,7 +976,7 @@ describe('at the start', () => {
     );
   });
 
-  it('leaves alone guards in any order that loses nothing', async () => {
+  it('accepts every guard order that loses nothing', async () => {
     class Fine {
       @Cron(EVERY_MINUTE)
       @LeaderOnly()
@@ -1016,7 +1013,7 @@ describe('at the start', () => {
     [{ onCrash: 'retry', ttl: '1m', keep: '2m' }, /longer than a quarter of keep/],
     [{ job: '' }, /job of .*run is ""/],
     [{ when: 5 }, /^There is no option "when" of @OncePerTick on Object\.run; expected one of: job, keep,/],
-  ])('refuses the options %j at the definition of the class', (options, message) => {
+  ])('rejects the options %j at class definition', (options, message) => {
     expect(() => OncePerTick(options as never)({}, 'run', { value: () => undefined })).toThrow(message);
   });
 });

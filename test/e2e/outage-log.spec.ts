@@ -6,7 +6,7 @@ import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testin
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
-/** What was logged, by the context of the logger. */
+/** Log lines by logger context. */
 let logged: { level: string; text: string; context: string }[];
 const linesOf = (context: string, ...levels: string[]): string[] =>
   logged
@@ -28,7 +28,7 @@ afterEach(() => {
   Logger.overrideLogger(false);
 });
 
-it('an outage is one line, its end another one, and what was lost by it a third, on each replica', async () => {
+it('each instance logs one line each for an outage, its recovery and the lost locks', async () => {
   await using server = await RedisServer.start();
   const replicas = ['a', 'b'].map((name) => {
     const locks = new LockService(redis(server.url), {}, name);
@@ -53,23 +53,23 @@ it('an outage is one line, its end another one, and what was lost by it a third,
   }
   for (const { events, context } of replicas) {
     const lost = events.flatMap((event) => (event.type === 'lost' ? [event.key] : []));
-    // a busy machine may stand still meanwhile, which is told too
+    // a loaded machine may stall, which is logged too
     const lines = linesOf(context, 'log', 'warn').filter((line) => !line.includes('event loop was blocked'));
     expect(lines.filter((line) => / is down/.test(line))).toHaveLength(1);
     expect(lines).toContainEqual(
       expect.stringMatching(/^log: The lock server 127.* is up again, after \d+(\.\d)? s\.$/),
     );
-    // the first at once, and those of the following seconds together
+    // the first loss immediately, later ones in a batch
     const losses = lines.filter((line) => / lost: /.test(line));
     for (const key of lost) expect(losses.join()).toContain(`"${key}"`);
     expect(losses.length).toBeLessThan(lost.length / 2);
-    // where the shards were looked after before the client noticed that the connection is gone, it says so
+    // shard maintenance logs a line if it ran before the client noticed the disconnect
     expect(lines.length).toBeLessThanOrEqual(losses.length + 3);
     expect(linesOf(context, 'debug').join()).toContain('may remain on the lock server');
   }
 });
 
-it('servers that go away and come back together are one line each time', async () => {
+it('servers that fail or recover together share one line', async () => {
   const backend = memory();
   let isUp = true;
   backend.nodes = async () =>
@@ -106,7 +106,7 @@ describe('the log of a lock service in an outage', () => {
     await stopped;
   });
 
-  it('names all locks that are lost in one moment, in lines of bounded length', async () => {
+  it('names all simultaneously lost locks, in lines of bounded length', async () => {
     const keys = Array.from({ length: 120 }, (_, nth) => `seat:${nth}`);
     for (const key of keys) await locks.acquire(key);
     backend.plan = { method: 'renew', call: 1, onward: true, fault: 'before' };
@@ -116,15 +116,15 @@ describe('the log of a lock service in an outage', () => {
     for (const key of keys) expect(lines.join()).toContain(`"${key}" (fence `);
   });
 
-  it('has the first thing that the server did not confirm, and the others in the debug log', async () => {
+  it('warns of the first unconfirmed operation and logs the rest at debug level', async () => {
     const leases = await Promise.all(['a', 'b', 'c'].map((key) => locks.acquire(key)));
     backend.plan = ({ method }) => (method === 'release' ? 'before' : undefined);
     const releases = leases.map((lease) => lease[Symbol.asyncDispose]());
     await clock.advance(2_000);
     await Promise.all(releases);
     expect(linesOf('LockService', 'warn')).toEqual([expect.stringContaining('"a"')]);
-    const told = linesOf('LockService', 'debug').join();
-    expect(told).toContain('The release of "b" was not confirmed');
-    expect(told).toContain('The release of "c" was not confirmed');
+    const reported = linesOf('LockService', 'debug').join();
+    expect(reported).toContain('The release of "b" was not confirmed');
+    expect(reported).toContain('The release of "c" was not confirmed');
   });
 });

@@ -32,7 +32,7 @@ import { defer, from, lastValueFrom, map, NEVER, of, race, startWith, Subject, t
 import { LockConfigurationError, Locked, LockError, LockModule, LockService } from 'nestjs-interlock';
 import { WebSocket } from 'ws';
 import { Gate } from '../support/gate.js';
-import { Room, turns } from '../support/apps/guarded-app.js';
+import { ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 import { closeLater, serve } from '../support/apps/http-app.js';
 import { freePort } from '../support/network/ports.js';
 import { until } from '../support/until.js';
@@ -44,7 +44,7 @@ const released = (locks: LockService) => until(() => locks.gauges.held === 0, 't
 
 /** An interceptor whose commit lasts until the test ends it. */
 class Transaction implements NestInterceptor {
-  readonly commits = new Room();
+  readonly commits = new ConcurrencyProbe();
   readonly rollbacks: unknown[] = [];
 
   constructor(private readonly style = 'from') {}
@@ -187,11 +187,11 @@ describe('a timeout outside a global interceptor', () => {
 
 describe('LockModule leaves ordinary handlers unchanged', () => {
   test('a custom transport receives plain results, and Observables with all their values', async () => {
-    const room = new Room();
+    const probe = new ConcurrencyProbe();
     @Controller()
     class Api {
       @EventPattern('event') event(_data: unknown) {
-        return room.visit(1);
+        return probe.visit(1);
       }
       @MessagePattern('count') count() {
         return of(1, 2, 3);
@@ -203,7 +203,7 @@ describe('LockModule leaves ordinary handlers unchanged', () => {
       (app) => void app.connectMicroservice({ strategy }),
     );
     await strategy.getHandlerByPattern('event')?.({});
-    expect([room.visits, room.inside]).toEqual([[1], 0]);
+    expect([probe.visits, probe.inside]).toEqual([[1], 0]);
     const values = strategy.transformToObservable(strategy.getHandlerByPattern('count')?.({}));
     expect(await lastValueFrom(values.pipe(toArray()))).toEqual([1, 2, 3]);
   });

@@ -5,12 +5,12 @@ import { currentLease, Locked, LockKeyError, LockTimeoutError, type LockService 
 import { BehaviorSubject, concat, firstValueFrom, NEVER, Observable, of, Subject, throwError } from 'rxjs';
 import { toArray } from 'rxjs/operators';
 import { Gate } from '../support/gate.js';
-import { failureOf, guardedApp, Room, turns } from '../support/apps/guarded-app.js';
+import { failureOf, guardedApp, ConcurrencyProbe, turns } from '../support/apps/guarded-app.js';
 
 const held = async (locks: LockService, key = 'k'): Promise<boolean> => (await locks.inspect(key)) !== null;
 
 describe('the result of a locked method', () => {
-  it('[7] is what the body returned, plain or by a promise, and the lock is free then', async () => {
+  it("[7] is the body's sync or async result, delivered after the release", async () => {
     @Injectable()
     class Seats {
       @Locked('k')
@@ -34,7 +34,7 @@ describe('the result of a locked method', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('[7] is the very error that the body threw, and the lock is free then', async () => {
+  it("[7] is the body's own error, delivered after the release", async () => {
     const error = new Error('mine');
     @Injectable()
     class Seats {
@@ -63,7 +63,7 @@ describe('the result of a locked method', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('[7] stands when the release fails', async () => {
+  it('[7] is unaffected by a failed release', async () => {
     @Injectable()
     class Seats {
       @Locked('k')
@@ -127,7 +127,7 @@ class Feeds {
 const collect = (source: Observable<unknown>): Promise<unknown[]> => firstValueFrom(source.pipe(toArray()));
 
 describe('the signal of a locked method', () => {
-  it('[58] may abort with the refusal of another lock, which is not taken for one of this', async () => {
+  it("[58] may abort with another lock's timeout error without triggering onBusy", async () => {
     const abort = new AbortController();
     @Injectable()
     class Seats {
@@ -147,7 +147,7 @@ describe('the signal of a locked method', () => {
 });
 
 describe("the option onLost: 'throw'", () => {
-  it('[7] makes a loss an error also when atMost has told the method before', async () => {
+  it('[7] throws on a loss even after atMost has aborted the signal', async () => {
     const gate = new Gate();
     @Injectable()
     class Work {
@@ -194,7 +194,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('gives the lock back before its subscriber hears of the completion', async () => {
+  it('releases the lock before signalling completion', async () => {
     const { app, locks } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     feeds.source = of(1);
@@ -204,7 +204,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(gauges).toMatchObject({ held: 0 });
   });
 
-  it('gives the lock back when the source fails, and passes on the same error', async () => {
+  it('releases the lock and forwards the error when the source fails', async () => {
     const { app, locks } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const error = new Error('mine');
@@ -216,7 +216,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('gives the lock back when its subscriber leaves', async () => {
+  it('releases the lock on unsubscription', async () => {
     const { app, locks } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     let left = false;
@@ -230,7 +230,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('gives the lock back when its subscriber leaves at a value that came with the subscription', async () => {
+  it('releases the lock when unsubscribed on a synchronous value', async () => {
     const { app, locks } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const source = new BehaviorSubject('now');
@@ -241,7 +241,7 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(await held(locks)).toBe(false);
   });
 
-  it('takes the lock once for each subscription, one after the other', async () => {
+  it('acquires the lock for each subscription in turn', async () => {
     const { app, locks, events } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const sources = [new Subject(), new Subject()] as const;
@@ -263,14 +263,14 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(events.filter(({ type }) => type === 'acquired')).toHaveLength(2);
   });
 
-  it('[10] stops waiting when its subscriber leaves, and leaves nothing', async () => {
+  it('[10] cancels the wait on unsubscription without leaks', async () => {
     const { app, locks, other, clock } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const lease = await other.acquire('k');
-    const heard: unknown[] = [];
+    const received: unknown[] = [];
     const subscription = feeds
       .declared()
-      .subscribe({ error: (error) => heard.push(error), complete: () => heard.push('complete') });
+      .subscribe({ error: (error) => received.push(error), complete: () => received.push('complete') });
     await turns();
     expect(locks.gauges.waiting).toBe(1);
     subscription.unsubscribe();
@@ -278,11 +278,11 @@ describe('a locked method that is declared to return an Observable', () => {
     expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
     await lease.release();
     await clock.advance(10_000);
-    expect([feeds.leases, heard]).toEqual([[], []]);
+    expect([feeds.leases, received]).toEqual([[], []]);
     expect(await held(locks)).toBe(false);
   });
 
-  it('[10] leaves nothing with a signal of its options, which may last as long as the process', async () => {
+  it('[10] leaks nothing on a long-lived signal option', async () => {
     const { signal } = new AbortController();
     @Injectable()
     class Seats {
@@ -295,14 +295,14 @@ describe('a locked method that is declared to return an Observable', () => {
     for (let sale = 0; sale < 3; sale++) await firstValueFrom(app.get(Seats).sell());
     await turns();
     expect(getEventListeners(signal, 'abort')).toEqual([]);
-    // what Node itself keeps with a signal: on Node 20 all that were ever made of it
+    // Node 20 retains every signal derived from this one
     const kept = Object.getOwnPropertySymbols(signal).map(
       (symbol) => Reflect.get(signal, symbol) as { size?: number } | undefined,
     );
     expect(kept.reduce((sum, value) => sum + (value?.size ?? 0), 0)).toBe(0);
   });
 
-  it('[11] gives back a lock that is granted as its subscriber leaves', async () => {
+  it('[11] releases a lock granted during unsubscription', async () => {
     const { app, locks, backend } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     for (let delay = 0; delay < 12; delay++) {
@@ -326,7 +326,7 @@ describe('a locked method that is declared to return an Observable', () => {
     await lease.release();
   });
 
-  it('emits undefined by onBusy skip, as a call resolves; a function answers by a promise or an Observable of its own', async () => {
+  it('emits undefined for onBusy skip, or the Promise or Observable result of an onBusy function', async () => {
     const { app, other } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     const lease = await other.acquire('k');
@@ -336,7 +336,7 @@ describe('a locked method that is declared to return an Observable', () => {
     await lease.release();
   });
 
-  it('fails with LockKeyError when an argument makes no key', async () => {
+  it('fails with LockKeyError for an invalid key argument', async () => {
     const { app } = await guardedApp({ providers: [Feeds] });
     const feeds = app.get(Feeds);
     expect(await collect(feeds.keyed('7'))).toEqual(['7']);
@@ -362,7 +362,7 @@ describe('a locked method that returns an Observable without being declared to',
     expect(await held(locks)).toBe(false);
   });
 
-  it('answers a busy key by the Observable of onBusy, which needs no lock', async () => {
+  it('returns the Observable of onBusy for a busy key, without a lock', async () => {
     const { app, other } = await guardedApp({ providers: [Feeds] });
     const lease = await other.acquire('k');
     const answer = await app.get(Feeds).undeclaredStreaming();
@@ -372,19 +372,19 @@ describe('a locked method that returns an Observable without being declared to',
 });
 
 describe('onBusy', () => {
-  const room = new Room();
+  const probe = new ConcurrencyProbe();
   const seen: unknown[] = [];
 
   @Injectable()
-  class Desk {
+  class Bookings {
     @Locked('k', { wait: '100ms' })
     throwing(): Promise<string> {
-      return room.visit('in');
+      return probe.visit('in');
     }
 
     @Locked('k', { wait: 0, onBusy: 'skip' })
     skipping(): Promise<string> {
-      return room.visit('in');
+      return probe.visit('in');
     }
 
     @Locked('k', {
@@ -395,12 +395,12 @@ describe('onBusy', () => {
       },
     })
     async answering(...words: string[]): Promise<string> {
-      return room.visit(words.join(' '));
+      return probe.visit(words.join(' '));
     }
 
     @Locked('k', { wait: 0, onBusy: async () => turns().then(() => 'later') })
     promising(): Promise<string> {
-      return room.visit('in');
+      return probe.visit('in');
     }
 
     @Locked('k', {
@@ -410,13 +410,13 @@ describe('onBusy', () => {
       },
     })
     failing(): Promise<string> {
-      return room.visit('in');
+      return probe.visit('in');
     }
   }
 
-  it('throws, skips, or answers by a function, and the body does not run', async () => {
-    const { app, other, clock } = await guardedApp({ providers: [Desk] });
-    const desk = app.get(Desk);
+  it('throws, skips or calls a function instead of running the body', async () => {
+    const { app, other, clock } = await guardedApp({ providers: [Bookings] });
+    const desk = app.get(Bookings);
     const lease = await other.acquire('k');
     const thrown = failureOf(desk.throwing());
     await clock.advance(100);
@@ -431,13 +431,13 @@ describe('onBusy', () => {
     expect(seen).toEqual([{ error: expect.any(LockTimeoutError), args: ['a', 'b'] }]);
     expect(await desk.promising()).toBe('later');
     expect(await failureOf(desk.failing())).toEqual(new RangeError('mine'));
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
     await lease.release();
     expect(await desk.answering('a', 'b')).toBe('a b');
     expect(await desk.skipping()).toBe('in');
   });
 
-  it('[58] does not take a LockTimeoutError of the body, or of a lock inside of it, for its own', async () => {
+  it('[58] ignores a LockTimeoutError from the body or an inner lock', async () => {
     const mine = new LockTimeoutError('mine', { key: 'x', waitedMs: 1 });
 
     @Injectable()

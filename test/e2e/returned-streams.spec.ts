@@ -8,7 +8,7 @@ import { lastValueFrom, Observable, of } from 'rxjs';
 import { Gate, until } from '../support/gate.js';
 import { guardedApp, turns } from '../support/apps/guarded-app.js';
 
-/** What its methods return, and what they found out. */
+/** Creates the returned streams and records what they observe. */
 class Source {
   result: unknown;
   lease: Lease | undefined;
@@ -53,7 +53,7 @@ class FilesController extends Source {
   }
 }
 
-/** Two parts, of which the second one comes when the gate is open. */
+/** Two chunks; the second follows when the gate opens. */
 async function* parts({ opened }: Gate): AsyncGenerator<string> {
   yield 'one, ';
   await opened;
@@ -72,7 +72,7 @@ describe('a returned stream keeps the lock until', () => {
     ['a Readable', (gate: Gate) => Readable.from(parts(gate))],
     ['a Transform', (gate: Gate) => Readable.from(parts(gate)).pipe(new PassThrough())],
     ['a ReadableStream', (gate: Gate) => ReadableStream.from(parts(gate))],
-  ])('%s has come to its end', async (_kind, make) => {
+  ])('%s has ended', async (_kind, make) => {
     const { files, isFree, clock } = await start();
     const gate = new Gate();
     files.result = make(gate);
@@ -86,7 +86,7 @@ describe('a returned stream keeps the lock until', () => {
     await until(isFree);
   });
 
-  it.each(['locked', 'intercepted'])('the response of a handler that is %s has it all', async (path) => {
+  it.each(['locked', 'intercepted'])('the response of a handler that is %s is complete', async (path) => {
     const { app, controller, isFree, clock } = await start();
     const gate = new Gate();
     controller.make = () => new StreamableFile(Readable.from(parts(gate)));
@@ -99,7 +99,7 @@ describe('a returned stream keeps the lock until', () => {
     await until(isFree);
   });
 
-  it('the application has sent it, which is closing', async () => {
+  it('it has been sent during shutdown', async () => {
     const { app, controller, isFree } = await start();
     const gate = new Gate();
     controller.make = () => new StreamableFile(Readable.from(parts(gate)));
@@ -131,7 +131,7 @@ describe('a returned stream keeps the lock until', () => {
     }
   });
 
-  it('its reader has gone and left it open, for a second', async () => {
+  it('it has been abandoned by its reader for a second', async () => {
     const { files, isFree, clock } = await start();
     files.result = new PassThrough();
     const stream = (await files.read()) as PassThrough;
@@ -144,7 +144,7 @@ describe('a returned stream keeps the lock until', () => {
     expect(isFree()).toBe(true);
   });
 
-  it('a second has passed in which nobody began to read it', async () => {
+  it('a second has passed without a reader', async () => {
     const { files, isFree, clock } = await start();
     for (const stream of [new PassThrough(), new ReadableStream()]) {
       files.result = stream;
@@ -157,7 +157,7 @@ describe('a returned stream keeps the lock until', () => {
   });
 
   it.each(['read', 'observe'] as const)(
-    'it has been read, which the Observable of %s hands out',
+    'it has been read, when emitted by the Observable of %s',
     async (method) => {
       const { files, isFree } = await start();
       const gate = new Gate();
@@ -174,7 +174,7 @@ describe('a returned stream keeps the lock until', () => {
 });
 
 describe('the work of a returned stream', () => {
-  it('[35] is in the scope of its lock, and shares it', async () => {
+  it('[35] runs in the scope of its lock and can reenter it', async () => {
     const { files, locks } = await start();
     async function* rows(): AsyncGenerator<string> {
       for (const row of ['a', 'b']) {
@@ -186,7 +186,7 @@ describe('the work of a returned stream', () => {
     expect(await text(stream)).toBe('a1file b1file ');
   });
 
-  it('[21] learns of a loss by its lease, and goes on', async () => {
+  it('[21] observes a loss through its lease and continues', async () => {
     const { files, locks, clock } = await start();
     const gate = new Gate();
     files.result = Readable.from(parts(gate));
@@ -198,7 +198,7 @@ describe('the work of a returned stream', () => {
     expect(await content).toBe('one, two');
   });
 
-  it("fails by a loss with onLost: 'throw'", async () => {
+  it("fails on a loss with onLost: 'throw'", async () => {
     const { files, locks, clock } = await start();
     files.result = Readable.from(parts(new Gate()));
     const content = text((await files.readOrFail()) as Readable);

@@ -4,7 +4,7 @@ import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type BusyCall } from 'nestjs-interlock';
 import {
   guardedApp,
-  Room,
+  ConcurrencyProbe,
   turns,
   type GuardedApp,
   type GuardedAppOptions,
@@ -12,11 +12,11 @@ import {
 
 const NEVER_BY_ITSELF = '0 0 1 1 *';
 
-let room = new Room();
+let probe = new ConcurrencyProbe();
 let busy: BusyCall[] = [];
 let failures: unknown[] = [];
 
-/** A decorator of somebody else, that carries no metadata over. */
+/** A third-party decorator that copies no metadata. */
 function Foreign(): MethodDecorator {
   return (_target, _property, descriptor: PropertyDescriptor) => {
     const inner = descriptor.value as (...args: unknown[]) => unknown;
@@ -31,52 +31,52 @@ class Jobs {
   @Locked('job')
   @Cron(NEVER_BY_ITSELF, { name: 'below' })
   below(): Promise<string> {
-    return room.visit('below');
+    return probe.visit('below');
   }
 
   @Cron(NEVER_BY_ITSELF, { name: 'above' })
   @Locked('job')
   above(): Promise<string> {
-    return room.visit('above');
+    return probe.visit('above');
   }
 
   @Cron(NEVER_BY_ITSELF, { name: 'waiting' })
   @Locked('job', { wait: '1s' })
   waiting(): Promise<string> {
-    return room.visit('waiting');
+    return probe.visit('waiting');
   }
 
   @Cron(NEVER_BY_ITSELF, { name: 'answering' })
   @Locked('job', { onBusy: (call) => busy.push(call) })
   answering(): Promise<string> {
-    return room.visit('answering');
+    return probe.visit('answering');
   }
 
   @Locked('job', { onBusy: 'throw' })
   @Cron(NEVER_BY_ITSELF, { name: 'throwing' })
   throwing(): Promise<string> {
-    return room.visit('throwing');
+    return probe.visit('throwing');
   }
 
   @Cron(NEVER_BY_ITSELF, { name: 'twice' })
   @Locked('outer')
   @Locked('job')
   twice(): Promise<string> {
-    return room.visit('twice');
+    return probe.visit('twice');
   }
 
   @Locked('outer')
   @Cron(NEVER_BY_ITSELF, { name: 'between' })
   @Locked('job')
   between(): Promise<string> {
-    return room.visit('between');
+    return probe.visit('between');
   }
 
   @Locked('outer')
   @Locked('job')
   @Cron(NEVER_BY_ITSELF, { name: 'beneath' })
   beneath(): Promise<string> {
-    return room.visit('beneath');
+    return probe.visit('beneath');
   }
 
   @Cron(NEVER_BY_ITSELF, { name: 'foreign' })
@@ -85,19 +85,19 @@ class Jobs {
   @Foreign()
   @Locked('job')
   foreign(): Promise<string> {
-    return room.visit('foreign');
+    return probe.visit('foreign');
   }
 
   @Locked('job')
   unscheduled(): Promise<string> {
-    return room.visit('unscheduled');
+    return probe.visit('unscheduled');
   }
 }
 
 abstract class Nightly {
   @Locked('nightly')
   run(): Promise<string> {
-    return room.visit('nightly');
+    return probe.visit('nightly');
   }
 }
 
@@ -110,7 +110,7 @@ class Reports extends Nightly {
 }
 
 async function jobs(options: GuardedAppOptions = {}): Promise<GuardedApp & { tick(name: string): void }> {
-  room = new Room();
+  probe = new ConcurrencyProbe();
   busy = [];
   failures = [];
   const started = await guardedApp(
@@ -120,7 +120,7 @@ async function jobs(options: GuardedAppOptions = {}): Promise<GuardedApp & { tic
   const registry = started.app.get(SchedulerRegistry);
   return {
     ...started,
-    /** What the schedule does at the time of the job. */
+    /** Fires a job as the scheduler would. */
     tick: (name) => {
       Promise.resolve(registry.getCronJob(name).fireOnTick()).catch((error: unknown) => failures.push(error));
     },
@@ -139,11 +139,11 @@ describe('a locked scheduled method', () => {
       await turns();
       expect([name, locks.gauges.waiting]).toEqual([name, 0]);
     }
-    // the schedule logs what a job throws; whoever calls it sees that it throws nothing
+    // the scheduler catches errors, so only a direct call shows that none is thrown
     expect(await Promise.all([app.get(Jobs).above(), app.get(Jobs).below()])).toEqual([undefined, undefined]);
     await lease.release();
     await clock.advance(10_000);
-    expect(room.visits).toEqual([]);
+    expect(probe.visits).toEqual([]);
     const why = 'it is held by other';
     expect(skips(started)).toEqual([
       { type: 'skipped', key: 'job', site: 'Jobs.above', why },
@@ -153,10 +153,10 @@ describe('a locked scheduled method', () => {
     ]);
     tick('above');
     await turns(10);
-    expect(room.visits).toEqual(['above']);
+    expect(probe.visits).toEqual(['above']);
   });
 
-  it('waits for as long as it says, and is skipped then', async () => {
+  it('is skipped after an explicit wait', async () => {
     const started = await jobs();
     const { tick, other, clock, locks } = started;
     const first = await other.acquire('job');
@@ -165,17 +165,17 @@ describe('a locked scheduled method', () => {
     expect(locks.gauges.waiting).toBe(1);
     await first.release();
     await turns(10);
-    expect([room.visits, skips(started)]).toEqual([['waiting'], []]);
+    expect([probe.visits, skips(started)]).toEqual([['waiting'], []]);
     const second = await other.acquire('job');
     tick('waiting');
     await clock.advance(999);
     expect(locks.gauges.waiting).toBe(1);
     await clock.advance(1);
-    expect([room.visits, skips(started).length]).toEqual([['waiting'], 1]);
+    expect([probe.visits, skips(started).length]).toEqual([['waiting'], 1]);
     await second.release();
   });
 
-  it('does what its onBusy says, and still without waiting', async () => {
+  it('applies an explicit onBusy without waiting', async () => {
     const started = await jobs();
     const { tick, other, app } = started;
     const lease = await other.acquire('job');
@@ -185,8 +185,8 @@ describe('a locked scheduled method', () => {
     await expect(app.get(Jobs).throwing()).rejects.toMatchObject({ name: 'LockTimeoutError', key: 'job' });
     tick('throwing');
     await turns();
-    // refused, all three, but not skipped: each was answered
-    expect([room.visits, skips(started)]).toEqual([[], []]);
+    // all three were busy, but onBusy handled them, so none counts as skipped
+    expect([probe.visits, skips(started)]).toEqual([[], []]);
     expect(started.events.filter(({ type }) => type === 'busy')).toHaveLength(3);
     await lease.release();
   });
@@ -206,7 +206,7 @@ describe('a locked scheduled method', () => {
       tick(name);
       await turns(10);
     }
-    expect([room.visits, failures, skips(started).length]).toEqual([names, [], 8]);
+    expect([probe.visits, failures, skips(started).length]).toEqual([names, [], 8]);
   });
 
   it('leaves the defaults of other methods alone', async () => {
@@ -232,7 +232,7 @@ describe('a locked scheduled method', () => {
     one.tick(name);
     void second.app.get(SchedulerRegistry).getCronJob(name).fireOnTick();
     await one.clock.advance(1_000);
-    expect(room.visits).toEqual([visit]);
+    expect(probe.visits).toEqual([visit]);
     expect([...skips(one), ...skips(second)]).toHaveLength(1);
   });
 });

@@ -31,7 +31,7 @@ class RedisModule implements OnApplicationShutdown {
   }
 }
 
-/** Reads, thinks, and writes: two at once would lose a booking. */
+/** A read-modify-write that loses a booking if run concurrently. */
 @Injectable()
 class Bookings {
   constructor(@Inject(CLIENT) private readonly client: Client) {}
@@ -57,7 +57,7 @@ class Bookings {
 })
 class AppModule {}
 
-test('two replicas keep their locks, and their own data, by one client of node-redis each', async () => {
+test('two instances each share one node-redis client between locks and application data', async () => {
   const start = () => NestFactory.createApplicationContext(AppModule, { logger: false });
   const apps = [await start(), await start()];
   const turns = Array.from({ length: 60 }, (_, nth) => apps[nth % 2]!.get(Bookings).add());

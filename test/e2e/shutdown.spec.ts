@@ -113,7 +113,7 @@ async function boot(options: LockModuleOptions = {}, providers: (new () => objec
   return { app, backend, locks, events, jobs: app.get(Jobs), tick };
 }
 
-/** What somebody else sees who uses the same backend after the application is gone. */
+/** Lists what remains on the backend after shutdown. */
 async function leftIn(backend: LockModuleOptions['backend']): Promise<string[]> {
   const inspector = new LockService(backend ?? memory());
   const left: string[] = [];
@@ -122,7 +122,7 @@ async function leftIn(backend: LockModuleOptions['backend']): Promise<string[]> 
   return left;
 }
 
-describe('while the application closes', () => {
+describe('during shutdown', () => {
   test('[55] a running job is awaited, with its lock', async () => {
     const { app, tick, backend } = await boot();
     void tick('import');
@@ -140,7 +140,7 @@ describe('while the application closes', () => {
     expect(await leftIn(backend)).toEqual([]);
   });
 
-  test('[55] a running job is awaited for shutdownTimeout and not longer, and told that its lock is lost', async () => {
+  test('[55] a running job is awaited for at most shutdownTimeout, then signalled that its lock is lost', async () => {
     const clock = new ManualClock();
     const { app, tick, backend, locks } = await boot({ clock, shutdownTimeout: '3s' });
     void tick('import');
@@ -160,11 +160,11 @@ describe('while the application closes', () => {
     gate.open();
     await turns();
     expect(ran).toEqual(['import', 'import ended']);
-    // what has been given back is not given back once more
+    // a released lock is not released again
     expect(backend.calls.at(-1)?.method).toBe('stop');
   });
 
-  test('[55] no job begins any more, and why is among the events', async () => {
+  test('[55] no job starts, and an event gives the reason', async () => {
     const { app, jobs, tick, events } = await boot();
     void tick('import');
     await until(() => ran.length === 1);
@@ -179,7 +179,7 @@ describe('while the application closes', () => {
     expect(ran).toEqual(['import', 'import ended']);
   });
 
-  test('[55] a job that waits for its lock is skipped at once, and does not keep the lock that comes free', async () => {
+  test('[55] a waiting job is skipped immediately and does not keep a late grant', async () => {
     const { app, tick, locks, events } = await boot();
     const busy = await locks.acquire('patient');
     void tick('patient');
@@ -194,7 +194,7 @@ describe('while the application closes', () => {
     ]);
   });
 
-  test('handlers get locks still, and are not skipped, while jobs end', async () => {
+  test('handlers still acquire locks while jobs drain', async () => {
     const { app, jobs, tick, locks } = await boot();
     void tick('import');
     await until(() => ran.length === 1);
@@ -222,7 +222,7 @@ describe('while the application closes', () => {
     expect(seen).toEqual([true]);
   });
 
-  test('[24][33] 100 holders and 100 waiters: the waiters are refused, the holders told, nothing is left', async () => {
+  test('[24][33] 100 waiters are rejected, 100 holders are signalled, and nothing remains', async () => {
     const { app, backend, locks, jobs } = await boot();
     const held = await Promise.all(Array.from({ length: 99 }, (_, n) => locks.acquire(`key-${n}`)));
     held.push(await locks.acquire('handler'));
@@ -234,7 +234,7 @@ describe('while the application closes', () => {
     await until(() => locks.gauges.waiting === 100);
     const startMs = performance.now();
     await app.close();
-    // before the limit of a shutdown
+    // before the shutdown timeout
     expect(performance.now() - startMs).toBeLessThan(4_000);
     const refusals = await Promise.all(waiters);
     expect(refusals.filter((error) => error instanceof LockUnavailableError)).toHaveLength(100);
@@ -263,7 +263,7 @@ describe('while the application closes', () => {
     expect(methods).toContain('release');
   });
 
-  test('[33] a server that is silent does not keep it from closing', async () => {
+  test('[33] an unresponsive server does not block closing', async () => {
     const clock = new ManualClock();
     const { app, backend, locks } = await boot({ clock, callTimeout: '1s', shutdownTimeout: '2s' });
     const held = await locks.acquire('a');
@@ -289,7 +289,7 @@ describe('while the application closes', () => {
   });
 });
 
-describe('before anything that jobs use is closed', () => {
+describe('before their dependencies close', () => {
   let closed = false;
   let seen: string[] = [];
   const note = (what: string): void => void seen.push(`${what}, ${closed ? 'too late' : 'in time'}`);
@@ -363,7 +363,7 @@ describe('before anything that jobs use is closed', () => {
       [LockModule.forRoot({ global: false }), LockModule.forRoot({ name: 'billing', global: false })],
     ],
     ['test modules', [LockTestingModule.passThrough(), LockTestingModule.passThrough({ name: 'billing' })]],
-  ])('[55] they end, and leaderships after them: %s', async (_, imports) => {
+  ])('[55] jobs end, then leaderships: %s', async (_, imports) => {
     const app = await start(imports);
     const closing = app.close();
     await turns();
@@ -372,7 +372,7 @@ describe('before anything that jobs use is closed', () => {
     expect({ seen, closed }).toEqual({ seen: inTime, closed: true });
   });
 
-  test('[55] they end though a hook of the application throws', async () => {
+  test('[55] jobs end even if an application hook throws', async () => {
     jest.spyOn(Logger, 'error').mockImplementation(() => undefined);
     const broken = {
       onModuleDestroy: jest.fn(async () => undefined).mockRejectedValueOnce(new Error('broken')),
@@ -387,7 +387,7 @@ describe('before anything that jobs use is closed', () => {
     await app.close();
   });
 
-  test('[57] those of another application in the process go on', async () => {
+  test('[57] jobs of another application in the process continue', async () => {
     const imports = [LockModule.forRoot(), LockModule.forRoot({ name: 'billing' })];
     const other = await start(imports);
     const empty = await Test.createTestingModule({ imports }).compile();
@@ -399,10 +399,10 @@ describe('before anything that jobs use is closed', () => {
   });
 });
 
-describe('whoever works until the application has closed', () => {
+describe('a worker that runs until onApplicationShutdown', () => {
   const events: string[] = [];
 
-  /** Its workers take one job after the other, and the last one is awaited in `onApplicationShutdown`. */
+  /** Processes jobs sequentially, and awaits the last one in `onApplicationShutdown`. */
   @Injectable()
   class Queue implements OnApplicationShutdown {
     @Locked('customer')
@@ -416,7 +416,7 @@ describe('whoever works until the application has closed', () => {
     }
   }
 
-  /** What the locks of the application go through. */
+  /** The client that the application's locks use. */
   @Injectable()
   class Client implements OnApplicationShutdown {
     readonly backend = memory();
@@ -455,7 +455,7 @@ describe('whoever works until the application has closed', () => {
   test.each([
     ['before', [QueueModule, LockModule.forRoot()]],
     ['behind', [LockModule.forRoot(), QueueModule]],
-  ])('[55] has its locks until then, with its module imported %s that of the locks', async (_, imports) => {
+  ])('[55] keeps its locks when imported %s the lock module', async (_, imports) => {
     expect(await close(...imports)).toEqual([...jobs, 'the locks']);
   });
 
@@ -467,7 +467,7 @@ describe('whoever works until the application has closed', () => {
   });
 });
 
-test('[33] with enableShutdownHooks, a signal to the process gives everything back', async () => {
+test('[33] with enableShutdownHooks, a process signal releases every lock', async () => {
   const backend = memory();
   const { app, locks } = await boot({ backend });
   const before = new Set(process.listeners('SIGUSR2'));

@@ -48,7 +48,7 @@ class Orders {
 }
 
 describe('signals in an application', () => {
-  it('a method hears each signal of its name in every replica, with the parts that it names', async () => {
+  it('a handler receives each matching signal on every instance, with the named parameters', async () => {
     const server = new MemoryServer();
     const replicas = [
       await start(memory({ server }), Orders),
@@ -68,7 +68,7 @@ describe('signals in an application', () => {
     }
   });
 
-  it('a signal for one is heard by a method in one replica', async () => {
+  it('a unicast signal is received on one instance', async () => {
     const server = new MemoryServer();
     const replicas = [
       await start(memory({ server }), Orders),
@@ -81,7 +81,7 @@ describe('signals in an application', () => {
     expect(ids.sort((a, b) => a - b)).toEqual(Array.from({ length: 21 }, (_, n) => n));
   });
 
-  it('what a method throws is logged, and it goes on hearing', async () => {
+  it("a handler's error is logged and it stays subscribed", async () => {
     const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const app = await start(memory(), Orders);
     const signals = app.get(SignalService);
@@ -96,7 +96,7 @@ describe('signals in an application', () => {
     );
   });
 
-  it('the end of the application waits for methods that run, and ends those who wait', async () => {
+  it('shutdown awaits running handlers and ends pending waits', async () => {
     let finish = (): void => undefined;
     const work = new Promise<void>((resolve) => {
       finish = resolve;
@@ -123,7 +123,7 @@ describe('signals in an application', () => {
     expect(steps).toEqual(['begins', 'ends', 'LockUnavailableError', 'closed']);
   });
 
-  it('signals of a further lock service have a service of their own', async () => {
+  it('a named lock service has its own signal service', async () => {
     @Injectable()
     class Both {
       readonly heard: string[] = [];
@@ -157,14 +157,14 @@ describe('signals in an application', () => {
     expect(both.heard).toEqual(['billing']);
   });
 
-  it('an application does not come up when its locks are where no signals are', async () => {
+  it('startup fails if the backend does not support signals', async () => {
     const backend: LockBackend = Object.assign(memory(), { link: undefined });
     await expect(start(backend)).rejects.toThrow(
       'Signals are not supported by the backend "memory": they need memory, redis, postgres or mysql.',
     );
   });
 
-  it('it comes up with the locks of a test', async () => {
+  it('startup succeeds with the testing module', async () => {
     for (const locks of [LockTestingModule.passThrough(), LockTestingModule.driven()]) {
       const module = await Test.createTestingModule({
         imports: [locks, SignalModule.forRoot()],
@@ -187,7 +187,7 @@ describe('@OnSignal', () => {
     OnSignal(name)(Orders.prototype, 'paid', descriptor);
   };
 
-  it('refuses what cannot be meant', () => {
+  it('rejects invalid arguments', () => {
     const plain = (): void => undefined;
     expect(define('order.x<id>', plain)).toThrow(
       '"x<id>" in the signal of Orders.paid is not a valid placeholder',

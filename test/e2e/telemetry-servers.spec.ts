@@ -16,7 +16,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Reader } from '../support/apps/telemetry-ledger.js';
 
-/** What the metrics and spans of one acquisition say. */
+/** Collects the metrics and spans of one acquisition. */
 async function telemetryOf(backend: LockBackend) {
   const reader = new Reader();
   const spans = new InMemorySpanExporter();
@@ -32,16 +32,16 @@ async function telemetryOf(backend: LockBackend) {
   const metrics = resourceMetrics.scopeMetrics.flatMap((scope) => scope.metrics);
   const up = metrics.find(({ descriptor }) => descriptor.name === 'interlock.node.up');
   const finished = spans.getFinishedSpans();
-  const told = finished.map(({ name, attributes, status }) => ({ name, attributes, status }));
-  return { failure, nodes: up?.dataPoints.map(({ attributes }) => attributes), told, metrics };
+  const reported = finished.map(({ name, attributes, status }) => ({ name, attributes, status }));
+  return { failure, nodes: up?.dataPoints.map(({ attributes }) => attributes), told: reported, metrics };
 }
 
 interface World {
   readonly server: RedisServer | PostgresServer | MariadbServer;
   backend(credentials: string): LockBackend;
-  /** Lets the user `ann` in, by the password `s3cret`. */
+  /** Grants access to the user `ann` with the password `s3cret`. */
   admit(): Promise<unknown>;
-  /** What a span says before that. */
+  /** The span's message before access is granted. */
   readonly refusal: RegExp;
 }
 

@@ -51,7 +51,7 @@ beforeEach(async () => {
   clock = new ManualClock();
   server = new MemoryServer({ clock });
   backend = faulty(memory({ server }));
-  // each test has labels of its own: the reader counts on
+  // the reader is cumulative, so each test uses its own labels
   locks = new LockService(backend, { clock }, `t${++nth}`);
   await locks.start();
 });
@@ -69,7 +69,7 @@ async function metric(name: string): Promise<MetricData | undefined> {
     .find(({ descriptor }) => descriptor.name === name);
 }
 
-/** The points of this test, each with the labels that tell it from the others of the test. */
+/** This test's data points, with their distinguishing labels. */
 async function points(name: string): Promise<[Attributes, unknown][]> {
   const found = (await metric(name))?.dataPoints ?? [];
   return found.flatMap(({ attributes, value }): [Attributes, unknown][] => {
@@ -82,7 +82,7 @@ const seat = { 'interlock.mode': 'exclusive', 'interlock.pattern': 'seat:<id>' }
 const pattern = 'seat:<id>';
 
 describe('the metrics', () => {
-  it('count acquisitions by what they came to, and measure waits and holds in seconds', async () => {
+  it('count acquisitions by outcome, and measure waits and holds in seconds', async () => {
     instrument();
     const first = await locks.acquire('seat:1', { pattern });
     const second = locks.acquire('seat:1', { pattern });
@@ -103,7 +103,7 @@ describe('the metrics', () => {
     expect((await metric('interlock.wait.duration'))?.descriptor.unit).toBe('s');
   });
 
-  it('measure each wait by what it came to, so that the hottest lock does not look quick', async () => {
+  it('measure waits of every outcome, so that a contended lock does not look fast', async () => {
     instrument();
     const holder = await locks.acquire('seat:1', { pattern });
     const gone = new AbortController();
@@ -148,7 +148,7 @@ describe('the metrics', () => {
     await stopped;
   });
 
-  it('tell losses, refusals, skips and clean-up apart', async () => {
+  it('distinguish losses, rejections, skips and cleanups', async () => {
     instrument();
     const lease = await locks.acquire('seat:1', { pattern });
     await locks.forceRelease('seat:1');
@@ -204,7 +204,7 @@ describe('the metrics', () => {
     expect(JSON.stringify((await reader.collect()).resourceMetrics)).not.toMatch(/seat:1|by hand/);
   });
 
-  it('have no more labels than a thousand, though somebody puts keys into patterns', async () => {
+  it('are limited to a thousand labels if patterns contain keys', async () => {
     instrument();
     for (let id = 0; id < 1_050; id++) await locks.using('k', { pattern: `seat:${id}` }, () => undefined);
     const leases = [await locks.acquire('a', { pattern: 'a' }), await locks.acquire('b', { pattern: 'b' })];
@@ -214,7 +214,7 @@ describe('the metrics', () => {
     for (const lease of leases) await lease.release();
   });
 
-  it('[59] have gauges of what is held, waited for and owed, which return to 0', async () => {
+  it('[59] include gauges of holders, waiters and pending cleanups that return to 0', async () => {
     instrument();
     const a = await locks.acquire(['seat:1', 'seat:2'], { pattern });
     const b = await locks.acquire('report', { pattern: 'report', mode: 'shared' });
@@ -243,7 +243,7 @@ describe('the metrics', () => {
     expect(await points('interlock.owed')).toEqual([[{}, 0]]);
   });
 
-  it('[59] have gauges that return to 0 whatever becomes of a lock', async () => {
+  it('[59] include gauges that return to 0 for every lock outcome', async () => {
     instrument();
     const faults = ['before', 'after', 'hang', 'hang-after', 'rubbish', 'throw'] as const;
     for (const method of ['claim', 'release', 'renew', 'abandon'] as const) {
@@ -264,7 +264,7 @@ describe('the metrics', () => {
     expect(await points('interlock.owed')).toEqual([[{}, 0]]);
   });
 
-  it('say who leads and which servers are up', async () => {
+  it('report leadership and server availability', async () => {
     instrument();
     const leaders = new LeaderService(locks);
     leaders.onApplicationBootstrap();
@@ -277,7 +277,7 @@ describe('the metrics', () => {
     ]);
   });
 
-  it('say what they count, and which release of this package does', async () => {
+  it('declare their units and the package version', async () => {
     instrument();
     await (await locks.acquire('k')).release();
     const { resourceMetrics } = await reader.collect();
@@ -287,11 +287,11 @@ describe('the metrics', () => {
     expect(byName('lock hold').instrumentationScope.version).toBe(version);
     const units = scope?.metrics.map(({ descriptor: { name, unit } }) => [name, unit]) ?? [];
     expect(units).toContainEqual(['interlock.acquisitions', '{acquisition}']);
-    // a unit that is no annotation becomes a part of the name in Prometheus
+    // Prometheus appends a unit to the name unless it is an annotation
     expect(units.filter(([, unit]) => !/^(\{[a-z]+\}|s)$/.test(unit ?? ''))).toEqual([]);
   });
 
-  it('tell of clean-ups that the end of the locks has left to the ttl', async () => {
+  it('count cleanups abandoned at shutdown', async () => {
     instrument();
     backend.plan = ({ method }) =>
       method === 'claim' ? 'after' : method === 'abandon' ? 'before' : undefined;
@@ -303,7 +303,7 @@ describe('the metrics', () => {
     expect(left).toEqual([{ 'interlock.state': 'left' }, 2]);
   });
 
-  it('end with the locks, or when they are told to', async () => {
+  it('stop at shutdown or on request', async () => {
     instrument()();
     await locks.using('k', () => undefined);
     expect(await points('interlock.acquisitions')).toEqual([]);
@@ -324,7 +324,7 @@ const byName = (name: string): ReadableSpan => {
 const parentOf = (span: ReadableSpan): string | undefined => span.parentSpanContext?.spanId;
 const idOf = (span: ReadableSpan): string => span.spanContext().spanId;
 
-/** Runs something as a handler of a traced request does. */
+/** Runs a callback inside a request span. */
 const asRequest = <T>(work: () => Promise<T>, name = 'request'): Promise<T> =>
   tracer.startActiveSpan(name, async (span) => {
     try {
@@ -363,7 +363,7 @@ describe('the spans', () => {
     );
   });
 
-  it('have the calls to the lock server inside of them', async () => {
+  it('enclose the requests to the lock server', async () => {
     instrument();
     const active: (string | undefined)[] = [];
     backend.plan = ({ method }) => {
@@ -374,7 +374,7 @@ describe('the spans', () => {
     expect(active).toEqual([idOf(byName('lock acquire seat:<id>'))]);
   });
 
-  it('belong to the callers who wait, not to the one whose release wakes them', async () => {
+  it('belong to the waiter, not to the holder whose release wakes it', async () => {
     instrument();
     const first = await asRequest(() => locks.acquire('k', { pattern: 'first' }), 'first request');
     const second = asRequest(
@@ -390,7 +390,7 @@ describe('the spans', () => {
     expect(parentOf(byName('lock hold first'))).toBe(idOf(byName('first request')));
   });
 
-  it('last as long as the lock is held, over all its keys and through re-entry', async () => {
+  it('cover the whole hold, across multiple keys and reentrancy', async () => {
     instrument({ keys: true });
     const lease = await locks.acquire(['a', 'b']);
     expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual(['lock acquire']);
@@ -405,7 +405,7 @@ describe('the spans', () => {
   it.each([
     [{}, '… is held in shared mode around this call'],
     [{ keys: true }, '"patient:anna" is held in shared mode around this call'],
-  ])('have no key, unless they were asked for keys: %j', async (options, message) => {
+  ])('include keys only if enabled: %j', async (options, message) => {
     instrument(options);
     const inner = (): Promise<unknown> => locks.acquire('patient:anna', { pattern: 'inner' });
     await locks.using('patient:anna', { mode: 'shared' }, () => inner().catch(() => undefined));
@@ -414,7 +414,7 @@ describe('the spans', () => {
     expect(attributes['error.type']).toBe('LockError');
   });
 
-  it('tell of refusals, failures and losses', async () => {
+  it('record rejections, failures and losses', async () => {
     instrument();
     const busy = other();
     const lease = await busy.acquire('k');
@@ -428,14 +428,14 @@ describe('the spans', () => {
     await clock.settle();
     await held.release();
     await busy.stop();
-    const told = exporter
+    const reported = exporter
       .getFinishedSpans()
       .map(({ name, status, attributes }) => [
         name,
         attributes['interlock.outcome'] ?? attributes['interlock.reason'],
         status.code,
       ]);
-    expect(told).toEqual([
+    expect(reported).toEqual([
       ['lock acquire busy', 'busy', 0],
       ['lock acquire down', 'unavailable', 2],
       ['lock acquire lost', 'acquired', 0],
@@ -477,7 +477,7 @@ describe('the module', () => {
     expect(spans.map(({ attributes }) => attributes['interlock.name'])).toEqual([undefined, 'billing']);
   });
 
-  it('know a lease of locks that were loaded as another kind of module by what it is', async () => {
+  it('recognizes a lease from a copy loaded in another module format', async () => {
     const spans = new LockSpans(tracer, {}, false);
     const lease = { fences: new Map([['k', 1n]]), held: true } as unknown as HeldLease;
     const terms = { mode: 'exclusive', pattern: undefined } as unknown as Terms;
@@ -491,13 +491,13 @@ describe('the module', () => {
   it.each([
     [{ meters: true }, /no option "meters" of telemetry/],
     [{ spans: 'yes' }, /spans is "yes"; use true or false/],
-  ])('refuses %j', (options, message) => {
+  ])('rejects %j', (options, message) => {
     expect(() => LockTelemetryModule.forRoot(options as LockTelemetryOptions)).toThrow(message);
   });
 });
 
-describe('without anybody who listens', () => {
-  it('nothing is made up, and no span is begun', async () => {
+describe('without subscribers', () => {
+  it('no event is built and no span is started', async () => {
     const emitted: unknown[] = [];
     const events = locks['events'];
     const emit = events.emit.bind(events);

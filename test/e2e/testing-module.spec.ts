@@ -45,7 +45,7 @@ class Orders {
     return currentLease()?.fence;
   }
 
-  /** Ends when the test says so. */
+  /** Blocks until the test releases it. */
   @Locked('order:<0>')
   async during(_id: string, work: () => Promise<unknown>): Promise<unknown> {
     return work();
@@ -91,7 +91,7 @@ describe('passThrough', () => {
     await orders.during('1', async () => currentLease()?.assertHeld());
   });
 
-  test('grants a key that others hold, at once, to a hundred callers side by side', async () => {
+  test('grants a held key to a hundred concurrent callers immediately', async () => {
     const app = await boot(LockTestingModule.passThrough());
     const locks = app.get(LockService);
     let inside = 0;
@@ -111,28 +111,28 @@ describe('passThrough', () => {
     expect(locks.gauges).toEqual({ held: 4, waiting: 0, owed: 0 });
   });
 
-  test('keeps nobody waiting for a turn among the callers of one process', async () => {
+  test('does not queue callers locally', async () => {
     const locks = (await boot(LockTestingModule.passThrough())).get(LockService);
     const first = await locks.acquire('ledger', { turns: '5ms' });
     const second = await locks.acquire('ledger', { turns: '5ms' });
     expect([first.held, second.held]).toEqual([true, true]);
   });
 
-  test('forgets minHold, so that a test can call twice', async () => {
+  test('ignores minHold, so that a test can call twice', async () => {
     const orders = (await boot(LockTestingModule.passThrough())).get(Orders);
     await orders.settle('1');
     await orders.settle('1');
     expect(orders.settled).toEqual(['1', '1']);
   });
 
-  test('still refuses what is wrong in a call', async () => {
+  test('still rejects invalid calls', async () => {
     const app = await boot(LockTestingModule.passThrough());
     await expect(app.get(Orders).settle(undefined as never)).rejects.toThrow('<id> is undefined');
     await expect(app.get(LockService).acquire('a', { ttl: -1 })).rejects.toThrow(LockConfigurationError);
     expect(app.get(Orders).settled).toEqual([]);
   });
 
-  test('takes the place of a service with a name', async () => {
+  test('replaces a named service', async () => {
     const app = await boot(
       LockTestingModule.passThrough(),
       LockTestingModule.passThrough({ name: 'billing' }),
@@ -157,7 +157,7 @@ describe('passThrough', () => {
   });
 });
 
-describe('passThrough runs the body of a job that is called by hand', () => {
+describe('passThrough runs a manually called job', () => {
   @Injectable()
   class Jobs {
     constructor(private readonly leaders: LeaderService) {}
@@ -231,7 +231,7 @@ describe('passThrough runs the body of a job that is called by hand', () => {
     ]);
   });
 
-  test('on a replica that has resigned, or is to be no candidate', async () => {
+  test('on an instance that has resigned or is not a candidate', async () => {
     const app = await compile(LockTestingModule.passThrough({ leadership: { candidate: false } }));
     await app.init();
     expect(await app.get(Jobs).lead()).toBe(true);
@@ -248,14 +248,14 @@ describe('passThrough runs the body of a job that is called by hand', () => {
     await expectAllToRun(app.get(Jobs));
   });
 
-  test('and lets requests through that only the leader answers', async () => {
+  test('and admits leader-only requests', async () => {
     const app = await compile(LockTestingModule.passThrough());
     const guard = new LeaderGuard(app.get(LeaderService));
     expect(await guard.canActivate({} as never)).toBe(true);
   });
 });
 
-test('an overridden service needs no options: their factory, which may want a server, is not called', async () => {
+test('the options factory of an overridden service is not called', async () => {
   const useFactory = (): never => {
     throw new Error('REDIS_URL is missing');
   };
@@ -268,7 +268,7 @@ test('an overridden service needs no options: their factory, which may want a se
 });
 
 describe('driven', () => {
-  test('a key that somebody else occupies is busy until it is freed', async () => {
+  test('an occupied key is busy until it is freed', async () => {
     const { orders, driver } = await drive();
     await driver.occupy('order:7');
     const settled = orders.settle('7');
@@ -279,7 +279,7 @@ describe('driven', () => {
     expect(orders.settled).toEqual(['7']);
   });
 
-  test('a call that waits for an occupied key times out when the test lets the time pass', async () => {
+  test('a wait for an occupied key times out when the clock advances', async () => {
     const { orders, driver } = await drive({ wait: '2s' });
     await driver.occupy('order:7');
     const refusal = failure(orders.settle('7'));
@@ -293,7 +293,7 @@ describe('driven', () => {
     expect(orders.settled).toEqual([]);
   });
 
-  test('an occupied key stays so for an hour, and skipping calls see it', async () => {
+  test('a key stays occupied for an hour, and calls skip it', async () => {
     const { orders, driver } = await drive();
     await driver.occupy('stock');
     await driver.advance('1 hour');
@@ -302,7 +302,7 @@ describe('driven', () => {
     expect(await orders.count()).toBe('counted');
   });
 
-  test('others can share a key, or take some of its permits', async () => {
+  test('simulated holders can share a key or acquire permits', async () => {
     const { driver, locks } = await drive();
     await driver.occupy('file', { mode: 'shared' });
     await driver.occupy('slots', { permits: 2, take: 1 });
@@ -312,7 +312,7 @@ describe('driven', () => {
     expect(await locks.tryAcquire('slots', { permits: 2 })).toBeNull();
   });
 
-  test('several others who take permits give them back one by one', async () => {
+  test('simulated holders release their permits individually', async () => {
     const { driver, locks } = await drive();
     for (let other = 0; other < 2; other++) await driver.occupy('slots', { permits: 2 });
     expect(await locks.tryAcquire('slots', { permits: 2 })).toBeNull();
@@ -324,7 +324,7 @@ describe('driven', () => {
     await expect(driver.free('slots')).rejects.toThrow('"slots" is not occupied');
   });
 
-  test('[21] a lease that the test takes away is lost, and its holder told, before lose returns', async () => {
+  test('[21] lose() signals the holder before it returns', async () => {
     const { driver, locks } = await drive();
     const lease = await locks.acquire('order:7');
     await driver.lose('order:7');
@@ -333,7 +333,7 @@ describe('driven', () => {
     expect(lease.signal.reason).toMatchObject({ reason: 'gone', key: 'order:7' });
   });
 
-  test('[22] a lease ends while the server is silent, not earlier and not later than its ttl', async () => {
+  test('[22] a lease expires at its ttl while the server is unresponsive', async () => {
     const { driver, locks } = await drive({ ttl: '30s' });
     const lease = await locks.acquire('order:7');
     driver.goDown('silent');
@@ -354,7 +354,7 @@ describe('driven', () => {
     expect(lease.held).toBe(true);
   });
 
-  test('nothing guarded runs while the server is down, and all does again when it is up', async () => {
+  test('guarded methods do not run during an outage, and run again after it', async () => {
     const { orders, driver } = await drive({ wait: 0 });
     driver.goDown();
     await expect(orders.settle('7')).rejects.toThrow(LockUnavailableError);
@@ -363,7 +363,7 @@ describe('driven', () => {
     expect(orders.settled).toEqual(['8']);
   });
 
-  test('a silent server is given up after the callTimeout', async () => {
+  test('a request to an unresponsive server fails after callTimeout', async () => {
     const { orders, driver } = await drive({ wait: 0, callTimeout: '300ms' });
     driver.goDown('silent');
     const refusal = failure(orders.settle('7'));
@@ -374,10 +374,10 @@ describe('driven', () => {
     expect(orders.settled).toEqual([]);
   });
 
-  test('the health goes down and up with the server, and its events tell', async () => {
+  test('health and events follow the server state', async () => {
     const { driver, locks } = await drive();
-    const told: string[] = [];
-    locks.events$.subscribe(({ type }) => type.startsWith('node-') && told.push(type));
+    const reported: string[] = [];
+    locks.events$.subscribe(({ type }) => type.startsWith('node-') && reported.push(type));
     expect(await locks.health()).toMatchObject({ status: 'up' });
     driver.goDown();
     expect(await locks.health()).toMatchObject({ status: 'up' });
@@ -393,10 +393,10 @@ describe('driven', () => {
     const asked = locks.health({ timeout: '200ms', maxAge: 0 });
     await driver.advance('200ms');
     expect(await asked).toMatchObject({ status: 'down', error: expect.stringMatching(/no response within/) });
-    expect(told).toEqual(['node-down', 'node-up', 'node-down']);
+    expect(reported).toEqual(['node-down', 'node-up', 'node-down']);
   });
 
-  test('[33] the application closes though time stands still, the server is down and leases are held', async () => {
+  test('[33] the application closes with a stopped clock, a down server and held leases', async () => {
     const { app, driver, locks } = await drive();
     const lease = await locks.acquire('a');
     await driver.occupy('b');
@@ -432,7 +432,7 @@ describe('driven', () => {
     expect(lockDriverToken()).toBe(LockDriver);
   });
 
-  test('wrong settings and wrong uses are refused in a sentence', async () => {
+  test('invalid settings and calls throw descriptive errors', async () => {
     expect(() => LockTestingModule.driven({ ttl: 0 })).toThrow(LockConfigurationError);
     expect(() => LockTestingModule.driven({ backend: 1 } as never)).toThrow('There is no setting "backend"');
     expect(() => lockDriverToken('a b')).toThrow(LockConfigurationError);
@@ -448,7 +448,7 @@ describe('driven', () => {
 });
 
 describe('provideLocks', () => {
-  test('[56] lets the guarded methods of an instance made by new run, which refuse without it', async () => {
+  test('[56] enables the guarded methods of an instance created with new', async () => {
     const orders = new Orders();
     await expect(orders.settle('1')).rejects.toThrow('provideLocks()');
     expect(orders.settled).toEqual([]);
@@ -457,7 +457,7 @@ describe('provideLocks', () => {
     expect(orders.settled).toEqual(['1']);
   });
 
-  test('makes the locks of a driver those of the instance, without an application', async () => {
+  test("injects a driver's locks without an application", async () => {
     const driver = new LockDriver();
     const orders = provideLocks(new Orders(), driver.locks);
     await driver.occupy('stock');
@@ -467,7 +467,7 @@ describe('provideLocks', () => {
     await driver.locks.stop();
   });
 
-  test('leaves other instances of the class alone, and shows nothing to those who print or compare', async () => {
+  test('affects only that instance and adds no enumerable property', async () => {
     const orders = provideLocks(new Orders());
     await expect(new Orders().settle('1')).rejects.toThrow(LockConfigurationError);
     expect(JSON.parse(JSON.stringify(orders))).toEqual({ settled: [] });
@@ -482,14 +482,14 @@ describe('provideLocks', () => {
     );
   });
 
-  test('refuses what is no instance, and what is no lock service', () => {
+  test('rejects an invalid instance or lock service', () => {
     expect(() => provideLocks(null as never)).toThrow('provideLocks was given null; expected an instance');
     expect(() => provideLocks(new Orders(), {} as never)).toThrow('given an object as locks');
     expect(() => provideLocks(new Orders(), null as never)).toThrow('given null as locks');
   });
 });
 
-describe('an application closes by itself', () => {
+describe('an application closes without the test advancing the clock', () => {
   @Injectable()
   class Jobs {
     hangs = false;
@@ -525,7 +525,7 @@ describe('an application closes by itself', () => {
       await driver.advance('10s');
       expect(await app.get(Jobs).share()).toBe(4);
       driver.goDown(outage);
-      // renewals are on their way, or wait to be repeated
+      // renewals are in flight or waiting for a retry
       await driver.advance('4s');
       await app.close();
       expect(driver.locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
@@ -544,7 +544,7 @@ describe('an application closes by itself', () => {
     expect(app.get(LockService).gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  test('[55] not before a job has ended that takes some real time', async () => {
+  test('[55] only after a job that takes real time has finished', async () => {
     const app = await lead(LockTestingModule.driven());
     let ended = false;
     const job = app.get(LeaderService).wrap(async () => {
@@ -578,7 +578,7 @@ test('a handler and an injected service get the locks of the test module too', a
   expect(await app.get(Seats).list()).toBe(true);
 });
 
-test('[56] an application comes up with a mock of the locks, whose methods work; nothing that is guarded does', async () => {
+test('[56] an application starts with a mocked LockService, but guarded methods do not run', async () => {
   @Injectable()
   class Jobs {
     constructor(readonly locks: LockService) {}
@@ -610,7 +610,7 @@ test('[56] an application comes up with a mock of the locks, whose methods work;
   await app.close();
 });
 
-test('a subclass of the lock service is free in the names of its members', async () => {
+test('a LockService subclass may use any member names', async () => {
   class Audited extends LockService {
     readonly jobs = 'mine';
     readonly clock = 'mine';

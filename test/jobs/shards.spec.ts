@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockError, LockLostError, ShardService, type Shard } from 'nestjs-interlock';
 import { quota } from '../../lib/jobs/shard-settings.js';
 import { Gate } from '../support/gate.js';
-import { Troupe, type Member } from '../support/apps/troupe.js';
+import { ElectionFixture, type Member } from '../support/apps/election-fixture.js';
 
 const GROUP = { group: 'imports', shards: 16, ttl: '2s' } as const;
 const TTL_MS = 2_000;
@@ -12,7 +12,7 @@ interface Replica extends Member {
   readonly shards: ShardService;
 }
 
-async function replica(troupe: Troupe, count: number = GROUP.shards): Promise<Replica> {
+async function replica(troupe: ElectionFixture, count: number = GROUP.shards): Promise<Replica> {
   const member = await troupe.member();
   const shards = new ShardService(member.locks);
   shards.join({ ...GROUP, shards: count });
@@ -74,7 +74,7 @@ describe('many shards', () => {
   it.each([4, 32])(
     'are spread over %i replicas that start together by some calls for each shard and each replica',
     async (size) => {
-      const troupe = new Troupe();
+      const troupe = new ElectionFixture();
       const all: Replica[] = [];
       for (let count = 0; count < size; count++) {
         all.push(await replica(troupe, SHARDS));
@@ -97,7 +97,7 @@ describe('many shards', () => {
   );
 
   it('are said to be owned by one word of each replica, also when it failed to take that back at first', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const first = await replica(troupe, SHARDS);
     await troupe.until(() => isSpread([first]), TTL_MS);
     first.backend.plan = ({ method, key }) =>
@@ -111,7 +111,7 @@ describe('many shards', () => {
   });
 
   it('are found, too, when their last owners did not say which they had', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const silent = await troupe.member();
     const leases = await Promise.all(
       Array.from({ length: SHARDS }, (_, index) => silent.locks.acquire(`shards:imports/${index}`)),
@@ -126,7 +126,7 @@ describe('many shards', () => {
 
 describe('sixteen shards', () => {
   it('are taken in nobody’s request, whoever was the first to join', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const one = await replica(troupe);
     const requests = new AsyncLocalStorage<string>();
     const seen = new Set<unknown>();
@@ -137,7 +137,7 @@ describe('sixteen shards', () => {
   });
 
   it('[54] are spread over 1, 4, 3 and 1 replicas, in time, with the fewest moves, and never in two hands', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const first = await replica(troupe);
     const all = [first];
     await troupe.until(() => owned(first).length === 16, 2 * TTL_MS);
@@ -167,7 +167,7 @@ describe('sixteen shards', () => {
   });
 
   it('are told of their end before somebody else has them', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const first = await replica(troupe);
     await troupe.until(() => owned(first).length === 16, 2 * TTL_MS);
     const shards = owned(first);
@@ -205,7 +205,7 @@ describe('sixteen shards', () => {
   });
 
   it('are worked on by one run of a method at a time', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const one = await replica(troupe);
     const gate = new Gate();
     const guard = {};
@@ -229,7 +229,7 @@ describe('sixteen shards', () => {
   });
 
   it('come back after an outage, without a hot loop', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const all = [await replica(troupe), await replica(troupe)];
     await troupe.until(() => String(counts(all)) === '8,8', 2 * TTL_MS);
     for (const { backend } of all) backend.plan = () => 'before';
@@ -244,7 +244,7 @@ describe('sixteen shards', () => {
   });
 
   it('are refused when two places disagree about them', async () => {
-    const troupe = new Troupe();
+    const troupe = new ElectionFixture();
     const one = await replica(troupe);
     expect(() => one.shards.join({ ...GROUP, shards: 8 })).toThrow(
       'The shard group "imports" is declared with 16 shards and a ttl of 2000 ms in one place and 8 with 2000 ms in another; use the same values in both.',

@@ -3,13 +3,13 @@ import { describe, expect, it } from '@jest/globals';
 import { currentLease, LockLostError, NotLeaderError, type Leadership } from 'nestjs-interlock';
 import { failure } from '../support/failure.js';
 import { Gate } from '../support/gate.js';
-import { Troupe, type Member } from '../support/apps/troupe.js';
+import { ElectionFixture, type Member } from '../support/apps/election-fixture.js';
 
 /** ttl 3 s: steps down after 2 s without a renewal, renews every 400 ms. */
-const SWIFT = { ttl: '3s' } as const;
+const FAST = { ttl: '3s' } as const;
 
-/** What a replica was told of elections, in order. */
-function diary({ leaders }: Member, group = 'default'): string[] {
+/** Records an instance's election notifications in order. */
+function recordEvents({ leaders }: Member, group = 'default'): string[] {
   const lines: string[] = [];
   const write =
     (when: 'elected' | 'deposed') =>
@@ -20,12 +20,16 @@ function diary({ leaders }: Member, group = 'default'): string[] {
   return lines;
 }
 
-async function candidates(troupe: Troupe, count: number, settings: object = SWIFT): Promise<Member[]> {
+async function candidates(
+  fixture: ElectionFixture,
+  count: number,
+  settings: object = FAST,
+): Promise<Member[]> {
   const members: Member[] = [];
   for (let index = 0; index < count; index++) {
-    const member = await troupe.member(settings);
+    const member = await fixture.member(settings);
     member.leaders.isLeader();
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     members.push(member);
   }
   return members;
@@ -35,32 +39,32 @@ const leading = (members: readonly Member[]): string[] =>
   members.filter(({ leaders }) => leaders.isLeader()).map(({ name }) => name);
 
 describe('an election', () => {
-  it('[51] has one winner, and goes on with the same term for as long as that lives', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 3);
+  it('[51] has one winner, which keeps its term while it lives', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 3);
     expect(leading(members)).toEqual(['replica-1']);
     const term = members[0]?.leaders.term();
-    await troupe.clock.advance(60_000);
+    await fixture.clock.advance(60_000);
     expect(leading(members)).toEqual(['replica-1']);
     expect(members[0]?.leaders.term()).toBe(term);
   });
 
-  it('takes place in nobody’s request, whoever was the first to ask about it', async () => {
-    const troupe = new Troupe();
-    const { leaders, locks } = await troupe.member(SWIFT);
+  it('runs outside the context of the request that started it', async () => {
+    const fixture = new ElectionFixture();
+    const { leaders, locks } = await fixture.member(FAST);
     const requests = new AsyncLocalStorage<string>();
     const seen: unknown[] = [];
     locks.events$.subscribe(({ type }) => void seen.push([type, requests.getStore()]));
     requests.run('the first', () => leaders.isLeader('late'));
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     await leaders.resign('late');
     expect(seen).toContainEqual(['elected', undefined]);
     expect(seen).toContainEqual(['deposed', undefined]);
   });
 
   it('[51] is won by the next as soon as the leader resigns, with a higher term', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 3);
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 3);
     const terms: bigint[] = [];
     const order: string[] = [];
     for (let round = 0; round < 20; round++) {
@@ -68,14 +72,14 @@ describe('an election', () => {
       terms.push(leader?.leaders.term() ?? 0n);
       order.push(leader?.name ?? 'nobody');
       expect(await leader?.leaders.resign()).toBe(true);
-      // not a millisecond of the clock has to pass
-      await troupe.clock.settle();
+      // the clock need not advance
+      await fixture.clock.settle();
       expect(leading(members)).toHaveLength(1);
-      await troupe.clock.advance(1_000);
+      await fixture.clock.advance(1_000);
     }
     expect(terms).toEqual([...terms].sort((a, b) => (a < b ? -1 : 1)));
     expect(new Set(terms).size).toBe(20);
-    // whoever resigned comes last again
+    // the former leader rejoins at the end of the queue
     expect(order.slice(0, 6)).toEqual([
       'replica-1',
       'replica-2',
@@ -86,27 +90,27 @@ describe('an election', () => {
     ]);
   });
 
-  it('[51, 52] is won within ttl + retry when the leader falls silent, who has stepped down before: 20 rounds', async () => {
-    const troupe = new Troupe();
-    const members = [await troupe.member(SWIFT), await troupe.member(SWIFT)];
-    const diaries = members.map((member) => diary(member));
-    await troupe.clock.settle();
+  it('[51, 52] is won within ttl + retry after an unresponsive leader has stepped down: 20 rounds', async () => {
+    const fixture = new ElectionFixture();
+    const members = [await fixture.member(FAST), await fixture.member(FAST)];
+    const histories = members.map((member) => recordEvents(member));
+    await fixture.clock.settle();
     for (let round = 0; round < 20; round++) {
       const leader = members.find(({ leaders }) => leaders.isLeader()) as Member;
       const follower = members.find((member) => member !== leader) as Member;
-      troupe.cutOff(leader);
+      fixture.cutOff(leader);
       const sawBoth = { most: 0 };
-      const takenAfterMs = await troupe.until(() => {
+      const takenAfterMs = await fixture.until(() => {
         sawBoth.most = Math.max(sawBoth.most, leading(members).length);
         return follower.leaders.isLeader();
       }, 3_500);
       expect(takenAfterMs).toBeGreaterThan(2_000);
       expect(sawBoth.most).toBe(1);
-      troupe.heal(leader);
-      await troupe.clock.advance(3_000);
+      fixture.heal(leader);
+      await fixture.clock.advance(3_000);
     }
-    // told once of each beginning and of each end, and never of an end without a beginning
-    for (const lines of diaries) {
+    // one notification per start and end, and no end without a start
+    for (const lines of histories) {
       expect(lines.filter((line) => line.startsWith('elected')).length).toBeGreaterThanOrEqual(9);
       lines.forEach((line, index) => {
         const [when, term] = line.split(' ');
@@ -116,21 +120,21 @@ describe('an election', () => {
     }
   });
 
-  it('is stood back from for one retry by whoever resigned, though nobody else is there', async () => {
-    const troupe = new Troupe();
-    const [member] = (await candidates(troupe, 1)) as [Member];
+  it('is rejoined one retry after a resignation, even without other candidates', async () => {
+    const fixture = new ElectionFixture();
+    const [member] = (await candidates(fixture, 1)) as [Member];
     await member.leaders.resign();
-    await troupe.clock.advance(399);
+    await fixture.clock.advance(399);
     expect(member.leaders.isLeader()).toBe(false);
-    await troupe.clock.advance(1);
+    await fixture.clock.advance(1);
     expect(member.leaders.isLeader()).toBe(true);
   });
 
-  it('[51] is over for a leader whose event loop was blocked, before any timer or signal says so', async () => {
-    const troupe = new Troupe();
-    const [member] = (await candidates(troupe, 1)) as [Member];
+  it('[51] ends for a leader whose event loop was blocked, before any timer or signal fires', async () => {
+    const fixture = new ElectionFixture();
+    const [member] = (await candidates(fixture, 1)) as [Member];
     const leadership = member.leaders.assertLeader();
-    troupe.clock.skip(2_100);
+    fixture.clock.skip(2_100);
     expect(leadership.signal.aborted).toBe(false);
     expect(() => member.leaders.assertLeader()).toThrow(NotLeaderError);
     expect(member.leaders.isLeader()).toBe(false);
@@ -138,65 +142,65 @@ describe('an election', () => {
   });
 
   it('[20] survives single renewals that fail', async () => {
-    const troupe = new Troupe();
-    const [member] = (await candidates(troupe, 1)) as [Member];
+    const fixture = new ElectionFixture();
+    const [member] = (await candidates(fixture, 1)) as [Member];
     const term = member.leaders.term();
     let renewals = 0;
     member.backend.plan = ({ method }) => (method === 'renew' && ++renewals % 2 === 0 ? 'before' : undefined);
-    await troupe.clock.advance(20_000);
+    await fixture.clock.advance(20_000);
     expect(member.leaders.term()).toBe(term);
   });
 
-  it('[52] goes on through an outage, without a hot loop', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 2);
+  it('[52] continues through an outage without a hot loop', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 2);
     for (const { backend } of members) backend.plan = () => 'before';
     const before = members.map(({ backend }) => backend.calls.length);
-    await troupe.clock.advance(600_000);
+    await fixture.clock.advance(600_000);
     expect(leading(members)).toEqual([]);
     members.forEach(({ backend }, index) => {
       expect(backend.calls.length - (before[index] ?? 0)).toBeLessThan(5_000);
     });
-    for (const member of members) troupe.heal(member);
-    await troupe.until(() => leading(members).length === 1, 3_000);
+    for (const member of members) fixture.heal(member);
+    await fixture.until(() => leading(members).length === 1, 3_000);
   });
 
-  it('[21] is noticed as lost when somebody takes the lock away', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 2);
+  it('[21] detects eviction of the leader lock', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 2);
     const [first, second] = members as [Member, Member];
     const { signal } = first.leaders.assertLeader();
     await second.locks.forceRelease('leader:default');
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     expect(signal.reason).toBeInstanceOf(LockLostError);
     expect(leading(members)).toEqual(['replica-2']);
   });
 
-  it('hands over at a shutdown, when the jobs have ended', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 2);
+  it('hands off at shutdown after the jobs have finished', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 2);
     const [first, second] = members as [Member, Member];
     const gate = new Gate();
     const job = first.leaders.wrap(() => gate.opened);
     const running = job();
-    const closed = troupe.shutDown(first);
-    await troupe.clock.settle();
+    const closed = fixture.shutDown(first);
+    await fixture.clock.settle();
     expect(leading(members)).toEqual(['replica-1']);
     gate.open();
     await running;
     await closed;
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     expect(leading(members)).toEqual(['replica-2']);
     expect(await first.leaders.wrap(() => 'ran')()).toBeUndefined();
     expect(second.leaders.isLeader()).toBe(true);
   });
 
-  it('has groups of its own, and replicas that are no candidates', async () => {
-    const troupe = new Troupe();
+  it('supports independent groups and observers', async () => {
+    const fixture = new ElectionFixture();
     const settings = { groups: { reports: { candidate: false }, imports: {} } };
-    const first = await troupe.member(settings);
-    const second = await troupe.member({ groups: { reports: {} } });
-    await troupe.clock.settle();
+    const first = await fixture.member(settings);
+    const second = await fixture.member({ groups: { reports: {} } });
+    await fixture.clock.settle();
     expect([first.leaders.isLeader('reports'), second.leaders.isLeader('reports')]).toEqual([false, true]);
     expect(first.leaders.isLeader('imports')).toBe(true);
     expect(await failure(first.leaders.waitForLeadership({ group: 'reports' }))).toMatchObject({
@@ -209,18 +213,18 @@ describe('an election', () => {
 describe('an election with many candidates', () => {
   const MINUTE_MS = 60_000;
 
-  /** What each of them asked the server in the next minute. */
-  async function callsInAMinute({ clock }: Troupe, members: readonly Member[]): Promise<string[][]> {
+  /** Each candidate's server requests during the next minute. */
+  async function callsInAMinute({ clock }: ElectionFixture, members: readonly Member[]): Promise<string[][]> {
     for (const { backend } of members) backend.reset();
     await clock.advance(MINUTE_MS);
     return members.map(({ backend }) => backend.calls.map(({ method }) => method));
   }
 
-  it('is waited for by three of them, while the others look once each retry', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 12, {});
-    await troupe.clock.advance(20_000);
-    const [leader = [], ...others] = await callsInAMinute(troupe, members);
+  it('queues three, while the others poll once per retry', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 12, {});
+    await fixture.clock.advance(20_000);
+    const [leader = [], ...others] = await callsInAMinute(fixture, members);
     expect(leading(members)).toEqual(['replica-1']);
     expect(leader.length).toBeLessThanOrEqual(30);
     const idle = others.filter((calls) => !calls.includes('stay'));
@@ -228,59 +232,59 @@ describe('an election with many candidates', () => {
     for (const calls of idle) expect(calls).toEqual(Array(30).fill('inspect'));
   });
 
-  it('[51] goes to the next at once whenever the leader resigns, and the line is filled again', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 8, {});
-    await troupe.clock.advance(20_000);
+  it('[51] hands off immediately on each resignation and refills the queue', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 8, {});
+    await fixture.clock.advance(20_000);
     for (let round = 0; round < 10; round++) {
       await members.find(({ leaders }) => leaders.isLeader())?.leaders.resign();
-      // not a millisecond of the clock has to pass
-      await troupe.clock.settle();
+      // the clock need not advance
+      await fixture.clock.settle();
       expect(leading(members)).toHaveLength(1);
-      await troupe.clock.advance(2_000);
+      await fixture.clock.advance(2_000);
       expect((await members[0]?.locks.inspect('leader:default'))?.waiting).toBeGreaterThanOrEqual(3);
     }
   });
 
-  it('[51] is won within ttl + retry though all who stood in line die with the leader', async () => {
-    const troupe = new Troupe();
-    const members = await candidates(troupe, 8, {});
-    await troupe.clock.advance(20_000);
-    const calls = await callsInAMinute(troupe, members);
+  it('[51] is won within ttl + retry if all queued candidates die with the leader', async () => {
+    const fixture = new ElectionFixture();
+    const members = await candidates(fixture, 8, {});
+    await fixture.clock.advance(20_000);
+    const calls = await callsInAMinute(fixture, members);
     const idle = members.filter((_, index) => calls[index]?.every((method) => method === 'inspect'));
     expect(idle).toHaveLength(4);
-    for (const member of members) if (!idle.includes(member)) troupe.cutOff(member);
-    await troupe.until(() => leading(idle).length === 1, 17_000);
+    for (const member of members) if (!idle.includes(member)) fixture.cutOff(member);
+    await fixture.until(() => leading(idle).length === 1, 17_000);
   });
 
-  it('renews hundreds of leaderships by a few calls each retry, whenever they were won', async () => {
-    const troupe = new Troupe();
-    const [member] = (await candidates(troupe, 1, {})) as [Member];
+  it('batches the renewals of hundreds of leaderships into a few calls per retry', async () => {
+    const fixture = new ElectionFixture();
+    const [member] = (await candidates(fixture, 1, {})) as [Member];
     for (let index = 0; index < 300; index++) {
       member.leaders.isLeader(`group-${index}`);
-      await troupe.clock.advance(13);
+      await fixture.clock.advance(13);
     }
-    const [calls] = await callsInAMinute(troupe, [member]);
+    const [calls] = await callsInAMinute(fixture, [member]);
     expect(calls?.length).toBeGreaterThanOrEqual(29);
     expect(calls?.length).toBeLessThanOrEqual(4 * 31);
     for (let index = 0; index < 300; index++) expect(member.leaders.isLeader(`group-${index}`)).toBe(true);
   });
 
-  it('is waited for in the line by all who stand in many groups, for whom that is less', async () => {
-    const troupe = new Troupe();
+  it('queues all candidates of many groups when that is cheaper than polling', async () => {
+    const fixture = new ElectionFixture();
     const groups = Object.fromEntries(Array.from({ length: 10 }, (_, index) => [`group-${index}`, {}]));
-    const members = await candidates(troupe, 6, { groups });
-    await troupe.clock.advance(20_000);
-    const [, ...others] = await callsInAMinute(troupe, members);
+    const members = await candidates(fixture, 6, { groups });
+    await fixture.clock.advance(20_000);
+    const [, ...others] = await callsInAMinute(fixture, members);
     for (const calls of others) expect(calls).toContain('stay');
   });
 });
 
-describe('those who are told', () => {
-  it('[52] survive one of them that throws, and the election with them', async () => {
-    const troupe = new Troupe();
-    const member = await troupe.member(SWIFT);
-    const lines = diary(member);
+describe('election listeners', () => {
+  it('[52] are isolated, with the election, from one that throws', async () => {
+    const fixture = new ElectionFixture();
+    const member = await fixture.member(FAST);
+    const lines = recordEvents(member);
     for (const when of ['elected', 'deposed'] as const) {
       member.leaders.listen({
         site: 'Broken',
@@ -291,51 +295,51 @@ describe('those who are told', () => {
         },
       });
     }
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     const term = member.leaders.term();
     await member.leaders.resign();
     expect(lines).toEqual([`elected ${term}`, `deposed ${term}`]);
-    await troupe.until(() => member.leaders.isLeader(), 1_000);
+    await fixture.until(() => member.leaders.isLeader(), 1_000);
     expect(lines).toHaveLength(3);
   });
 
-  it('[52] of an end are waited for before the lock is given back, up to a limit', async () => {
-    const troupe = new Troupe();
-    const first = await troupe.member(SWIFT);
+  it('[52] delay the release after a term, up to a timeout', async () => {
+    const fixture = new ElectionFixture();
+    const first = await fixture.member(FAST);
     const gate = new Gate();
     first.leaders.listen({ site: 'Slow', group: 'default', when: 'deposed', call: () => gate.opened });
-    await troupe.clock.settle();
-    const [second] = (await candidates(troupe, 1)) as [Member];
+    await fixture.clock.settle();
+    const [second] = (await candidates(fixture, 1)) as [Member];
     const resigned = first.leaders.resign();
-    await troupe.clock.advance(500);
+    await fixture.clock.advance(500);
     expect([first.leaders.isLeader(), second.leaders.isLeader()]).toEqual([false, false]);
     gate.open();
     await resigned;
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     expect(second.leaders.isLeader()).toBe(true);
 
     // this time it never ends
-    const hanging = await troupe.member(SWIFT);
+    const hanging = await fixture.member(FAST);
     hanging.leaders.listen({
       site: 'Hanging',
       group: 'default',
       when: 'deposed',
       call: () => new Gate().opened,
     });
-    await troupe.shutDown(first);
-    await troupe.shutDown(second);
-    await troupe.until(() => hanging.leaders.isLeader(), 1_000);
-    const startMs = troupe.clock.now();
+    await fixture.shutDown(first);
+    await fixture.shutDown(second);
+    await fixture.until(() => hanging.leaders.isLeader(), 1_000);
+    const startMs = fixture.clock.now();
     const end = hanging.leaders.resign();
-    await troupe.until(() => !hanging.leaders.isLeader(), 10);
-    await troupe.clock.advance(1_000);
+    await fixture.until(() => !hanging.leaders.isLeader(), 10);
+    await fixture.clock.advance(1_000);
     await end;
-    expect(troupe.clock.now() - startMs).toBeLessThanOrEqual(1_010);
+    expect(fixture.clock.now() - startMs).toBeLessThanOrEqual(1_010);
   });
 
-  it('work in the scope of the term, and their work is waited for', async () => {
-    const troupe = new Troupe();
-    const [first, second] = (await candidates(troupe, 2)) as [Member, Member];
+  it('run in the scope of the term and are awaited', async () => {
+    const fixture = new ElectionFixture();
+    const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
     const seen: unknown[] = [];
     const gate = new Gate();
     const job = first.leaders.wrap(async () => {
@@ -351,51 +355,51 @@ describe('those who are told', () => {
     const term = first.leaders.term();
     const running = job();
     const resigned = first.leaders.resign();
-    await troupe.clock.advance(400);
+    await fixture.clock.advance(400);
     expect([first.leaders.isLeader(), second.leaders.isLeader()]).toEqual([false, false]);
     gate.open();
     await resigned;
     await running;
-    await troupe.clock.settle();
-    // told of the end while the lock is still kept
+    await fixture.clock.settle();
+    // notified while the lock is still held
     expect(seen).toEqual([term, false, true]);
     expect(second.leaders.isLeader()).toBe(true);
   });
 
-  it('[52] are told of each end once, however it came about', async () => {
-    const troupe = new Troupe();
-    const [first, second] = (await candidates(troupe, 2)) as [Member, Member];
-    const lines = diary(first);
+  it('[52] are notified once per term end, whatever its cause', async () => {
+    const fixture = new ElectionFixture();
+    const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
+    const lines = recordEvents(first);
     const [loss] = [first.leaders.assertLeader()];
     void first.leaders.resign();
     void first.leaders.resign();
     await second.locks.forceRelease('leader:default');
-    await troupe.clock.advance(100);
+    await fixture.clock.advance(100);
     expect(lines).toEqual([`deposed ${loss.term}`]);
   });
 });
 
-describe('who leads', () => {
-  it('[53] is known to those who come late: candidates, observers, and the leader itself', async () => {
-    const troupe = new Troupe();
-    const first = await troupe.member({ ...SWIFT, address: 'http://10.0.0.1:3000' });
+describe('the observed leader', () => {
+  it('[53] reaches late subscribers on candidates, observers and the leader', async () => {
+    const fixture = new ElectionFixture();
+    const first = await fixture.member({ ...FAST, address: 'http://10.0.0.1:3000' });
     first.leaders.isLeader();
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     const leader = {
       group: 'default',
       identity: 'replica-1',
       address: 'http://10.0.0.1:3000',
       term: first.leaders.term(),
     };
-    const [candidate] = (await candidates(troupe, 1)) as [Member];
-    const observer = await troupe.member({ candidate: false });
+    const [candidate] = (await candidates(fixture, 1)) as [Member];
+    const observer = await fixture.member({ candidate: false });
     for (const { leaders } of [first, candidate, observer]) {
       expect(await leaders.whoLeads()).toEqual(leader);
       const seen: unknown[] = [];
       const subscription = leaders.leader$().subscribe((now) => void seen.push(now));
-      await troupe.clock.settle();
+      await fixture.clock.settle();
       expect(seen).toEqual([leader]);
-      // and those who come later still, at once
+      // further subscribers get it immediately
       const late: unknown[] = [];
       leaders
         .leader$()
@@ -408,64 +412,64 @@ describe('who leads', () => {
     expect(await first.leaders.whoLeads('nobody')).toBeNull();
   });
 
-  it('[53] is nobody while a lockDelay keeps the place of a dead one closed', async () => {
-    const troupe = new Troupe();
-    const first = await troupe.member(SWIFT, 'first', '10s');
-    const observer = await troupe.member({ candidate: false }, 'observer', '10s');
+  it("[53] is null while lockDelay blocks a dead leader's key", async () => {
+    const fixture = new ElectionFixture();
+    const first = await fixture.member(FAST, 'first', '10s');
+    const observer = await fixture.member({ candidate: false }, 'observer', '10s');
     first.leaders.isLeader();
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     expect(await observer.leaders.whoLeads()).toMatchObject({ identity: 'first' });
-    troupe.cutOff(first);
-    await troupe.clock.advance(3_000);
+    fixture.cutOff(first);
+    await fixture.clock.advance(3_000);
     expect(await observer.leaders.whoLeads()).toBeNull();
-    troupe.heal(first);
-    await troupe.clock.advance(12_000);
+    fixture.heal(first);
+    await fixture.clock.advance(12_000);
     expect(await observer.leaders.whoLeads()).toMatchObject({ identity: 'first' });
   });
 
-  it('[53] is told again at each change, within one retry', async () => {
-    const troupe = new Troupe();
-    const [first, second] = (await candidates(troupe, 2)) as [Member, Member];
-    const observer = await troupe.member({ ...SWIFT, candidate: false });
+  it('[53] is emitted within one retry of each change', async () => {
+    const fixture = new ElectionFixture();
+    const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
+    const observer = await fixture.member({ ...FAST, candidate: false });
     const seen: (string | undefined)[] = [];
     observer.leaders.leader$().subscribe((leader) => void seen.push(leader?.identity));
-    await troupe.clock.settle();
+    await fixture.clock.settle();
     await first.leaders.resign();
-    await troupe.clock.advance(450);
+    await fixture.clock.advance(450);
     expect(seen).toEqual(['replica-1', 'replica-2']);
-    // a silent server says nothing about who leads
+    // an unresponsive server gives no information about the leader
     observer.backend.plan = () => 'before';
-    await troupe.clock.advance(5_000);
+    await fixture.clock.advance(5_000);
     await second.leaders.resign();
-    await troupe.clock.advance(5_000);
+    await fixture.clock.advance(5_000);
     expect(seen).toEqual(['replica-1', 'replica-2']);
-    troupe.heal(observer);
-    await troupe.clock.advance(1_000);
+    fixture.heal(observer);
+    await fixture.clock.advance(1_000);
     expect(seen).toEqual(['replica-1', 'replica-2', 'replica-1']);
   });
 
-  it('[24] goes on when a listener throws, and ends with the application, also for who comes later', async () => {
-    const troupe = new Troupe();
-    const [first] = (await candidates(troupe, 1)) as [Member];
+  it('[24] survives a throwing listener, and completes at shutdown, also for later subscribers', async () => {
+    const fixture = new ElectionFixture();
+    const [first] = (await candidates(fixture, 1)) as [Member];
     const seen: unknown[] = [];
     first.leaders.leader$().subscribe(() => {
       throw new Error('of a listener');
     });
     first.leaders.leader$().subscribe((leader) => void seen.push(leader?.identity));
-    await troupe.clock.settle();
-    await troupe.shutDown(first);
+    await fixture.clock.settle();
+    await fixture.shutDown(first);
     let ends = 0;
     for (const group of ['default', 'another'])
       first.leaders.leader$(group).subscribe({ complete: () => ends++ });
-    await troupe.clock.advance(2_000);
+    await fixture.clock.advance(2_000);
     expect([seen.at(0), ends]).toEqual(['replica-1', 2]);
   });
 
-  it('is asked for no more often than it has to be', async () => {
-    const troupe = new Troupe();
-    const observer = await troupe.member({ ...SWIFT, candidate: false });
+  it('is polled no more often than needed', async () => {
+    const fixture = new ElectionFixture();
+    const observer = await fixture.member({ ...FAST, candidate: false });
     for (let index = 0; index < 10; index++) observer.leaders.leader$().subscribe();
-    await troupe.clock.advance(4_000);
+    await fixture.clock.advance(4_000);
     const asked = observer.backend.calls.filter(({ method }) => method === 'inspect').length;
     expect(asked).toBeGreaterThan(5);
     expect(asked).toBeLessThan(30);
@@ -473,9 +477,9 @@ describe('who leads', () => {
 });
 
 describe('waiting for leadership', () => {
-  it('ends with the leadership, the abort or the end of the application', async () => {
-    const troupe = new Troupe();
-    const [first, second] = (await candidates(troupe, 2)) as [Member, Member];
+  it('ends on election, abort or shutdown', async () => {
+    const fixture = new ElectionFixture();
+    const [first, second] = (await candidates(fixture, 2)) as [Member, Member];
     expect(await first.leaders.waitForLeadership()).toMatchObject({ term: first.leaders.term() });
     const abort = new AbortController();
     const aborted = failure(second.leaders.waitForLeadership({ signal: abort.signal }));
@@ -484,9 +488,9 @@ describe('waiting for leadership', () => {
     expect(await aborted).toEqual(new Error('enough'));
     await first.leaders.resign();
     expect(await elected).toMatchObject({ group: 'default', term: second.leaders.term() });
-    const third = await troupe.member(SWIFT);
+    const third = await fixture.member(FAST);
     const closed = failure(third.leaders.waitForLeadership());
-    await troupe.shutDown(third);
+    await fixture.shutDown(third);
     expect(await closed).toBeInstanceOf(NotLeaderError);
     const wrong = { grp: 'reports' } as never;
     expect(await failure(second.leaders.waitForLeadership(wrong))).toMatchObject({

@@ -8,13 +8,13 @@ import { until } from '../support/backends/redis-trial.js';
 const ROUNDS = Number(process.env['INTERLOCK_ROUNDS'] ?? 1);
 const TICKS = Math.max(6, ROUNDS * 3);
 const LIMIT_MS = 180_000 + ROUNDS * 60_000;
-/** Of whoever stands for election. */
+/** The candidates' retry interval. */
 const RETRY_MS = 800;
-/** For a slow machine, and less than what is left of the ttl of 6 s after any renewal. */
+/** Generous for a slow machine, but below the remaining 6 s TTL after any renewal. */
 const AT_ONCE_MS = 3_500;
 
 let server: RedisServer;
-let diary: Happening[] = [];
+let history: Happening[] = [];
 let replicas: JobReplica[] = [];
 let runs = 0;
 
@@ -22,7 +22,7 @@ beforeAll(async () => {
   server = await RedisServer.start();
 });
 beforeEach(() => {
-  diary = [];
+  history = [];
   replicas = [];
   runs++;
 });
@@ -32,12 +32,12 @@ afterEach(async () => {
 afterAll(() => server.stop());
 
 async function start(name: string, skewMs = 0): Promise<JobReplica> {
-  const replica = await JobReplica.start(server.port, `run-${runs}`, name, skewMs, diary);
+  const replica = await JobReplica.start(server.port, `run-${runs}`, name, skewMs, history);
   replicas.push(replica);
   return replica;
 }
 
-const elections = (): Happening[] => diary.filter(({ what }) => what === 'elected');
+const elections = (): Happening[] => history.filter(({ what }) => what === 'elected');
 
 async function leader(): Promise<JobReplica> {
   await until(() => replicas.some((replica) => isLeading(replica)), 'somebody leads');
@@ -45,17 +45,19 @@ async function leader(): Promise<JobReplica> {
 }
 
 function isLeading({ name }: JobReplica): boolean {
-  const last = diary.findLast(({ replica, what }) => replica === name && ['elected', 'over'].includes(what));
+  const last = history.findLast(
+    ({ replica, what }) => replica === name && ['elected', 'over'].includes(what),
+  );
   return last?.what === 'elected';
 }
 
-/** Nobody believes to lead before all earlier ones have ceased to; `ends` has the ends of those who could not say so. */
+/** Asserts that terms never overlap. `ends` supplies the end times of instances that could not report them. */
 function expectOneAtATime(ends: ReadonlyMap<string, number>): void {
   const terms = elections().map(({ of }) => BigInt(of));
   expect(terms).toEqual([...terms].sort((a, b) => (a < b ? -1 : 1)));
   expect(new Set(terms).size).toBe(terms.length);
   elections().forEach(({ of: term, atMs }, index) => {
-    const over = diary.find(({ what, of }) => what === 'over' && of === term)?.atMs ?? ends.get(term);
+    const over = history.find(({ what, of }) => what === 'over' && of === term)?.atMs ?? ends.get(term);
     const next = elections()[index + 1];
     if (next)
       expect({ term, overlapMs: Math.max(0, (over ?? Infinity) - next.atMs) }).toEqual({
@@ -68,7 +70,7 @@ function expectOneAtATime(ends: ReadonlyMap<string, number>): void {
 
 describe('replicas as processes on one Redis', () => {
   it(
-    '[51, 52] have one leader after the other: killed, resigned, cut off',
+    '[51, 52] have one leader at a time across kills, resignations and partitions',
     async () => {
       for (const name of ['a', 'b', 'c']) await start(name);
       const ends = new Map<string, number>();
@@ -108,13 +110,13 @@ describe('replicas as processes on one Redis', () => {
       expectOneAtATime(ends);
       if (ROUNDS > 1) console.log(takeovers.map(({ why, ms }) => `${why} ${ms.toFixed(1)}`).join(', '));
       for (const { why, ms } of takeovers) if (why === 'resigned') expect(ms).toBeLessThan(AT_ONCE_MS);
-      // each end is told once, before the next one begins
-      for (const { of: term, replica } of diary.filter(({ what }) => what === 'over')) {
+      // each end is reported once, before the next term starts
+      for (const { of: term, replica } of history.filter(({ what }) => what === 'over')) {
         await until(
-          () => diary.some(({ what, of }) => what === 'deposed' && of === term),
+          () => history.some(({ what, of }) => what === 'deposed' && of === term),
           `${replica} was told`,
         );
-        expect(diary.filter(({ what, of }) => what === 'deposed' && of === term)).toHaveLength(1);
+        expect(history.filter(({ what, of }) => what === 'deposed' && of === term)).toHaveLength(1);
       }
       const handover = await leader();
       const count = elections().length;
@@ -131,7 +133,7 @@ describe('replicas as processes on one Redis', () => {
     async () => {
       const skews = [-5_000, -1_700, 2_300, 5_000];
       await Promise.all(skews.map((skewMs, index) => start(`skewed-${index}`, skewMs)));
-      const runsOf = (): string[] => diary.flatMap(({ what, of }) => (what === 'ran' ? [of] : []));
+      const runsOf = (): string[] => history.flatMap(({ what, of }) => (what === 'ran' ? [of] : []));
       // from here on all of them run
       const first = Math.floor(Date.now() / 1_000) + 6;
       const ticks = Array.from({ length: TICKS }, (_, index) =>
@@ -140,7 +142,7 @@ describe('replicas as processes on one Redis', () => {
       const keys = ticks.map((tick) => `tick:Jobs.tick:${tick}`);
       const last = keys.at(-1) ?? '';
       await until(() => runsOf().includes(last), 'the last tick', 60_000 + TICKS * 1_000);
-      // those behind come to it 10 s later
+      // instances with slow clocks reach it 10 s later
       await sleep(11_000);
       const counts = keys.map((key) => runsOf().filter((run) => run === key).length);
       expect(counts).toEqual(keys.map(() => 1));
@@ -160,7 +162,7 @@ describe('replicas as processes on one Redis', () => {
         await start(`reborn-${round}`, (round % 3) * 2_000 - 2_000);
       }
       await sleep(5_000);
-      const ran = diary.flatMap(({ what, of }) => (what === 'ran' ? [of] : []));
+      const ran = history.flatMap(({ what, of }) => (what === 'ran' ? [of] : []));
       expect(ran.length).toBeGreaterThan(ROUNDS * 3);
       expect(new Set(ran).size).toBe(ran.length);
     },

@@ -6,7 +6,7 @@ const plan = (settings: LeadershipSettings, identity = 'me'): ElectionConfig =>
   new ElectionConfig(settings, identity);
 
 describe('the settings of an election', () => {
-  it('follow from one another', () => {
+  it('derive their defaults from one another', () => {
     expect(plan({}).forGroup('any')).toEqual({
       candidate: true,
       ttlMs: 15_000,
@@ -43,20 +43,20 @@ describe('the settings of an election', () => {
     [{ lease: 5 } as never, /There is no leadership setting "lease"/],
     [{ groups: { a: { address: 'x' } as never } }, /There is no setting "address" of a group/],
     [{ candidate: 'yes' as never }, /candidate of leadership is "yes"; expected true or false/],
-  ])('[53] %j are refused at the start', (settings, message) => {
+  ])('[53] %j are rejected at startup', (settings, message) => {
     expect(() => plan(settings)).toThrow(LockConfigurationError);
     expect(() => plan(settings)).toThrow(message);
     expect(() => LockModule.forRoot({ identity: 'me', leadership: settings })).toThrow(message);
   });
 
-  it('let an owner say who and where, so that nothing else can say otherwise', () => {
+  it('encode identity and address unambiguously in the owner id', () => {
     expect(parseLeaderOwner('host:12/http://10.0.0.1:80/path~abc-1')).toEqual({
       identity: 'host:12',
       address: 'http://10.0.0.1:80/path',
     });
     expect(parseLeaderOwner('host:12~abc-1')).toEqual({ identity: 'host:12', address: undefined });
     const longest = plan({ address: 'h'.repeat(90) }).candidateName;
-    // the seam takes owners of 128 characters: the name, "~", 24 of a nonce, "-" and a number
+    // backends accept owner ids of 128 characters: the name, "~", a 24-character nonce, "-" and a number
     expect(longest.length + 1 + 24 + 1 + 8).toBeLessThanOrEqual(128);
   });
 });

@@ -1,6 +1,6 @@
 import { Cron } from '@nestjs/schedule';
 import { OncePerTick } from 'nestjs-interlock';
-import { ran } from './told.js';
+import { ran } from './test-channel.js';
 
 export class Jobs {
   @Cron('* * * * * *', { name: 'letters' })

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { ScheduleModule } from '@nestjs/schedule';
 import { LockInventory, LockModule } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { tell } from './told.js';
+import { report } from './test-channel.js';
 
 /** One replica on the Redis that the first argument names. It closes at a SIGTERM. */
 export async function start(...jobs: Type[]): Promise<void> {
@@ -19,5 +19,5 @@ export async function start(...jobs: Type[]): Promise<void> {
   const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
   app.enableShutdownHooks();
   const warnings = app.get(LockInventory).methods.flatMap((method) => method.warnings);
-  tell({ what: 'ready', classes: jobs.map(({ name }) => name), warnings });
+  report({ what: 'ready', classes: jobs.map(({ name }) => name), warnings });
 }

@@ -8,7 +8,7 @@ export function startBrowser(): Promise<Browser> {
   if (!executablePath) throw new Error(CHROMIUM_ADVICE);
   return chromium.launch({
     executablePath,
-    // it cannot have its sandbox as root, and sees only pages of ours
+    // the sandbox is unavailable as root, and only test pages are loaded
     args: ['--no-sandbox', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
   });
 }

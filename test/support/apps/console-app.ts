@@ -15,7 +15,7 @@ export type Platform = 'Express' | 'Fastify';
 /** The Fastify adapter is installed only for the latest Nest. */
 export const PLATFORMS: readonly Platform[] = NEST_MAJOR >= 12 ? ['Express', 'Fastify'] : ['Express'];
 
-/** Lets in whoever says that he is somebody, and leaves who that is. */
+/** Admits any request that names a user, and stores that user on it. */
 @Injectable()
 export class StaffGuard implements CanActivate {
   canActivate(context: ExecutionContext): boolean {
@@ -29,17 +29,17 @@ export class StaffGuard implements CanActivate {
   }
 }
 
-/** Whether somebody whom that guard let in is the admin. */
+/** Whether the admitted user is the admin. */
 export function isAdmin(request: { readonly user: { readonly isAdmin: boolean } }): boolean {
   return request.user.isAdmin;
 }
 
-/** What a page of the console sends with an action. */
+/** The headers that the console page sends with an action. */
 export const OWN_PAGE = { 'x-interlock-console': '1', 'sec-fetch-site': 'same-origin' };
 
 export interface ConsoleApp {
   readonly app: INestApplication;
-  /** Without a slash at its end. */
+  /** Without a trailing slash. */
   readonly url: string;
   ask(path: string, init?: RequestInit & { readonly staff?: string | undefined }): Promise<Response>;
   act(staff: string | undefined, action: object, headers?: Record<string, string>): Promise<Response>;

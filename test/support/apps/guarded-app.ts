@@ -8,14 +8,14 @@ import { Locks } from '../../../lib/core/locks.js';
 import type { LockSettings } from '../../../lib/core/settings.js';
 import { listedKeys } from '../backends/listed.js';
 
-/** An application with locks on a clock that stands still, and what a test wants to see of it. */
+/** An application with in-memory locks on a manual clock. */
 export interface GuardedApp {
   readonly app: INestApplication;
   readonly locks: LockService;
   readonly backend: FaultyBackend;
   readonly clock: ManualClock;
   readonly server: MemoryServer;
-  /** What happened to its locks so far, oldest first. */
+  /** Oldest first. */
   readonly events: readonly LockEvent[];
   /** The locks of another replica, on the same server. */
   readonly other: Locks;
@@ -32,8 +32,8 @@ export interface GuardedAppOptions extends LockSettings, Pick<LockModuleExtras, 
 const open: GuardedApp[] = [];
 
 /**
- * Starts an application with `LockModule`. After the test it is closed, and nothing may be left of its locks: no
- * gauge, no timer, no key on the server, no rejection that nobody handled.
+ * Starts an application with `LockModule`. After the test it is closed and checked for leaked gauges, timers, server
+ * keys and unhandled rejections.
  */
 export async function guardedApp(
   { imports = [], ...metadata }: ModuleMetadata,
@@ -56,7 +56,7 @@ export async function guardedApp(
   return started;
 }
 
-// Jest fails the test that is running when a rejection is not handled; give it the turns to notice.
+// Ends with a few event-loop ticks, so that Jest attributes unhandled rejections to this test.
 afterEach(async () => {
   const apps = open.splice(0);
   for (const { clock, locks, other } of apps) {
@@ -83,7 +83,7 @@ async function keysOn(server: MemoryServer, clock: ManualClock): Promise<string[
   return keys;
 }
 
-/** Some turns of the event loop, in which everything that waits for promises gets on. */
+/** Yields for some event-loop ticks, so that pending promise chains advance. */
 export async function turns(count = 3): Promise<void> {
   for (let turn = 0; turn < count; turn++) {
     await new Promise<void>((resolve) => {
@@ -92,7 +92,7 @@ export async function turns(count = 3): Promise<void> {
   }
 }
 
-/** What a promise is rejected with. */
+/** Returns the rejection reason. */
 export function failureOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     (value) => expect(value).toBe('a rejection'),
@@ -100,14 +100,14 @@ export function failureOf(promise: Promise<unknown>): Promise<unknown> {
   );
 }
 
-/** Where the bodies of guarded methods go in, and a test sees how many are inside at once. */
-export class Room {
+/** Measures how many guarded bodies run concurrently. */
+export class ConcurrencyProbe {
   inside = 0;
-  most = 0;
+  peak = 0;
   readonly visits: unknown[] = [];
-  private readonly doors: (() => void)[] = [];
+  private readonly resolvers: (() => void)[] = [];
 
-  /** Goes in, stays for some turns of the event loop, and comes out with `value`. */
+  /** Runs for a few event-loop ticks and returns `value`. */
   async visit<T>(value: T): Promise<T> {
     this.enter(value);
     await turns();
@@ -115,23 +115,23 @@ export class Room {
     return value;
   }
 
-  /** Goes in, and stays until `open` is called. */
+  /** Runs until `open` is called. */
   async stay<T>(value: T): Promise<T> {
     this.enter(value);
     await new Promise<void>((resolve) => {
-      this.doors.push(resolve);
+      this.resolvers.push(resolve);
     });
     this.inside--;
     return value;
   }
 
   open(): void {
-    for (const door of this.doors.splice(0)) door();
+    for (const resolve of this.resolvers.splice(0)) resolve();
   }
 
   private enter(value: unknown): void {
     this.visits.push(value);
     this.inside++;
-    this.most = Math.max(this.most, this.inside);
+    this.peak = Math.max(this.peak, this.inside);
   }
 }

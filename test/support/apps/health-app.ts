@@ -19,10 +19,10 @@ import { SECRET } from '../servers/troubled-servers.js';
 /** Set by the jest project. */
 declare const NEST_MAJOR: 10 | 11 | 12;
 
-/** Long enough for a busy machine: whoever is silent for longer is not there. */
+/** Generous for a loaded machine. */
 const TIMEOUT_MS = 1_500;
 const BEAT_MS = 5;
-/** What an answer may take beyond its time-out. */
+/** How far a response may exceed its timeout. */
 const GRACE_BEATS = 10;
 
 @Injectable()
@@ -36,7 +36,7 @@ class Checks {
     return this.health.check([() => this.timed(options)]);
   }
 
-  /** Adds how many beats the event loop had for the answer after the time-out: none while the machine stood still. */
+  /** Adds the timer ticks between the timeout and the response. Unlike elapsed time, they exclude machine stalls. */
   private async timed(options: LockHealthOptions): Promise<HealthIndicatorResult<'locks'>> {
     let lateBeats = 0;
     let beat: NodeJS.Timeout | undefined;
@@ -88,25 +88,25 @@ function application(backend: LockBackend, name?: string): ModuleMetadata {
   };
 }
 
-/** It is closed after the test. */
+/** Closed after the test. */
 export function app(backend: LockBackend = memory(), name?: string): Promise<HttpApp> {
   return serve(application(backend, name));
 }
 
-/** It is closed by whoever opened it. */
+/** The caller must close it. */
 export function lastingApp(backend: LockBackend): Promise<HttpApp> {
   return serve(application(backend), undefined, undefined, (opened) => opened);
 }
 
 type Details = LockHealthDetails & { readonly status: string };
-export interface Answer extends Details {
+export interface HealthResponse extends Details {
   readonly http: number;
-  /** Of the whole check. */
+  /** The status of the whole check. */
   readonly overall: string;
 }
 
-/** Asks over HTTP, and checks that the answer came in time and is none of a broken application. */
-export async function ask({ get }: HttpApp, path = '/health'): Promise<Answer> {
+/** Requests the health over HTTP, and asserts a timely 200 or 503 without secrets. */
+export async function getHealth({ get }: HttpApp, path = '/health'): Promise<HealthResponse> {
   const { status, body } = await get(path);
   expect([200, 503]).toContain(status);
   expect(JSON.stringify(body)).not.toContain(SECRET);
@@ -119,7 +119,7 @@ export async function ask({ get }: HttpApp, path = '/health'): Promise<Answer> {
   return { http: status, overall, ...locks };
 }
 
-/** What the two lines of Terminus make of locks that work though a server is missing. */
+/** How each Terminus version reports working locks with a server down. */
 const DEGRADED =
   NEST_MAJOR === 12
     ? { http: 200, overall: 'degraded', status: 'degraded' }

@@ -8,7 +8,7 @@ afterEach(async () => {
   for (const app of open.splice(0).reverse()) await app.close();
 });
 
-/** It is closed after the test. */
+/** Closes the application after the test. */
 export function closeLater<T extends { close(): Promise<void> }>(app: T): T {
   open.push(app);
   return app;
@@ -28,7 +28,7 @@ export interface HttpApp {
   post(path: string, body?: unknown, headers?: Record<string, string>): Promise<Reply>;
 }
 
-/** @param close sees to it that the application is closed; default: after the test */
+/** @param close registers the application for closing; by default after the test */
 export async function serve(
   metadata: ModuleMetadata,
   prepare: (app: INestApplication) => unknown = () => undefined,

@@ -21,7 +21,7 @@ export interface LeaderApp {
   readonly events: readonly LockEvent[];
 }
 
-/** Replicas of one application on one lock server, on a clock that stands still. */
+/** Instances of one application that share a lock server and a manual clock. */
 export class LeaderApps {
   clock = new ManualClock(10_000);
   private server = new MemoryServer({ clock: this.clock });
@@ -51,7 +51,7 @@ export class LeaderApps {
     return started;
   }
 
-  /** Closes one of them, for which time passes. */
+  /** Closes one instance, advancing the clock as needed. */
   async stop({ app, backend }: LeaderApp): Promise<void> {
     this.open.splice(0, Infinity, ...this.open.filter((one) => one.app !== app));
     backend.plan = [];

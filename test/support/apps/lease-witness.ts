@@ -8,22 +8,22 @@ interface Seen extends Belief {
 }
 
 /**
- * Sees who believes to hold what: from the acquisition until the release is called or the loss is told. What happens in
- * one moment of a clock that stands still has an order too, so its time is the number of what it has seen.
+ * Records each lease from acquisition to release or reported loss. Uses logical time, because events at one instant of
+ * a manual clock are still ordered.
  */
 export class LeaseWitness {
-  /** How many acquisitions it saw; a history without any proves nothing. */
+  /** The number of acquisitions; an empty history proves nothing. */
   seen = 0;
   private moment = 0;
   private readonly beliefs: Seen[] = [];
 
-  /** What may never be, in sentences. */
+  /** Describes each violation of mutual exclusion or fencing token order. */
   get violations(): string[] {
     const doubles = overlapsOf(this.beliefs).map(({ key, who }) => `${key}: ${who.join(' together with ')}`);
     return [...doubles, ...fallenFences(this.beliefs)];
   }
 
-  /** From here on the lease is believed in. */
+  /** Records an acquisition. */
   hold(lease: Lease, share: Share = EXCLUSIVE): void {
     this.seen++;
     if (!lease.held) return;

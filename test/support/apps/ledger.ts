@@ -10,43 +10,39 @@ import {
 import type { Clock } from '../../../lib/common/clock.js';
 import type { Departures } from '../backends/departures.js';
 
-/** That a server granted or renewed a lock. */
+/** A grant or renewal confirmed by the server. */
 export interface Proof {
   /** With the prefix. */
   readonly key: string;
   readonly fence: bigint;
-  /** Of the request, and of its answer. */
   readonly sentAtMs: number;
   readonly heardAtMs: number;
   readonly ttlMs: number;
 }
 
 /**
- * Writes down what a lock server confirmed, and when that was asked for: how long a lock can be relied upon, found
- * out apart from the service under test.
+ * Records server confirmations and their send times, to determine lease validity independently of the service under
+ * test.
  */
 export class Ledger {
   private readonly proofs = new Map<string, Proof>();
-  /** By key and owner: a lease that is passed on in a process keeps its owner, and is renewed under any of its fences. */
+  /** By key and owner: a locally handed-off lease keeps its owner, and is renewed under any of its fencing tokens. */
   private readonly latest = new Map<string, Proof>();
-  /** Fences that a process gives out by itself, and the lock that they belong to. */
-  private readonly kept = new Map<
+  /** Fencing token ranges reserved for local handoff, by key. */
+  private readonly reserved = new Map<
     string,
     { readonly owner: string; readonly first: bigint; readonly end: bigint }
   >();
   private backendClock: Clock | undefined;
 
-  /**
-   * @param told of each proof
-   * @param departures where this process may be frozen; else a claim counts from the call
-   */
+  /** @param departures actual send times, if this process may be paused; otherwise a claim counts from the call */
   constructor(
     private readonly clock: Pick<Clock, 'now'>,
-    private readonly told: (proof: Proof) => void = () => undefined,
+    private readonly onProof: (proof: Proof) => void = () => undefined,
     private readonly departures?: Departures,
   ) {}
 
-  /** To be put between a service and its backend. */
+  /** Wraps a backend to record its confirmations. */
   over = (inner: LockBackend): LockBackend => {
     const written = Object.create(inner) as LockBackend;
     return Object.assign(written, {
@@ -54,30 +50,34 @@ export class Ledger {
         this.backendClock = context.clock;
         return inner.start.call(written, context);
       },
-      claim: (claim: Claim) => this.ask(claim, () => inner.claim.call(written, claim)),
+      claim: (claim: Claim) => this.recordClaim(claim, () => inner.claim.call(written, claim)),
       renew: (grants: readonly Grant[]) => this.renew(grants, () => inner.renew.call(written, grants)),
       ...(inner.reserve && {
         reserve: async (grant: Grant, count: number) => {
           const first = await inner.reserve?.call(written, grant, count);
           if (first !== undefined)
-            this.kept.set(grant.claim.key, { owner: grant.claim.owner, first, end: first + BigInt(count) });
+            this.reserved.set(grant.claim.key, {
+              owner: grant.claim.owner,
+              first,
+              end: first + BigInt(count),
+            });
           return first;
         },
       }),
     });
   };
 
-  /** Somebody has that lock, perhaps from another caller of his process: then it is the one that the server granted. */
+  /** Attributes a locally issued fencing token to the server's grant. */
   vouchFor(key: string, fence: bigint): void {
-    const kept = this.kept.get(key);
-    if (!kept || fence < kept.first || fence >= kept.end) return;
-    const proof = this.latest.get(`${key} ${kept.owner}`);
+    const reserved = this.reserved.get(key);
+    if (!reserved || fence < reserved.first || fence >= reserved.end) return;
+    const proof = this.latest.get(`${key} ${reserved.owner}`);
     if (!proof) return;
     this.proofs.set(`${key}#${fence}`, { ...proof, fence });
-    this.told({ ...proof, fence });
+    this.onProof({ ...proof, fence });
   }
 
-  /** When the request was sent that the server confirmed last; -Infinity for a lock that it never granted. */
+  /** The send time of the last confirmed request; -Infinity if the lock was never granted. */
   provenAtMs(key: string, fence: bigint): number {
     return this.proofs.get(`${key}#${fence}`)?.sentAtMs ?? -Infinity;
   }
@@ -88,7 +88,7 @@ export class Ledger {
     return proof ? proof.sentAtMs + proof.ttlMs : -Infinity;
   }
 
-  private async ask(claim: Claim, send: () => Promise<Grant | Place>): Promise<Grant | Place> {
+  private async recordClaim(claim: Claim, send: () => Promise<Grant | Place>): Promise<Grant | Place> {
     const askedAtMs = this.clock.now();
     const lastDeparture = this.departures?.watch(claim.owner);
     let leftAtMs = -Infinity;
@@ -107,7 +107,7 @@ export class Ledger {
     return {
       busy: place.busy,
       onHint: (wake) => place.onHint(wake),
-      retry: () => this.ask(claim, () => place.retry()),
+      retry: () => this.recordClaim(claim, () => place.retry()),
       takeOver: () => {
         const grant = place.takeOver?.();
         return grant && this.granted(grant, this.clock.now());
@@ -117,8 +117,8 @@ export class Ledger {
   }
 
   /**
-   * A backend is held to its word when that is earlier than what was seen, never when it is later. A lock that came with a
-   * message began at the release before it, which cannot be seen from here.
+   * Trusts the backend's send time only if it is earlier than the observed one. A direct handoff starts at the
+   * preceding release, which cannot be observed here.
    */
   private granted(grant: Grant, seenAtMs: number): Grant {
     const agoMs = (this.backendClock ?? this.clock).now() - grant.sentAtMs;
@@ -143,6 +143,6 @@ export class Ledger {
     const proof = { key, fence, sentAtMs, heardAtMs: this.clock.now(), ttlMs };
     this.proofs.set(`${key}#${fence}`, proof);
     this.latest.set(`${key} ${owner}`, proof);
-    this.told(proof);
+    this.onProof(proof);
   }
 }

@@ -1,3 +1,4 @@
+/** A fixture of lock services on an in-memory server with a manual clock. */
 import { afterEach, expect } from '@jest/globals';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
@@ -15,29 +16,29 @@ import {
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { listed } from '../backends/listed.js';
 
-/** Not 0: a time that is taken for "none" would show. */
+/** Nonzero, to expose code that treats 0 as "no time". */
 const START_MS = 10_000;
-/** The longest that a call to the lock server may stay open by the settings of any test here. */
-const LONGEST_CALL_MS = 60_000;
-/** What every public call may take beyond its own deadline. */
-export const PATIENCE_MS = 250;
+/** The longest call timeout of any test. */
+const MAX_CALL_MS = 60_000;
+/** How far a public call may exceed its deadline. */
+export const DEADLINE_GRACE_MS = 250;
 
 /** One service on the server of a rig. */
 export interface Replica {
   readonly locks: Locks;
-  /** What stands between the service and the server: counts the calls, and makes them fail. */
+  /** Records calls and injects faults. */
   readonly backend: FaultyBackend;
   readonly events: readonly LockEvent[];
 }
 
 export interface RigOptions extends LockSettings {
   readonly plan?: FaultPlan;
-  /** Something more between the service and the server. */
+  /** An additional backend wrapper. */
   readonly between?: (backend: LockBackend) => LockBackend;
   readonly lockDelay?: Duration;
 }
 
-/** What a promise came to, and when. */
+/** A promise's outcome and settlement time. */
 export interface Watched<T> {
   settled: boolean;
   atMs: number;
@@ -48,8 +49,7 @@ export interface Watched<T> {
 const open: Rig[] = [];
 
 /**
- * A lock server inside the process on a clock that stands still, and services on it. After each test all of them are
- * stopped, and nothing may be left: no gauge, no timer, no key on the server, no rejection that nobody handled.
+ * After each test, stops all its services and checks for leaked gauges, timers, server keys and unhandled rejections.
  */
 export class Rig {
   readonly clock = new ManualClock(START_MS);
@@ -71,7 +71,7 @@ export class Rig {
     return replica;
   }
 
-  /** Notes when a promise settles; it counts as handled. */
+  /** Records when a promise settles, and marks it as handled. */
   watch<T>(promise: Promise<T>): Watched<T> {
     const watched: Watched<T> = { settled: false, atMs: NaN };
     const note = (): void => {
@@ -91,7 +91,7 @@ export class Rig {
     return watched;
   }
 
-  /** Lets time pass until the promise settles, and less than a step more; fails when it takes longer than `limitMs`. */
+  /** Advances the clock in steps until the promise settles; fails after `limitMs`. */
   async within<T>(limitMs: number, promise: Promise<T>, stepMs = 5): Promise<T> {
     const watched = this.watch(promise);
     const endMs = this.clock.now() + limitMs;
@@ -103,7 +103,7 @@ export class Rig {
     return promise;
   }
 
-  /** What the promise is rejected with, within `limitMs`. */
+  /** Returns the rejection reason, within `limitMs`. */
   async failure(limitMs: number, promise: Promise<unknown>): Promise<unknown> {
     return this.within(
       limitMs,
@@ -120,24 +120,24 @@ export class Rig {
     });
   }
 
-  /** Heals the server, stops everybody, and looks for what was left behind. */
+  /** Clears faults, stops all services, and checks for leaks. */
   async close(): Promise<void> {
     if (open.includes(this)) open.splice(open.indexOf(this), 1);
     for (const { backend, locks } of this.replicas) {
       backend.plan = [];
-      await this.within(LONGEST_CALL_MS, locks.stop());
+      await this.within(MAX_CALL_MS, locks.stop());
     }
     const hung = this.replicas.some(({ backend }) =>
       backend.calls.some(({ fault }) => fault?.startsWith('hang')),
     );
-    if (hung) await this.clock.advance(LONGEST_CALL_MS);
+    if (hung) await this.clock.advance(MAX_CALL_MS);
     await this.clock.settle();
     for (const { locks, events } of this.replicas) {
       expect(locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
       expect(locks.census).toEqual([]);
-      const told = (...types: readonly LockEvent['type'][]): number =>
+      const countEvents = (...types: readonly LockEvent['type'][]): number =>
         events.filter(({ type }) => types.includes(type)).length;
-      expect({ ends: told('released', 'lost') }).toEqual({ ends: told('acquired') });
+      expect({ ends: countEvents('released', 'lost') }).toEqual({ ends: countEvents('acquired') });
     }
     expect({ timers: this.clock.pendingTimers }).toEqual({ timers: 0 });
     await this.expectNothingOnTheServer();
@@ -157,7 +157,7 @@ export class Rig {
   }
 }
 
-// Jest fails the test that is running when a rejection is not handled; give it the turns to notice.
+// Ends with a few event-loop ticks, so that Jest attributes unhandled rejections to this test.
 afterEach(async () => {
   for (const rig of open.splice(0)) await rig.close();
   for (let turn = 0; turn < 3; turn++) {
@@ -178,14 +178,14 @@ export function count(backend: FaultyBackend, ...methods: readonly BackendMethod
   return backend.calls.filter(({ method }) => methods.includes(method)).length;
 }
 
-/** Never null: for tests in which a try has to succeed. */
+/** Asserts that `tryAcquire` succeeded. */
 export async function got(lease: Promise<Lease | null>): Promise<Lease> {
   const value = await lease;
   expect(value).not.toBeNull();
   return value as Lease;
 }
 
-/** The same backend, but for some of its methods. */
+/** Overrides some methods of a backend. */
 export function changed<M extends Partial<LockBackend>>(backend: LockBackend, methods: M): LockBackend {
   return Object.assign(Object.create(backend) as LockBackend, methods);
 }

@@ -6,13 +6,13 @@ import type { LockService } from '../../../lib/locks/lock.service.js';
 import { instrumentLocks } from '../../../lib/opentelemetry/index.js';
 import { until } from '../until.js';
 
-/** Collects when it is asked to. */
+/** Collects on demand. */
 export class Reader extends MetricReader {
   protected override async onShutdown(): Promise<void> {}
   protected override async onForceFlush(): Promise<void> {}
 }
 
-/** Knows the spans that are open. */
+/** Tracks the open spans. */
 class OpenSpans implements SpanProcessor {
   readonly open = new Set<object>();
 
@@ -28,13 +28,13 @@ class OpenSpans implements SpanProcessor {
   async shutdown(): Promise<void> {}
 }
 
-/** Keeps the books of one lock service by what it tells: events, metrics and spans have to agree, and to be even. */
+/** Checks that the events, metrics and spans of one lock service agree and balance. */
 export class TelemetryLedger {
-  /** How often each grant was told of and not ended yet. */
+  /** Acquisitions minus releases and losses, per grant. */
   private readonly held = new Map<string, number>();
   private readonly owed = new Set<string>();
   private acquired = 0;
-  private readonly complaints: string[] = [];
+  private readonly violations: string[] = [];
   private readonly reader = new Reader();
   private readonly spans = new OpenSpans();
 
@@ -47,7 +47,7 @@ export class TelemetryLedger {
     });
   }
 
-  /** While the service runs: the gauges, which count what is there, say what the events come to. */
+  /** Asserts, while the service runs, that the gauges match the events. */
   async assertAgreed(): Promise<void> {
     const agree = async (): Promise<boolean> => {
       const [held, waiting, owed] = await Promise.all(
@@ -59,8 +59,8 @@ export class TelemetryLedger {
     await until(agree, 'the gauges say what the events come to');
   }
 
-  /** After the service has stopped: nothing is held or owed, no span is open, and each wait and each hold was measured once. */
-  async assertEven(): Promise<void> {
+  /** Asserts, after shutdown, that no lock or span is open and that each wait and hold was measured once. */
+  async assertBalanced(): Promise<void> {
     const [acquisitions, waits, holds] = await Promise.all([
       this.points('interlock.acquisitions'),
       this.points('interlock.wait.duration'),
@@ -69,7 +69,7 @@ export class TelemetryLedger {
     const by = (outcome: string) => acquisitions.filter((point) => outcomeOf(point) === outcome);
     assert.deepEqual(
       {
-        complaints: this.complaints,
+        complaints: this.violations,
         held: [...this.held.keys()],
         openSpans: this.spans.open.size,
         granted: sum(by('acquired')),
@@ -99,7 +99,7 @@ export class TelemetryLedger {
     if (step > 0) this.acquired++;
     const id = `${fence} ${key}`;
     const now = (this.held.get(id) ?? 0) + step;
-    if (now < 0) this.complaints.push(`${type} ${id}, which was not held`);
+    if (now < 0) this.violations.push(`${type} ${id}, which was not held`);
     if (now > 0) this.held.set(id, now);
     else this.held.delete(id);
   }

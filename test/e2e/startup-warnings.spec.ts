@@ -24,7 +24,7 @@ async function warningsOf(options: LockModuleOptions): Promise<string[]> {
   return warnings;
 }
 
-describe('an application that starts', () => {
+describe('application startup', () => {
   it('warns of a ttl that was probably meant in seconds', async () => {
     expect(await warningsOf({ backend: remote(), ttl: 30 })).toEqual([
       expect.stringContaining(
@@ -34,7 +34,7 @@ describe('an application that starts', () => {
     expect(await warningsOf({ backend: remote(), ttl: '30s' })).toEqual([]);
   });
 
-  it('warns of locks that the other processes of PM2 do not see', async () => {
+  it('warns of process-local locks under PM2', async () => {
     process.env['pm_id'] = '0';
     expect(await warningsOf({})).toEqual([
       expect.stringContaining('this is a process of PM2: other replicas do not see them'),

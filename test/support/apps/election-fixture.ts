@@ -5,7 +5,7 @@ import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testin
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import type { Duration } from '../../../lib/common/duration.js';
 
-/** One replica: its locks, its elections, and what stands between it and the server. */
+/** One instance with its locks, elections and fault-injecting backend. */
 export interface Member {
   readonly name: string;
   readonly locks: LockService;
@@ -14,13 +14,13 @@ export interface Member {
   readonly events: readonly LockEvent[];
 }
 
-// what goes wrong here goes wrong on purpose
+// the failures in these tests are deliberate
 Logger.overrideLogger(false);
 
-const open: Troupe[] = [];
+const open: ElectionFixture[] = [];
 
-/** Replicas with elections on one server, on a clock that stands still. After the test nothing may be left of them. */
-export class Troupe {
+/** Instances that hold elections on one server with a manual clock. Checks for leaks after the test. */
+export class ElectionFixture {
   readonly clock = new ManualClock(10_000);
   readonly server = new MemoryServer({ clock: this.clock });
   private readonly members: Member[] = [];
@@ -31,7 +31,7 @@ export class Troupe {
     open.push(this);
   }
 
-  /** A replica that has started, but stands for no election yet. */
+  /** Starts an instance that is not a candidate yet. */
   async member(
     settings: LeadershipSettings = {},
     name = `replica-${this.members.length + 1}`,
@@ -49,7 +49,7 @@ export class Troupe {
     return member;
   }
 
-  /** It is not heard of any more, and hears nothing; its timers go on, which nobody can tell from outside. */
+  /** Simulates a crash by partitioning the instance. Its timers continue, which others cannot observe. */
   cutOff(member: Member): void {
     member.backend.plan = () => 'hang';
   }
@@ -58,12 +58,12 @@ export class Troupe {
     member.backend.plan = [];
   }
 
-  /** Something more that ends with a replica. */
+  /** Registers another service to stop with an instance. */
   alsoCloses({ name }: Member, closer: () => Promise<void>): void {
     this.closers.set(name, closer);
   }
 
-  /** As `app.close()` does it. */
+  /** Stops in the same order as `app.close()`. */
   async shutDown(member: Member): Promise<void> {
     const { name, locks, leaders } = member;
     this.dead.add(name);
@@ -75,7 +75,7 @@ export class Troupe {
     while (!(await Promise.race([closed, step()])));
   }
 
-  /** Lets time pass in small steps until it is so; fails when that takes longer than `limitMs`. */
+  /** Advances the clock in small steps until the condition holds; fails after `limitMs`. */
   async until(isSo: () => boolean, limitMs: number): Promise<number> {
     const startMs = this.clock.now();
     await this.clock.settle();
@@ -90,7 +90,7 @@ export class Troupe {
       if (!this.dead.has(member.name)) await this.shutDown(member);
       expect(member.locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
     }
-    // calls that were swallowed are given up at their own deadline
+    // hung calls end at their own deadline
     await this.clock.advance(60_000);
     expect({ timers: this.clock.pendingTimers, keys: this.server.size.keys }).toEqual({ timers: 0, keys: 0 });
   }

@@ -7,8 +7,8 @@ import { LockTestingModule, passThroughLocks } from 'nestjs-interlock/testing';
 const compile = (imports: ModuleMetadata['imports'] = []): Promise<TestingModule> =>
   Test.createTestingModule({ imports }).compile();
 
-describe('two global lock modules of one name', () => {
-  it('are refused, because nobody could say which of them a class gets', async () => {
+describe('duplicate global lock modules', () => {
+  it('are rejected as ambiguous', async () => {
     @Module({ imports: [LockModule.forRoot()] })
     class Orders {}
     @Module({ imports: [Orders, LockModule.forRoot({ name: 'a' }), LockModule.forRoot({ ttl: '10s' })] })
@@ -24,13 +24,13 @@ describe('two global lock modules of one name', () => {
     ).rejects.toThrow('provide nestjs-interlock.locks:a;');
   });
 
-  it('are refused as well when one of them is a test module', async () => {
+  it('are rejected when one is a test module', async () => {
     await expect(compile([LockModule.forRoot(), LockTestingModule.passThrough()])).rejects.toThrow(
       /LockModule and LockTestingModule|LockTestingModule and LockModule/,
     );
   });
 
-  it('are none when one is imported twice, when their names differ, or when only one is global', async () => {
+  it('are not reported for a repeated import, different names, or only one global module', async () => {
     const shared = LockModule.forRoot();
     @Module({ imports: [shared, LockModule.forRoot({ name: 'a' }), LockModule.forRoot({ global: false })] })
     class Feature {}
@@ -39,7 +39,7 @@ describe('two global lock modules of one name', () => {
     await module.close();
   });
 
-  it('are none when a test overrides the provider', async () => {
+  it('are not reported when a test overrides the provider', async () => {
     const locks = passThroughLocks();
     const module = await Test.createTestingModule({ imports: [LockModule.forRoot()] })
       .overrideProvider(lockServiceToken())

@@ -6,7 +6,7 @@ import { defer, lastValueFrom, Observable, of, Subject, take } from 'rxjs';
 import { Gate } from '../support/gate.js';
 import { guardedApp, turns } from '../support/apps/guarded-app.js';
 
-/** None of these says what it returns, so nobody knows it before the call. */
+/** These methods declare no return type. */
 @Injectable()
 class Shop {
   readonly calls: string[] = [];
@@ -55,13 +55,13 @@ class ShopController {
   }
 }
 
-/** What the compiler takes for an Observable is a Promise of one. */
+/** The compiler infers an Observable, but the call returns a Promise of one. */
 async function made(result: unknown): Promise<Observable<string>> {
   return (await result) as Observable<string>;
 }
 
-describe('an Observable that nobody knew of before the call', () => {
-  it('works under the very lock under which the method made it', async () => {
+describe('an undeclared Observable', () => {
+  it('runs under the lock that was held when it was created', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const buy = async (): Promise<string> => lastValueFrom(await made(shop.sell()));
@@ -69,7 +69,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected', 'rejected']);
   });
 
-  it('leaves one listener on the lock that is held around the calls, however many there are', async () => {
+  it('adds one listener to an enclosing lock for any number of calls', async () => {
     const { app, locks, clock } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     await locks.using('k', async ({ signal }) => {
@@ -80,7 +80,7 @@ describe('an Observable that nobody knew of before the call', () => {
     });
   });
 
-  it('[35] shares that lock with what its work acquires', async () => {
+  it('[35] lets its work reenter that lock', async () => {
     const { app, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     shop.source = defer(() =>
@@ -89,7 +89,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(await lastValueFrom(await made(shop.watch()))).toBe('k 1');
   });
 
-  it('does so as the result of an HTTP handler', async () => {
+  it('keeps the lock when returned by an HTTP handler', async () => {
     const { app } = await guardedApp({ providers: [Shop], controllers: [ShopController] });
     await app.listen(0, '127.0.0.1');
     const url = `${await app.getUrl()}/seats`;
@@ -101,7 +101,7 @@ describe('an Observable that nobody knew of before the call', () => {
     ]);
   });
 
-  it('frees the key when it completes, fails, or is left', async () => {
+  it('releases the lock on completion, error or unsubscription', async () => {
     const { app, other } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const isFree = async (): Promise<boolean> => (await (await other.tryAcquire('k'))?.release()) ?? false;
@@ -122,7 +122,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(await isFree()).toBe(true);
   });
 
-  it('makes the call anew, under a lock of its own, for each further subscription', async () => {
+  it('repeats the call under a new lock for each further subscription', async () => {
     const { app } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const stream = await made(shop.watch());
@@ -131,7 +131,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(shop.calls).toEqual(['k', 'k']);
   });
 
-  it('gives its lock back after a second in which nobody subscribes, and makes the call anew for who comes late', async () => {
+  it('releases the lock after a second without subscribers, and repeats the call for a late one', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const stream = await made(shop.watch());
@@ -143,7 +143,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(shop.calls).toEqual(['k', 'k']);
   });
 
-  it('does not work under a lock that was lost before the method returned', async () => {
+  it('does not run under a lock that was lost before the method returned', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
     const shop = app.get(Shop);
     const gate = new Gate();
@@ -158,7 +158,7 @@ describe('an Observable that nobody knew of before the call', () => {
     expect(shop.calls).toEqual(['k', 'k']);
   });
 
-  it('is not waited for when its lock is lost', async () => {
+  it('stops waiting for a subscriber when its lock is lost', async () => {
     const { app, clock, locks } = await guardedApp({ providers: [Shop] });
     const stream = await made(app.get(Shop).watch());
     await locks.forceRelease('k');
