@@ -5,12 +5,13 @@ import {
   type ConnectionConfig,
 } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
-import { withValidPoolSize } from '../shared/sql/pool-size.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
-import { coreOf, loadMysql2, type MysqlPool } from './mysql-client.js';
+import { withValidPoolSize } from '../shared/sql/pool.js';
+import { loadMysql2, type MysqlPool } from './mysql-client.js';
 import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
+import { coreOf } from './driver-internals.js';
 
 const SYNTAX: AddressSyntax = {
   factory: 'mysql',

@@ -3,10 +3,11 @@ import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
-import { optionsOf, coreOf, type MysqlConnection, type MysqlPool } from './mysql-client.js';
+import type { MysqlConnection, MysqlPool } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { mysqlNames, PROCEDURES, TABLES } from './mysql-names.js';
 import { unqualified, pendingChanges } from './table-changes.js';
+import { optionsOf, coreOf } from './driver-internals.js';
 
 type TableLocation = Pick<SqlLockSettings, 'name'> & { readonly schema?: string };
 

@@ -3,9 +3,7 @@ import type { LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
 import {
-  coreOf,
   isPool,
-  optionsOf,
   toPromisePool,
   describeUnsupported,
   type KnownMysqlOptions,
@@ -28,8 +26,9 @@ export type {
 export type { MysqlLockSettings } from './mysql-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
-import { concurrencyOf } from '../shared/sql/pool-size.js';
+import { concurrencyOf } from '../shared/sql/pool.js';
 import { mysqlConfig } from './connection-config.js';
+import { coreOf, optionsOf } from './driver-internals.js';
 
 /**
  * Creates a backend for MySQL 8.0.29 or newer, or MariaDB 10.6 or newer. Requires `mysql2` version 3.

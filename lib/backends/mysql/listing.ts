@@ -26,7 +26,7 @@ export function keysStatement(names: MysqlNames): string {
  * segfaults when one repeatedly aggregates these rows as JSON. The cause is unknown: small procedures of the same shape
  * do not reproduce it.
  */
-export function listStatement(names: MysqlNames, verb: 'list' | 'look'): string {
+export function listStatement(names: MysqlNames, verb: 'list' | 'inspect'): string {
   const { lock, holder, waiter } = names;
   const [waits, holds] = usageConditions(names);
   const which = verb === 'list' ? 'l.`key` >= ? AND l.`key` <= ?' : 'l.`key` IN (?)';

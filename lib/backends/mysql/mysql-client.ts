@@ -1,7 +1,7 @@
 /** Structural types for mysql2, and helpers to load and call it. */
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../shared/sql/close-pool.js';
 import { LockConfigurationError } from '../../common/errors.js';
+import type { Stream } from '../shared/sql/pool.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
 /** A mysql2 query. */
@@ -38,13 +38,6 @@ export interface CoreConnection {
   execute: Send;
   release(): void;
   destroy(): void;
-}
-
-/** The callback pool beneath a promise wrapper. */
-export interface CorePool {
-  getConnection(callback: (error: unknown, connection: CoreConnection | undefined) => void): void;
-  readonly config?: KnownMysqlOptions & { readonly connectionConfig?: object };
-  readonly _allConnections?: { readonly length: number; get(nth: number): CoreConnection | undefined };
 }
 
 /** A `mysql2/promise` pool, version 3. Declared structurally so that these types do not depend on mysql2. */
@@ -117,21 +110,6 @@ export function toPromisePool(pool: MysqlPool | MysqlCallbackPool): MysqlPool {
   return 'promise' in pool && typeof pool.promise === 'function' ? pool.promise() : (pool as MysqlPool);
 }
 
-export function coreOf(pool: MysqlPool): CorePool {
-  return (pool as unknown as { readonly pool: CorePool }).pool;
-}
-
-/** Versions 2 and 3.0 of mysql2 lack `maxIdle`. */
-export function isOldDriver({ config }: CorePool): boolean {
-  return config !== undefined && !('maxIdle' in config);
-}
-
-/** Returns the pool's effective options. */
-export function optionsOf({ config }: CorePool): KnownMysqlOptions {
-  const { connectionConfig, ...ofPool } = config ?? {};
-  return { ...connectionConfig, ...ofPool };
-}
-
 /** Returns per-query options that restore default decoding, if the pool customizes it. */
 export function defaultDecoding({ typeCast, nestTables }: KnownMysqlOptions): MysqlReading | undefined {
   if (typeof typeCast !== 'function' && typeCast !== false && !nestTables) return undefined;
@@ -167,19 +145,6 @@ export function procedureReply(sets: unknown): string | undefined {
 /** MariaDB 12 reports `read_only` as one of several words instead of 0 or 1. */
 export function isReadOnly(value: unknown): boolean {
   return !/^(0|OFF)$/i.test(String(value));
-}
-
-/** Closes a connection immediately. `destroy()` alone waits for the server, which may be unresponsive. */
-export function destroyConnection(connection: CoreConnection | MysqlConnection): void {
-  const core = 'connection' in connection ? (connection.connection as CoreConnection) : connection;
-  connection.destroy();
-  if ('stream' in core) core.stream?.destroy();
-}
-
-/** Returns the pool's sockets, including those still connecting. */
-export function streamsOf({ _allConnections: all }: CorePool): readonly Stream[] {
-  const streams = Array.from({ length: all?.length ?? 0 }, (_, nth) => all?.get(nth)?.stream);
-  return streams.filter((stream) => stream !== undefined);
 }
 
 /** Imports mysql2 lazily: it is not needed with a user-supplied pool or another backend. */

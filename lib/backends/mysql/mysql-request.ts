@@ -1,16 +1,10 @@
 /** Runs one statement on a pooled MySQL connection, with a timeout. */
 import type { Clock, Timer } from '../../common/clock.js';
 import { NotSent } from '../shared/sql/sql-error.js';
-import {
-  destroyConnection,
-  send,
-  type CoreConnection,
-  type CorePool,
-  type MysqlQuery,
-  type MysqlReading,
-} from './mysql-client.js';
+import { send, type CoreConnection, type MysqlQuery, type MysqlReading } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { COMMIT, ROLLBACK } from '../../sql/mysql/fragments.js';
+import { destroyConnection, type CorePool } from './driver-internals.js';
 
 /** After this long without a response, the request fails and its connection is closed. */
 export const RESPONSE_TIMEOUT_MS = 5_000;

@@ -2,34 +2,31 @@
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../shared/hints.js';
-import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
-import { closePool } from '../shared/sql/close-pool.js';
+import type { BackendContext, NodeHealth, Claim } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
-import { FastPath, type FastUpdate } from '../shared/sql/fast-path.js';
-import {
-  VERB_LABELS,
-  type SqlRoutine,
-  type SqlSession,
-  type SqlValue,
-  type SqlVerb,
-} from '../shared/sql/sql-session.js';
+import { FastPath } from '../shared/sql/fast-path.js';
+import type { SqlSession } from '../shared/sql/sql-session.js';
 import { within } from '../shared/time-limit.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import type { ConnectionConfig } from '../shared/connection/connection-options.js';
 import { untestedDriver } from '../shared/connection/driver-version.js';
+import {
+  type SqlRoutine,
+  type SqlValue,
+  describeRequest,
+  isLockRequest,
+  parametersOf,
+  type SqlRequest,
+  type LockRequest,
+} from '../shared/sql/sql-request.js';
+import { closePool, checkOutWithin } from '../shared/sql/pool.js';
 import { createOwnPool } from './connection-config.js';
 import { keysStatement, listOf, listStatement, type Row } from './listing.js';
 import {
-  coreOf,
-  destroyConnection,
   isReadOnly,
-  isOldDriver,
-  optionsOf,
   defaultDecoding,
   procedureReply,
-  streamsOf,
-  type CorePool,
   type MysqlConnection,
   type MysqlPool,
 } from './mysql-client.js';
@@ -42,6 +39,14 @@ import { cachedLoginWarning } from './public-key.js';
 import { fastPathSql, reserveSql } from './fast-path-sql.js';
 import { TRY_NAMED_LOCK, wakeSql } from './wakeup-sql.js';
 import { checkDatabase } from './start-check.js';
+import {
+  coreOf,
+  destroyConnection,
+  isOldDriver,
+  optionsOf,
+  streamsOf,
+  type CorePool,
+} from './driver-internals.js';
 
 /** The normalized arguments of `mysql()`. */
 export type MysqlTarget = { readonly pool: MysqlPool } | ConnectionConfig;
@@ -163,17 +168,17 @@ export class MysqlSession implements SqlSession {
     };
   }
 
-  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
-    const values = zipArrays(given);
-    return this.withRetries(`${VERB_LABELS[verb]} ${what}`, () => {
-      if (verb === 'list' || verb === 'look') return this.list(verb, given);
-      if (verb === 'keys') return this.keys(given);
-      if (verb === 'reserve') return this.reserve(given as readonly (string | number)[]);
-      const call = (): Promise<readonly string[]> => {
-        if (verb === 'pass') this.wakeups?.expect(String(given[1]));
-        return this.call(this.routineOf(verb, given), values);
-      };
-      return this.fastPath?.take(verb, given, call) ?? call();
+  execute(request: SqlRequest): Promise<readonly string[]> {
+    return this.withRetries(describeRequest(request), () => {
+      const { verb } = request;
+      if (verb === 'list' || verb === 'inspect') return this.list(verb, parametersOf(request));
+      if (verb === 'keys') return this.keys(parametersOf(request));
+      if (verb === 'reserve') return this.reserve(request.claim, request.count);
+      if (!this.fastPath || !isLockRequest(request)) return this.call(verb, zipArrays(parametersOf(request)));
+      return this.fastPath.execute(request, () => {
+        if (verb === 'pass') this.wakeups?.expect(request.claim.key);
+        return this.call(this.routineOf(request), parametersOf(request));
+      });
     });
   }
 
@@ -196,8 +201,8 @@ export class MysqlSession implements SqlSession {
     const node = this.address;
     const startedAtMs = this.clock.now();
     try {
-      const asked = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
-      const rows = await within(this.clock, limitMs, asked);
+      const response = this.query({ sql: 'SELECT VERSION(), @@read_only', rowsAsArray: true });
+      const rows = await within(this.clock, limitMs, response);
       const [version = '', readOnly] = (rows as [string, unknown][])[0] ?? [];
       if (isReadOnly(readOnly))
         return [{ node, role: 'replica', state: 'down', version, error: REFUSALS.readOnly }];
@@ -225,17 +230,15 @@ export class MysqlSession implements SqlSession {
   }
 
   /** Selects the procedure that is likely to be fastest for the request. */
-  private routineOf(verb: SqlRoutine, given: readonly SqlValue[]): Routine {
-    if (verb === 'pass' && this.fastPath) return 'rejoin';
-    return verb === 'claim' && this.fastPath?.isInLine(given) ? 'enter' : verb;
+  private routineOf({ verb, claim }: LockRequest): Routine {
+    if (verb === 'pass') return 'rejoin';
+    return verb === 'claim' && this.fastPath?.isQueued(claim) ? 'enter' : verb;
   }
 
   /** Releases on the fast path and wakes the first waiter, which falls back to polling if that fails. */
-  private async releaseFast(sql: string, { key, values }: FastUpdate): Promise<string | undefined> {
+  private async releaseFast(sql: string, key: string, values: unknown[]): Promise<string | undefined> {
     const inOneCall = this.expectsWaiters;
-    const crowded = inOneCall
-      ? (await this.call('leave', [...values]))[0]
-      : await this.tryUpdate(sql, values);
+    const crowded = inOneCall ? (await this.call('leave', values))[0] : await this.tryUpdate(sql, values);
     this.expectsWaiters = crowded === '1';
     if (crowded !== '1') return crowded || undefined;
     this.fastPath?.markContended(key);
@@ -247,19 +250,19 @@ export class MysqlSession implements SqlSession {
     const texts = fastPathSql(this.settings.names);
     return new FastPath(this.clock, {
       // An UPDATE locks the row before it evaluates the condition, so a non-waiting claim needs the procedure.
-      tries: false,
-      longestHoldMs: Infinity,
-      freesCrowded: true,
-      send: (step) =>
-        step.verb === 'release'
-          ? this.releaseFast(texts.release, step)
-          : this.tryUpdate(texts[step.verb], step.values),
+      allowsTry: false,
+      maxHoldMs: Infinity,
+      releasesContended: true,
+      send: ({ verb, claim }, values) =>
+        verb === 'release'
+          ? this.releaseFast(texts.release, claim.key, values)
+          : this.tryUpdate(texts[verb], values),
     });
   }
 
-  private async tryUpdate(sql: string, values: FastUpdate['values']): Promise<string | undefined> {
+  private async tryUpdate(sql: string, values: unknown[]): Promise<string | undefined> {
     try {
-      const query = { sql, values: [...values], prepared: this.prepares };
+      const query = { sql, values, prepared: this.prepares };
       const { affectedRows, insertId } = (await this.query(query)) as UpdateResult;
       if (affectedRows === 1) return String(insertId);
     } catch (error) {
@@ -269,14 +272,12 @@ export class MysqlSession implements SqlSession {
     return undefined;
   }
 
-  private async reserve([key = '', owner = '', count = 0]: readonly (string | number)[]): Promise<
-    readonly string[]
-  > {
+  private async reserve({ key, owner }: Claim, count: number): Promise<readonly string[]> {
     const first = await this.tryUpdate(reserveSql(this.names), [count, key, owner]);
     return first === undefined ? [] : [first];
   }
 
-  private async list(verb: 'list' | 'look', page: readonly SqlValue[]): Promise<readonly string[]> {
+  private async list(verb: 'list' | 'inspect', page: readonly SqlValue[]): Promise<readonly string[]> {
     return listOf((await this.read(listStatement(this.names, verb), [...page, ...page, ...page])) as Row[]);
   }
 
@@ -294,15 +295,7 @@ export class MysqlSession implements SqlSession {
   }
 
   async checkSchema(create: boolean): Promise<void> {
-    const connecting = this.pool.getConnection();
-    const connection = await within(this.clock, START_LIMIT_MS, connecting).catch((error: unknown) => {
-      // The connection may arrive after the timeout.
-      connecting.then(
-        (late) => late.release(),
-        () => undefined,
-      );
-      throw error;
-    });
+    const connection = await checkOutWithin(this.clock, START_LIMIT_MS, this.pool.getConnection());
     try {
       const query: MysqlConnection['query'] = (given) =>
         connection.query({ ...given, ...this.requestContext.reading });

@@ -1,7 +1,8 @@
 // Without TLS, the default login of MySQL 8 and later encrypts the password with the server's public key, unless
 // the server has the account in its cache. Recent versions of mysql2 fetch that key only if allowed to.
 import { PUBLIC_KEY_REMEDY } from '../shared/sql/login-error.js';
-import type { CorePool, MysqlConnection } from './mysql-client.js';
+import type { MysqlConnection } from './mysql-client.js';
+import { type CorePool, connectionConfigOf } from './driver-internals.js';
 
 interface LoginConfig {
   /** Absent in the versions of mysql2 that always fetch the key. */
@@ -18,7 +19,7 @@ const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|::1)$/i;
 
 /** Allows fetching the key over loopback, which has no network path on which the key could be replaced. */
 export function allowLocalKeyRetrieval(pool: CorePool): void {
-  const config: LoginConfig = pool.config?.connectionConfig ?? {};
+  const config: LoginConfig = connectionConfigOf(pool);
   if (config.allowPublicKeyRetrieval === false && LOOPBACK.test(config.host ?? ''))
     config.allowPublicKeyRetrieval = true;
 }
@@ -28,7 +29,7 @@ export async function cachedLoginWarning(
   pool: CorePool,
   query: MysqlConnection['query'],
 ): Promise<string | undefined> {
-  const config: LoginConfig = pool.config?.connectionConfig ?? {};
+  const config: LoginConfig = connectionConfigOf(pool);
   if (config.allowPublicKeyRetrieval !== false || !config.password) return undefined;
   if (config.ssl || config.socketPath || config.serverPublicKey || config.authPlugins) return undefined;
   // A proxy may not support the statement, which is no reason to fail.

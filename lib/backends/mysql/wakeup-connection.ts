@@ -5,11 +5,8 @@ import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/sql/
 import { setImmediate } from '../../common/native-scheduling.js';
 import { within } from '../shared/time-limit.js';
 import {
-  coreOf,
-  destroyConnection,
   procedureReply,
   send,
-  streamsOf,
   type CoreConnection,
   type MysqlPool,
   type MysqlReading,
@@ -24,6 +21,7 @@ import {
   SLEEP_MS,
   wakeupNameOf,
 } from './wakeup-sql.js';
+import { coreOf, destroyConnection, streamsOf } from './driver-internals.js';
 
 /** A sleep that has not returned by then is considered lost. */
 const SLEEP_TIMEOUT_MS = SLEEP_MS + 5_000;

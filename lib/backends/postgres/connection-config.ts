@@ -7,8 +7,8 @@ import {
   type DriverOptions,
 } from '../shared/connection/connection-options.js';
 import { isUrlObject, parametersOf, splitUrl } from '../shared/connection/connection-string.js';
-import { withValidPoolSize } from '../shared/sql/pool-size.js';
-import { loadPg } from './postgres-client.js';
+import { withValidPoolSize } from '../shared/sql/pool.js';
+import { resolveParameters } from './driver-internals.js';
 
 const SYNTAX: AddressSyntax = {
   factory: 'postgres',
@@ -25,13 +25,6 @@ const URL_FIELDS: readonly string[] = ['host', 'port', 'database', 'user', 'pass
 export interface PostgresConfig extends ConnectionConfig {
   /** True if the URL came in a form that earlier releases ignored, such as `{ url }`. */
   readonly wasUrlIgnored: boolean;
-}
-
-/** The values that pg connects with, after applying the URL, the environment and its defaults. */
-export interface ConnectionParameters extends DriverOptions {
-  readonly host: string;
-  readonly port: number;
-  readonly database?: string;
 }
 
 export function postgresConfig(target: unknown, more?: object): PostgresConfig {
@@ -52,15 +45,6 @@ export function postgresConfig(target: unknown, more?: object): PostgresConfig {
     diagnostics,
     wasUrlIgnored,
   };
-}
-
-/** Runs pg's own parser, without connecting. */
-export async function resolveParameters(options: DriverOptions): Promise<ConnectionParameters> {
-  const { Client } = await loadPg();
-  const client: object = new Client({ ...options, stream: undefined });
-  const { connectionParameters } = client as { connectionParameters: ConnectionParameters };
-  // The password is not enumerable.
-  return { ...connectionParameters, password: connectionParameters['password'] };
 }
 
 /** Combines a URL and options so that the options take precedence; pg gives it to the URL. */

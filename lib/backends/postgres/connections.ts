@@ -1,14 +1,12 @@
 /** Checks PostgreSQL connections out of an owned or user-supplied pool. */
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { closePool } from '../shared/sql/close-pool.js';
 import { NotSent } from '../shared/sql/sql-error.js';
 import { redact } from '../../common/redact.js';
 import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf, splitUrl } from '../shared/connection/connection-string.js';
+import { closePool } from '../shared/sql/pool.js';
 import {
-  clientLike,
-  destroyClient,
   idleCountOf,
   isInTransaction,
   loadPg,
@@ -20,6 +18,7 @@ import {
 } from './postgres-client.js';
 import { isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
 import { SharedPool } from './shared-pool.js';
+import { clientLike, destroyClient, setIdleTimeout, streamsOf } from './driver-internals.js';
 
 /** A user-supplied pool, or the options for a new one. */
 export type PoolSource = { readonly pool: PostgresPool } | { readonly options: DriverOptions };
@@ -78,7 +77,9 @@ export class PostgresConnections {
       ...options,
     };
     const pool = new Pool({ Client: trackedClientClass(Client, clients), ...given });
-    if (options['idleTimeoutMillis'] === undefined) closeSurplusEarly(pool);
+    if (options['idleTimeoutMillis'] === undefined)
+      // Surplus connections close early, since many instances share a server's default limit of 100.
+      setIdleTimeout(pool, () => (idleCountOf(pool) === 0 ? IDLE_MS : SURPLUS_IDLE_MS));
     return new PostgresConnections(pool, true, () => new Client(given), clock, clients);
   }
 
@@ -132,8 +133,7 @@ export class PostgresConnections {
       this.pool.off('error', this.onIdleError);
       return this.shared.close(CLOSE_LIMIT_MS);
     }
-    const streams = [...this.clients].flatMap(({ connection }) => connection?.stream ?? []);
-    await closePool(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streams);
+    await closePool(this.clock, CLOSE_LIMIT_MS, this.pool.end(), streamsOf(this.clients));
   }
 
   private async borrow(): Promise<PostgresPoolClient> {
@@ -171,15 +171,6 @@ export async function withClient<T>(
   } finally {
     destroyClient(client);
   }
-}
-
-/**
- * Closes surplus idle connections early, since many instances share a server's default limit of 100. pg reads this
- * option on each release and reuses connections in LIFO order.
- */
-function closeSurplusEarly(pool: PostgresPool): void {
-  const idleTimeoutMillis = { get: () => (idleCountOf(pool) === 0 ? IDLE_MS : SURPLUS_IDLE_MS) };
-  Object.defineProperty(pool.options, 'idleTimeoutMillis', idleTimeoutMillis);
 }
 
 /** Whether the error makes its connection unusable. */

@@ -2,13 +2,7 @@ import { checkTarget, refuseTarget } from '../shared/connection/given-target.js'
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { differenceOf } from './migration.js';
-import {
-  isClient,
-  isPool,
-  type KnownPoolOptions,
-  type PostgresOptions,
-  type PostgresPool,
-} from './postgres-client.js';
+import { isPool, type KnownPoolOptions, type PostgresOptions, type PostgresPool } from './postgres-client.js';
 import { postgresNames } from './postgres-names.js';
 import { PostgresSession, type PostgresTarget } from './postgres-session.js';
 import { lockSettingsOf, type PostgresLockSettings } from './postgres-settings.js';
@@ -24,8 +18,9 @@ export type {
 export type { PostgresLockSettings } from './postgres-settings.js';
 export type { GuardedLease } from '../shared/sql/guarded-lease.js';
 import { isUrlObject } from '../shared/connection/connection-string.js';
-import { concurrencyOf } from '../shared/sql/pool-size.js';
+import { concurrencyOf } from '../shared/sql/pool.js';
 import { postgresConfig } from './connection-config.js';
+import { isClient } from './driver-internals.js';
 
 /**
  * Creates a backend for PostgreSQL 12 or newer. Requires `pg` version 8.

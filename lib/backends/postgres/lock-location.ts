@@ -9,16 +9,12 @@ import type { DriverOptions } from '../shared/connection/connection-options.js';
 import { parametersOf } from '../shared/connection/connection-string.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
-import {
-  mergeOptions,
-  resolveParameters,
-  type ConnectionParameters,
-  type PostgresConfig,
-} from './connection-config.js';
+import { mergeOptions, type PostgresConfig } from './connection-config.js';
 import { RESPONSE_TIMEOUT_MS, withClient } from './connections.js';
 import type { PostgresConnection } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames, type PostgresNames } from './postgres-names.js';
+import { resolveParameters, type ConnectionParameters } from './driver-internals.js';
 
 /** The database and schema of the lock tables. */
 export interface LockLocation {

@@ -1,7 +1,8 @@
 /** Distinguishes session pooling from transaction pooling. */
 import type { Clock } from '../../common/clock.js';
 import { within } from '../shared/time-limit.js';
-import { destroyClient, type PostgresClient, type PostgresConnection } from './postgres-client.js';
+import type { PostgresClient, PostgresConnection } from './postgres-client.js';
+import { destroyClient } from './driver-internals.js';
 
 /** The pooler may have no connection to spare. */
 const LIMIT_MS = 2_000;

@@ -1,8 +1,7 @@
 /** Structural types for pg, and helpers to load and inspect it. */
-import type { EventEmitter } from 'node:events';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Stream } from '../shared/sql/close-pool.js';
 import { unusableDriver } from '../shared/connection/driver-version.js';
+import type { Stream } from '../shared/sql/pool.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
 /** A pg query. */
@@ -87,7 +86,7 @@ interface PoolCounts {
   readonly waitingCount?: number;
 }
 
-interface PostgresModule {
+export interface PostgresModule {
   readonly Pool: new (options: object) => PostgresPool;
   readonly Client: new (options: object) => PostgresClient;
   readonly DatabaseError?: unknown;
@@ -101,55 +100,6 @@ export function isPool(target: unknown): target is PostgresPool {
     'connect' in target &&
     typeof target.connect === 'function'
   );
-}
-
-/** Detects a single `Client`, which has a `connect` method like a pool. */
-export function isClient(target: unknown): boolean {
-  return (
-    typeof target === 'object' && target !== null && 'connect' in target && 'connectionParameters' in target
-  );
-}
-
-/** Creates a client with the pool's options; undefined if the pool does not expose its client class. */
-export function clientLike(pool: PostgresPool): PostgresClient | undefined {
-  const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
-  return typeof Client === 'function' ? new Client(pool.options) : undefined;
-}
-
-/**
- * Creates a second pool with the same options and 'connect' listeners; undefined if the pool does not expose its client
- * class.
- *
- * @param clients tracks the new pool's connections from creation to close
- */
-export function poolLike(
-  pool: PostgresPool,
-  clients: Set<PostgresClient>,
-  options: object,
-): PostgresPool | undefined {
-  const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
-  const Pool = poolClassOf(pool);
-  if (typeof Client !== 'function' || !Pool) return undefined;
-  // The password is not enumerable.
-  const { password } = pool.options as KnownPoolOptions;
-  const clone = new Pool({
-    ...pool.options,
-    password,
-    ...options,
-    Client: trackedClientClass(Client, clients),
-  });
-  clone.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
-  return clone;
-}
-
-/** Finds pg's own class, since an application's subclass may take other arguments. */
-function poolClassOf(pool: PostgresPool): PostgresModule['Pool'] | undefined {
-  let found: PostgresModule['Pool'] | undefined;
-  let shape = Object.getPrototypeOf(pool) as object | null;
-  for (; shape; shape = Object.getPrototypeOf(shape) as object | null) {
-    if (Object.hasOwn(shape, 'connect')) found = shape.constructor as PostgresModule['Pool'];
-  }
-  return found;
 }
 
 /** Returns a subclass whose instances are in `clients` from creation to close. */
@@ -183,13 +133,6 @@ export function isInTransaction(connection: object): boolean {
   const { getTransactionStatus } = connection as { readonly getTransactionStatus?: () => unknown };
   const status = getTransactionStatus?.call(connection);
   return status === 'T' || status === 'E';
-}
-
-/** Closes a connection immediately, in any state. */
-export function destroyClient(client: PostgresClient): void {
-  // Errors during the shutdown are irrelevant.
-  client.end().catch(() => undefined);
-  client.connection?.stream?.destroy();
 }
 
 /** Imports pg lazily: it is not needed with a user-supplied pool or another backend. */

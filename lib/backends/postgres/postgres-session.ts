@@ -7,7 +7,7 @@ import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, NotSent, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
 import { FastPath } from '../shared/sql/fast-path.js';
-import { VERB_LABELS, type SqlSession, type SqlValue, type SqlVerb } from '../shared/sql/sql-session.js';
+import type { SqlSession } from '../shared/sql/sql-session.js';
 import { within } from '../shared/time-limit.js';
 import { unreadableUrl } from '../shared/connection/unreadable-url.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
@@ -19,14 +19,22 @@ import { STEADY_PLANS } from '../../sql/postgres/planner-settings.js';
 import type { PostgresClient, PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.js';
 import { SET_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
+import {
+  type SqlValue,
+  type SqlVerb,
+  describeRequest,
+  isLockRequest,
+  parametersOf,
+  type SqlRequest,
+} from '../shared/sql/sql-request.js';
 import { isConflict, isLostStatement, NotCommitted, refusalOf } from './postgres-error.js';
 import { namedIn } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
 import { keepsSession } from './pooler.js';
-import { PreparedQuery, acceptsCustomQueries } from './prepared-query.js';
 import { checkDatabase, START_LIMIT_MS } from './start-check.js';
 import { RowVersionMonitor } from './row-version-monitor.js';
 import { fastPathStatementsOf, rowStatementsOf, statementsOf, warmUp, type Statement } from './statements.js';
+import { PreparedQuery, acceptsCustomQueries } from './driver-internals.js';
 
 /** The normalized arguments of `postgres()`. */
 export type PostgresTarget = { readonly pool: PostgresPool } | PostgresConfig;
@@ -46,7 +54,6 @@ const MAX_FAST_HOLD_MS = 1;
  */
 const WARM_CONNECTIONS = 2;
 const WARM_UP_LIMIT_MS = 2_000;
-const CHANGED_KEY: Readonly<Partial<Record<SqlVerb, number>>> = { claim: 0, pass: 1, release: 0 };
 
 /** The PostgreSQL implementation of {@link SqlSession}. Changes session settings only on its own direct connections. */
 export class PostgresSession implements SqlSession {
@@ -141,12 +148,13 @@ export class PostgresSession implements SqlSession {
     };
   }
 
-  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
-    const call = (): Promise<readonly string[]> => this.send(this.statements[verb], given);
-    const take = (): Promise<readonly string[]> => this.fastPath?.take(verb, given, call) ?? call();
-    const key = CHANGED_KEY[verb];
-    const look = key === undefined ? undefined : this.rows.beforeWrite(String(given[key]));
-    return this.withRetries(`${VERB_LABELS[verb]} ${what}`, look ? () => look.then(take) : take);
+  execute(request: SqlRequest): Promise<readonly string[]> {
+    const call = (): Promise<readonly string[]> =>
+      this.send(this.statements[request.verb], parametersOf(request));
+    if (!isLockRequest(request)) return this.withRetries(describeRequest(request), call);
+    const write = (): Promise<readonly string[]> => this.fastPath?.execute(request, call) ?? call();
+    const sample = this.rows.beforeWrite(request.claim.key);
+    return this.withRetries(describeRequest(request), sample ? () => sample.then(write) : write);
   }
 
   /** Retries transaction conflicts and lost prepared statements, which leave no effect. */
@@ -275,9 +283,9 @@ export class PostgresSession implements SqlSession {
     const moving = fastPathStatementsOf(names, true);
     return new FastPath(this.clock, {
       // The row of a held lock does not match, so the statement does not wait for it.
-      tries: true,
-      longestHoldMs: MAX_FAST_HOLD_MS,
-      send: async ({ verb, values }) => {
+      allowsTry: true,
+      maxHoldMs: MAX_FAST_HOLD_MS,
+      send: async ({ verb }, values) => {
         const statements = this.rows.isMoving ? moving : usual;
         const given = verb === 'release' ? values : [...values, this.channel];
         const [fence] = await this.send(statements[verb], given);

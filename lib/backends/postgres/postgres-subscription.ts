@@ -6,8 +6,9 @@ import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { within } from '../shared/time-limit.js';
-import { destroyClient, type PostgresClient } from './postgres-client.js';
+import type { PostgresClient } from './postgres-client.js';
 import { presence } from '../../sql/postgres/presence.js';
+import { destroyClient } from './driver-internals.js';
 
 /** The interval of liveness checks. */
 const PING_INTERVAL_MS = 5_000;

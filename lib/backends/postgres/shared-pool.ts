@@ -1,15 +1,14 @@
 /** Borrows from an application's pool, with spare connections for when it is exhausted. */
 import type { Clock } from '../../common/clock.js';
-import { closePool } from '../shared/sql/close-pool.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { within } from '../shared/time-limit.js';
+import { closePool, checkOutWithin } from '../shared/sql/pool.js';
 import {
   isExhausted,
-  poolLike,
   type PostgresClient,
   type PostgresPool,
   type PostgresPoolClient,
 } from './postgres-client.js';
+import { poolLike, streamsOf } from './driver-internals.js';
 
 /** Enough for thousands of requests per second. */
 const SPARE_CONNECTIONS = 2;
@@ -45,8 +44,7 @@ export class SharedPool {
   async close(limitMs: number): Promise<void> {
     this.isClosed = true;
     if (!this.spare) return;
-    const streams = [...this.spareClients].flatMap(({ connection }) => connection?.stream ?? []);
-    await closePool(this.clock, limitMs, this.spare.end(), streams);
+    await closePool(this.clock, limitMs, this.spare.end(), streamsOf(this.spareClients));
   }
 
   /** Undefined if the pool cannot be cloned or the server refuses more connections. */
@@ -76,16 +74,6 @@ export class SharedPool {
   }
 
   private async connectShared(limitMs: number): Promise<PostgresPoolClient> {
-    const connecting = this.pool.connect();
-    try {
-      return await within(this.clock, limitMs, connecting);
-    } catch (error) {
-      // The connection may arrive after the timeout.
-      connecting.then(
-        (connection) => connection.release(),
-        () => undefined,
-      );
-      throw error;
-    }
+    return checkOutWithin(this.clock, limitMs, this.pool.connect());
   }
 }

@@ -1,10 +1,10 @@
 /** The PostgreSQL statement for each lock request. */
 import { createHash } from 'node:crypto';
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-session.js';
 import { MICROS } from '../../sql/postgres/moments.js';
 import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
 import { anchor, latest } from '../../sql/postgres/latest.js';
+import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
 import { fastPathSql } from './fast-path-sql.js';
 
@@ -46,7 +46,7 @@ export function statementsOf(names: PostgresNames, limited: boolean): Readonly<R
       ...calls,
       ['keys', keys(names)],
       ['list', list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3')],
-      ['look', list(names, 'l.key = ANY ($1::text[])')],
+      ['inspect', list(names, 'l.key = ANY ($1::text[])')],
       ['reserve', reserve(names)],
     ]) as Record<SqlVerb, string>,
   );

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createPool } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
-import { coreOf } from '../../../lib/backends/mysql/mysql-client.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { queryMysql } from '../../support/servers/mysql-database.js';
 import { MysqlServer } from '../../support/servers/mysql-server.js';
+import { coreOf } from '../../../lib/backends/mysql/driver-internals.js';
 import { startError, useLock } from './start-backend.js';
 
 describe('a MariaDB server without TLS', () => {

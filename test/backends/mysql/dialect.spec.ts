@@ -33,7 +33,7 @@ describe('the statements for MariaDB and MySQL', () => {
     ...migrationStatements(),
     keysStatement(mysqlNames()),
     listStatement(mysqlNames(), 'list'),
-    listStatement(mysqlNames(), 'look'),
+    listStatement(mysqlNames(), 'inspect'),
     ...Object.values(fastPathSql(mysqlNames())),
     `SELECT ${fenceGuard({ key: 'k', fence: 1n })}`,
   ];

@@ -4,12 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createPool as createCallbackPool, createPoolCluster } from 'mysql2';
 import { createConnection, createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
-import { coreOf, type CoreConnection, type MysqlQuery } from '../../../lib/backends/mysql/mysql-client.js';
+import type { CoreConnection, MysqlQuery } from '../../../lib/backends/mysql/mysql-client.js';
 import { MysqlRequest } from '../../../lib/backends/mysql/mysql-request.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { MysqlTrial } from '../../support/backends/mysql-trial.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { coreOf } from '../../../lib/backends/mysql/driver-internals.js';
 
 /** Simulates another server by rewriting the pool's statements. */
 function withRewrite(pool: Pool, search: string, replacement: string): Pool {

@@ -239,7 +239,7 @@ const { execute } = Connection.prototype;
 type Parse = (query: { readonly text: string }, more?: unknown) => unknown;
 const wire = pg.Connection.prototype as unknown as { parse: Parse };
 const { parse } = wire;
-const { of } = FastPath.prototype;
+const { isEligible } = FastPath.prototype;
 
 const HOUR_US = 3_600_000_000n;
 
@@ -251,9 +251,9 @@ describe.each(DATABASES)('a mutant of $name', (database) => {
     trial = await database.open();
     if (!isQuick) return;
     // Forces the fast path for non-waiting claims, which most cases use, and for long-held locks.
-    FastPath.prototype.of = function (verb, given) {
-      const settings = { ...this['settings'], tries: true, longestHoldMs: Infinity };
-      return of.call(Object.create(this, { settings: { value: settings } }) as FastPath, verb, given);
+    FastPath.prototype.isEligible = function (request) {
+      const settings = { ...this['settings'], allowsTry: true, maxHoldMs: Infinity };
+      return isEligible.call(Object.create(this, { settings: { value: settings } }) as FastPath, request);
     };
   });
   afterEach(() => {
@@ -261,7 +261,7 @@ describe.each(DATABASES)('a mutant of $name', (database) => {
     wire.parse = parse;
   });
   afterAll(() => {
-    FastPath.prototype.of = of;
+    FastPath.prototype.isEligible = isEligible;
     return trial.close();
   });
 

@@ -25,11 +25,8 @@ describe('polls for waiters without notifications', () => {
     digits = new Map();
     notified = [];
     replyGate = Promise.resolve();
-    const step = async (
-      _verb: string,
-      _what: string,
-      [, owners = []]: readonly string[][],
-    ): Promise<string[]> => {
+    const execute = async ({ claims }: { claims: readonly Claim[] }): Promise<string[]> => {
+      const owners = claims.map(({ owner }) => owner);
       polls.push([...owners]);
       const answer = owners.map((owner) => digits.get(owner) ?? '0').join('');
       await replyGate;
@@ -42,7 +39,7 @@ describe('polls for waiters without notifications', () => {
       return wasUp;
     };
     sleep = { listener: undefined, isConnected: true, subscribe: () => undefined, resume };
-    poller = new Poller({ clock, step, sleep } as unknown as SqlSession);
+    poller = new Poller({ clock, execute, wakeups: sleep } as unknown as SqlSession);
   });
 
   afterEach(() => {

@@ -11,17 +11,17 @@ describe('sweeping unused keys', () => {
   let sweeps: number;
 
   /** Models the sweep routine. */
-  const step = async (_verb: string, _what: string, [after, most]: [string, number]): Promise<string[]> => {
+  const execute = async ({ after, limit }: { after: string; limit: number }): Promise<string[]> => {
     sweeps++;
     const page = [...used, ...idle]
       .sort()
       .filter((key) => key > after)
-      .slice(0, most);
+      .slice(0, limit);
     for (const key of page) idle.delete(key);
-    return [page.length === most ? page.at(-1)! : ''];
+    return [page.length === limit ? page.at(-1)! : ''];
   };
   const live = async (keys: readonly string[]): Promise<void> => {
-    const sweeper = new Sweeper({ step } as unknown as SqlSession);
+    const sweeper = new Sweeper({ execute } as unknown as SqlSession);
     for (const key of keys) {
       idle.add(key);
       sweeper.granted(key);

@@ -1,158 +1,113 @@
+/** Decides when a lock request is worth trying as one conditional UPDATE instead of a stored routine. */
 import type { Clock } from '../../../common/clock.js';
-import type { SqlValue, SqlVerb } from './sql-session.js';
+import type { Claim } from '../../../spi/lock-backend.js';
+import type { LockRequest } from './sql-request.js';
 
-/** A key that somebody waited for is not tried the quick way for so long after it was granted. */
-const CROWDED_MS = 1_000;
-/** Of so many keys is known what to expect; then all of that is forgotten. */
-const MOST_KEYS = 10_000;
+/** A contended key skips the fast path for this long after a grant. */
+const CONTENDED_MS = 1_000;
+/** The key history is cleared when it reaches this size. */
+const MAX_KEYS = 10_000;
 
-export type FastVerb = 'claim' | 'pass' | 'release';
+export type FastVerb = LockRequest['verb'];
 
-/** What one UPDATE is to do. */
-export interface FastUpdate {
-  readonly verb: FastVerb;
-  readonly key: string;
-  /**
-   * Of a release: key and owner. Else owner, µs of the lease, µs until the key is open again, and key; and of a hand-on,
-   * who had it.
-   */
-  readonly values: readonly (string | number)[];
+export interface FastPathSettings {
+  /** Whether non-waiting claims qualify, which requires an UPDATE that does not wait for a held lock's row. */
+  readonly allowsTry: boolean;
+  /** Whether the UPDATE can release a key that has waiters. `send` then calls {@link FastPath.markContended}. */
+  readonly releasesContended?: boolean;
+  /** A lock held for longer probably has waiters, whose handoff should not take two statements. */
+  readonly maxHoldMs: number;
+  /** Runs the UPDATE. Returns the fencing token (any string for a release), or undefined if no row matched. */
+  readonly send: (request: LockRequest, parameters: (string | number)[]) => Promise<string | undefined>;
 }
 
-export interface QuickSettings {
-  /** Whether one who would not wait may be sent so: true where the statement waits for no row that somebody holds. */
-  readonly tries: boolean;
-  /** Whether a release may be sent so though others wait: `send` tells, and {@link FastPath.markContended} is told. */
-  readonly freesCrowded?: boolean;
-  /** What was held for longer is probably waited for, and a hand-off is not to take two statements. */
-  readonly longestHoldMs: number;
-  /** The fence, or anything for a release; undefined when no row matched, and nothing was changed. */
-  readonly send: (step: FastUpdate) => Promise<string | undefined>;
-}
-
-/** As the routines answer. */
-const ANSWERS: Readonly<Record<FastVerb, (fence: string) => string>> = {
-  claim: (fence) => `g ${fence}`,
-  pass: (fence) => `1 g ${fence}`,
-  release: () => '1',
-};
-
-/** What is known of a key that has a row. */
-interface KnownKey {
-  /** From when on it is worth a try; Infinity while somebody else was the last to be seen there. */
-  worthAtMs: number;
-  takenAtMs: number;
-  /** Whether whoever had it last here had it for himself. */
+/** This process's observations of a key that has a row. */
+interface KeyHistory {
+  /** When the fast path applies again; Infinity while the key is known to be contended. */
+  eligibleAtMs: number;
+  usedAtMs: number;
+  /** Whether the last local grant was exclusive. */
   isExclusive: boolean;
-  /** The owner who was last given a place to have it for himself. He may get it without a step of his own. */
-  waiter: SqlValue | undefined;
+  /** The last exclusive owner that queued. A direct handoff may grant it the lock without another request. */
+  waiter: string | undefined;
 }
 
 /**
- * The usual case of the steps that come all the time, as one guarded UPDATE: an exclusive lock, and nobody else about; a
- * release may be sent so in any case, where `freesCrowded` says so. It costs less than the routine does. Where the row does not match, nothing was changed, and the routine finds out what to
- * do.
- *
- * The server reads its clock when the statement begins, so before it may have to wait for the row. By such an early time
- * a key is closed for longer than it is, and a lease that is given ends sooner.
+ * Handles uncontended exclusive locks with one UPDATE. If the row does not match, nothing has changed and the routine
+ * decides, so the key history affects only speed. The server reads its clock before any wait for the row, which can
+ * only make a key appear held for longer and a new lease end sooner.
  */
 export class FastPath {
-  private readonly keys = new Map<string, KnownKey>();
+  private readonly keys = new Map<string, KeyHistory>();
 
   constructor(
     private readonly clock: Clock,
-    private readonly settings: QuickSettings,
+    private readonly settings: FastPathSettings,
   ) {}
 
-  /** @param routine does the same step in any case */
-  async take(
-    verb: SqlVerb,
-    given: readonly SqlValue[],
-    routine: () => Promise<readonly string[]>,
-  ): Promise<readonly string[]> {
-    const step = this.of(verb, given);
-    if (step) {
-      const fence = await this.settings.send(step);
+  /** @param routine executes the request in the general case */
+  async execute(request: LockRequest, routine: () => Promise<readonly string[]>): Promise<readonly string[]> {
+    const { verb, claim } = request;
+    if (this.isEligible(request)) {
+      const fence = await this.settings.send(request, updateParameters(request));
       if (fence !== undefined) {
-        const known = this.know(step.key);
-        known.takenAtMs = this.clock.now();
-        known.isExclusive = true;
-        return [ANSWERS[step.verb](fence)];
+        const history = this.historyOf(claim.key);
+        history.usedAtMs = this.clock.now();
+        history.isExclusive = true;
+        return [verb === 'release' ? '1' : `${verb === 'pass' ? '1 ' : ''}g ${fence}`];
       }
-      this.know(step.key).worthAtMs = Infinity;
+      this.markContended(claim.key);
     }
-    const answers = await routine();
-    if (verb === 'claim') this.learn(given, answers[0]);
-    if (verb === 'pass') this.learn(given.slice(1), answers[0]?.slice(2));
-    return answers;
+    const rows = await routine();
+    if (verb !== 'release') this.recordClaim(claim, rows[0]?.[verb === 'pass' ? 2 : 0] === 'g');
+    return rows;
   }
 
-  /** Whether that claim is of somebody who waits to have the key for himself, and asks again. */
-  isInLine([key, owner]: readonly SqlValue[]): boolean {
-    return this.keys.get(String(key))?.waiter === owner;
+  /** Whether the claim is the retry of an exclusive waiter. */
+  isQueued({ key, owner }: Claim): boolean {
+    return this.keys.get(key)?.waiter === owner;
   }
 
   markContended(key: string): void {
-    this.know(key).worthAtMs = Infinity;
+    this.historyOf(key).eligibleAtMs = Infinity;
   }
 
-  /** Undefined when only the routine can do it, or probably: it makes the row of a key that is new. */
-  of(verb: SqlVerb, given: readonly SqlValue[]): FastUpdate | undefined {
-    const step = this.stepOf(verb, given as readonly (string | number)[]);
-    const known = step && this.keys.get(step.key);
-    if (!known) return undefined;
-    if (verb === 'release' && this.settings.freesCrowded)
-      return known.isExclusive || known.waiter === given[1] ? step : undefined;
+  /** False for an unknown key, whose row the routine may have to create. */
+  isEligible(request: LockRequest): boolean {
+    const { verb, claim } = request;
+    const { allowsTry, releasesContended, maxHoldMs } = this.settings;
+    const history = this.keys.get(claim.key);
+    if (!history || (verb === 'release' ? request.lingerMs !== 0 : claim.mode !== 'exclusive')) return false;
+    if (verb === 'release' && releasesContended) return history.isExclusive || history.waiter === claim.owner;
     const nowMs = this.clock.now();
-    const isShort = verb === 'claim' || nowMs - known.takenAtMs <= this.settings.longestHoldMs;
-    return isShort && nowMs >= known.worthAtMs ? step : undefined;
+    if (nowMs < history.eligibleAtMs) return false;
+    return verb === 'claim' ? claim.queue || allowsTry : nowMs - history.usedAtMs <= maxHoldMs;
   }
 
-  private stepOf(verb: SqlVerb, given: readonly (string | number)[]): FastUpdate | undefined {
-    if (verb === 'claim') {
-      const [, , , , , , , queue] = given;
-      return queue || this.settings.tries ? taking(verb, given) : undefined;
-    }
-    if (verb === 'pass') {
-      const [from = '', ...request] = given;
-      return taking(verb, request, from);
-    }
-    const [key = '', owner = '', lingerMs] = given;
-    return verb === 'release' && lingerMs === 0
-      ? { verb, key: String(key), values: [key, owner] }
-      : undefined;
+  private recordClaim({ key, owner, mode, queue }: Claim, isGranted: boolean): void {
+    const history = this.historyOf(key);
+    const isExclusive = mode === 'exclusive';
+    history.usedAtMs = this.clock.now();
+    if (isGranted) history.isExclusive = isExclusive;
+    else if (isExclusive && queue) history.waiter = owner;
+    if (!isExclusive || !isGranted) history.eligibleAtMs = Infinity;
+    else if (history.eligibleAtMs === Infinity) history.eligibleAtMs = history.usedAtMs + CONTENDED_MS;
   }
 
-  /** What the routine said of a request: whoever was granted a key for himself has seen nobody else there. */
-  private learn([key, owner, mode, , , , , queue]: readonly SqlValue[], answer = ''): void {
-    const known = this.know(String(key));
-    const nowMs = this.clock.now();
-    known.takenAtMs = nowMs;
-    if (answer.startsWith('g')) known.isExclusive = mode === 'e';
-    else if (mode === 'e' && queue) known.waiter = owner;
-    if (mode !== 'e' || !answer.startsWith('g')) known.worthAtMs = Infinity;
-    else if (known.worthAtMs === Infinity) known.worthAtMs = nowMs + CROWDED_MS;
-  }
-
-  private know(key: string): KnownKey {
-    let known = this.keys.get(key);
-    if (!known) {
-      known = { worthAtMs: 0, takenAtMs: 0, isExclusive: false, waiter: undefined };
-      if (this.keys.size >= MOST_KEYS) this.keys.clear();
-      this.keys.set(key, known);
+  private historyOf(key: string): KeyHistory {
+    let history = this.keys.get(key);
+    if (!history) {
+      history = { eligibleAtMs: 0, usedAtMs: 0, isExclusive: false, waiter: undefined };
+      if (this.keys.size >= MAX_KEYS) this.keys.clear();
+      this.keys.set(key, history);
     }
-    return known;
+    return history;
   }
 }
 
-function taking(
-  verb: 'claim' | 'pass',
-  request: readonly (string | number)[],
-  ...from: readonly (string | number)[]
-): FastUpdate | undefined {
-  const [key = '', owner = '', mode, , , ttlMs, delayMs] = request;
-  if (mode !== 'e') return undefined;
-  const leaseUs = Number(ttlMs) * 1_000;
-  const closedUs = leaseUs + Number(delayMs) * 1_000;
-  return { verb, key: String(key), values: [owner, leaseUs, closedUs, key, ...from] };
+function updateParameters(request: LockRequest): (string | number)[] {
+  const { key, owner, ttlMs } = request.claim;
+  if (request.verb === 'release') return [key, owner];
+  const parameters = [owner, ttlMs * 1_000, (ttlMs + request.lockDelayMs) * 1_000, key];
+  return request.verb === 'pass' ? [...parameters, request.from] : parameters;
 }

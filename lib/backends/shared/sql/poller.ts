@@ -161,10 +161,8 @@ export class Poller implements PollerState, WakeupListener {
 
   /** Returns '' on failure; waiters then learn their state from heartbeats. */
   private async fetchPositions(claims: readonly Claim[]): Promise<string> {
-    const keys = claims.map(({ key }) => key);
-    const owners = claims.map(({ owner }) => owner);
     try {
-      const [reply = ''] = await this.session.execute('turn', `${claims.length} locks`, [keys, owners]);
+      const [reply = ''] = await this.session.execute({ verb: 'turn', claims });
       return reply;
     } catch {
       return '';

@@ -19,9 +19,10 @@ import type {
 import { WaitingPlace } from '../waiting-place.js';
 import { Poller } from './poller.js';
 import { SchemaRecovery } from './schema-recovery.js';
-import { keyOf, letterOf, readClaim, readKeyEntry, readSnapshot } from './sql-reply.js';
-import type { OpenSqlSession, SqlSession, SqlValue, SqlVerb } from './sql-session.js';
+import { keyOf, readClaim, readKeyEntry, readSnapshot } from './sql-reply.js';
+import type { OpenSqlSession, SqlSession } from './sql-session.js';
 import { Sweeper } from './sweeper.js';
+import type { ClaimTerms, SqlRequest } from './sql-request.js';
 
 /** The maximum number of leases or queue entries refreshed per statement. */
 const BATCH = 1_000;
@@ -107,7 +108,7 @@ export class SqlBackend implements LockBackend {
     const { key, owner } = claim;
     this.opened.hints.forget(owner);
     this.poller?.forget(claim);
-    await this.step('abandon', key, [key, owner, ABANDONED_MS]);
+    await this.execute({ verb: 'abandon', claim, tombstoneMs: ABANDONED_MS });
     this.poller?.freed(key);
   }
 
@@ -115,9 +116,8 @@ export class SqlBackend implements LockBackend {
     const outcomes: RenewOutcome[] = [];
     for (const batch of batchesOf(grants)) {
       const claims = batch.map(({ claim }) => claim);
-      const ttls = claims.map(({ ttlMs }) => ttlMs);
-      const [answers = ''] = await this.step('renew', nameOf(claims), [...namesOf(claims), ttls]);
-      outcomes.push(...batch.map((_, nth) => RENEWALS.get(answers[nth] ?? '') ?? 'unknown'));
+      const [digits = ''] = await this.execute({ verb: 'renew', claims });
+      outcomes.push(...batch.map((_, nth) => RENEWALS.get(digits[nth] ?? '') ?? 'unknown'));
     }
     return outcomes;
   }
@@ -135,18 +135,18 @@ export class SqlBackend implements LockBackend {
       : send();
   }
 
-  async reserve({ claim: { key, owner } }: Grant, count: number): Promise<bigint | undefined> {
-    const [first = ''] = await this.step('reserve', key, [key, owner, count]);
+  async reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
+    const [first = ''] = await this.execute({ verb: 'reserve', claim, count });
     return first === '' ? undefined : BigInt(first);
   }
 
   async inspect(key: string): Promise<LockSnapshot | null> {
-    const [row] = await this.step('list', key, [key, key, 1]);
+    const [row] = await this.execute({ verb: 'list', key, lastKey: key, limit: 1 });
     return row === undefined ? null : readSnapshot(row);
   }
 
   async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
-    const rows = keys.length > 0 ? await this.step('look', `${keys.length} locks`, [keys]) : [];
+    const rows = keys.length > 0 ? await this.execute({ verb: 'inspect', keys }) : [];
     const found = new Map(rows.map((row) => [keyOf(row), readSnapshot(row)]));
     return keys.map((key) => found.get(key) ?? null);
   }
@@ -169,7 +169,7 @@ export class SqlBackend implements LockBackend {
   ): AsyncGenerator<readonly string[]> {
     let from = prefix;
     for (;;) {
-      const rows = await this.step(verb, prefix, [from, prefix + LAST, size]);
+      const rows = await this.execute({ verb, key: from, lastKey: prefix + LAST, limit: size });
       yield rows;
       const last = rows.at(-1);
       if (last === undefined || rows.length < size) return;
@@ -178,7 +178,7 @@ export class SqlBackend implements LockBackend {
   }
 
   async evict(key: string): Promise<boolean> {
-    const [reply = ''] = await this.step('evict', key, [key]);
+    const [reply = ''] = await this.execute({ verb: 'evict', key });
     const [found, ...owners] = reply.split(' ');
     // Without server notifications, at least the local holders learn of it at once.
     for (const owner of owners) this.opened.hints.receive(`!${owner}`);
@@ -215,7 +215,7 @@ export class SqlBackend implements LockBackend {
     const sentAtMs = this.opened.clock.now();
     const release = this.releases.takeFor(claim);
     if (release) return this.toOutcome(claim, await this.releaseAndClaim(release, claim), sentAtMs, place);
-    const [reply = ''] = await this.step('claim', claim.key, this.termsOf(claim));
+    const [reply = ''] = await this.execute({ verb: 'claim', ...this.termsOf(claim) });
     return this.toOutcome(claim, reply, sentAtMs, place);
   }
 
@@ -263,33 +263,31 @@ export class SqlBackend implements LockBackend {
     return { claim, fence: read.fence, sentAtMs };
   }
 
-  private async sendRelease({ key, owner, mode }: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
-    const [reply] = await this.send('release', key, [key, owner, lingerMs]);
+  private async sendRelease(claim: Claim, lingerMs = 0): Promise<'released' | 'gone'> {
+    const [reply] = await this.send({ verb: 'release', claim, lingerMs });
     // A shared lock usually still has other holders.
-    if (mode === 'exclusive') this.poller?.freed(key);
+    if (claim.mode === 'exclusive') this.poller?.freed(claim.key);
     return reply === '1' ? 'released' : 'gone';
   }
 
   /** Sends a deferred release and a claim as one statement, and returns the claim's reply. */
   private async releaseAndClaim(release: PendingRelease, claim: Claim): Promise<string> {
-    const reply = this.send('pass', claim.key, [release.owner, ...this.termsOf(claim)]);
+    const reply = this.send({ verb: 'pass', from: release.owner, ...this.termsOf(claim) });
     release.pass(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
     const [both = ''] = await reply;
     return both.slice(2);
   }
 
-  private termsOf(claim: Claim): SqlValue[] {
-    const { key, owner, take, of, ttlMs, queue } = claim;
+  private termsOf(claim: Claim): ClaimTerms {
     const { lockDelayMs } = this.traits;
     const { channel, handoffChannel } = this.opened;
-    const hears = takesOver(claim, lockDelayMs) ? handoffChannel : channel;
-    return [key, owner, letterOf(claim), take, of, ttlMs, lockDelayMs, queue, hears];
+    return { claim, lockDelayMs, channel: takesOver(claim, lockDelayMs) ? handoffChannel : channel };
   }
 
   /** @param longerMs how much longer the queue entries must last than after a claim */
   private async stayBatch(claims: readonly Claim[], longerMs: number): Promise<readonly boolean[]> {
     const sentAtMs = this.opened.clock.now();
-    const [reply = ''] = await this.step('stay', nameOf(claims), [...namesOf(claims), Math.round(longerMs)]);
+    const [reply = ''] = await this.execute({ verb: 'stay', claims, longerMs: Math.round(longerMs) });
     const [digits = '', aliveUntil] = reply.split(' ');
     const sign = { sentAtMs, aliveUntil: Number(aliveUntil) };
     return claims.map(({ owner }, nth) => {
@@ -299,13 +297,13 @@ export class SqlBackend implements LockBackend {
     });
   }
 
-  private step(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
+  private execute(request: SqlRequest): Promise<readonly string[]> {
     this.releases.flush();
-    return this.send(verb, what, given);
+    return this.send(request);
   }
 
-  private send(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]> {
-    const rows = this.opened.execute(verb, what, given);
+  private send(request: SqlRequest): Promise<readonly string[]> {
+    const rows = this.opened.execute(request);
     return this.recovery?.watch(rows) ?? rows;
   }
 
@@ -320,12 +318,4 @@ export class SqlBackend implements LockBackend {
 
 function* batchesOf<T>(all: readonly T[]): Generator<readonly T[]> {
   for (let at = 0; at < all.length; at += BATCH) yield all.slice(at, at + BATCH);
-}
-
-function namesOf(claims: readonly Claim[]): SqlValue[] {
-  return [claims.map(({ key }) => key), claims.map(({ owner }) => owner)];
-}
-
-function nameOf(claims: readonly Claim[]): string {
-  return claims.length === 1 ? (claims[0]?.key ?? '') : `${claims.length} locks`;
 }

@@ -1,14 +1,6 @@
 /** Validates the schema name and the table name prefix. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
 
-/** Where the locks are kept in a database. */
-export interface SqlNames {
-  /** The schema (PostgreSQL) or database (MySQL); undefined for the connection's default. */
-  readonly schema: string | undefined;
-  /** The prefix of all table and routine names. */
-  readonly name: string;
-}
-
 /** Needs no quoting, and keeps all derived names within 63 characters. */
 const NAME = /^[a-z_][a-z0-9_]{0,39}$/;
 const SCHEMA = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;

@@ -3,44 +3,7 @@ import type { Hints } from '../hints.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { WakeupSource } from './wakeup-source.js';
-
-/** The steps that a database carries out; each is one statement. */
-export type SqlVerb =
-  | 'abandon'
-  | 'claim'
-  | 'evict'
-  | 'keys'
-  | 'list'
-  | 'look'
-  | 'pass'
-  | 'release'
-  | 'renew'
-  | 'reserve'
-  | 'stay'
-  | 'sweep'
-  | 'turn';
-
-/** Describes each operation in error messages, before its key. */
-export const VERB_LABELS: Readonly<Record<SqlVerb, string>> = {
-  abandon: 'abandon',
-  claim: 'acquire',
-  evict: 'evict',
-  keys: 'list',
-  list: 'list',
-  look: 'inspect',
-  pass: 'hand off',
-  release: 'release',
-  renew: 'renew',
-  reserve: 'reserve fencing tokens for',
-  stay: 'refresh the wait queue entry for',
-  sweep: 'sweep',
-  turn: 'poll',
-};
-
-/** Those that are routines of the database. */
-export type SqlRoutine = Exclude<SqlVerb, 'keys' | 'list' | 'look' | 'reserve'>;
-
-export type SqlValue = string | number | boolean | readonly (string | number)[];
+import type { SqlRequest } from './sql-request.js';
 
 /** The database-specific half of an SQL backend: it owns the connections and executes requests. */
 export interface SqlSession {
@@ -57,7 +20,7 @@ export interface SqlSession {
    *
    * @throws BackendError
    */
-  execute(verb: SqlVerb, what: string, given: readonly SqlValue[]): Promise<readonly string[]>;
+  execute(request: SqlRequest): Promise<readonly string[]>;
   /** A substitute for notifications on databases that have none. */
   readonly wakeups?: WakeupSource | undefined;
   /** The connection that other features use. */

@@ -28,7 +28,7 @@ export class Sweeper {
   private async sweep(after: string): Promise<void> {
     this.sweeping = true;
     try {
-      const [last = ''] = await this.session.execute('sweep', 'unused locks', [after, PAGE_SIZE]);
+      const [last = ''] = await this.session.execute({ verb: 'sweep', after, limit: PAGE_SIZE });
       this.after = last;
     } catch {
       this.after = '';

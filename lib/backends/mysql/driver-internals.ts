@@ -1,0 +1,43 @@
+/** The uses of mysql2's undocumented members, each covered by a canary test. */
+import type { Stream } from '../shared/sql/pool.js';
+import type { CoreConnection, KnownMysqlOptions, MysqlConnection, MysqlPool } from './mysql-client.js';
+
+/** The callback pool beneath a promise wrapper. */
+export interface CorePool {
+  getConnection(callback: (error: unknown, connection: CoreConnection | undefined) => void): void;
+  readonly config?: KnownMysqlOptions & { readonly connectionConfig?: object };
+  readonly _allConnections?: { readonly length: number; get(nth: number): CoreConnection | undefined };
+}
+
+export function coreOf(pool: MysqlPool): CorePool {
+  return (pool as unknown as { readonly pool: CorePool }).pool;
+}
+
+/** Versions 2 and 3.0 of mysql2 lack `maxIdle`. */
+export function isOldDriver({ config }: CorePool): boolean {
+  return config !== undefined && !('maxIdle' in config);
+}
+
+/** Returns the pool's effective options. */
+export function optionsOf({ config }: CorePool): KnownMysqlOptions {
+  const { connectionConfig, ...ofPool } = config ?? {};
+  return { ...connectionConfig, ...ofPool };
+}
+
+/** Closes a connection immediately. `destroy()` alone waits for the server, which may be unresponsive. */
+export function destroyConnection(connection: CoreConnection | MysqlConnection): void {
+  const core = 'connection' in connection ? (connection.connection as CoreConnection) : connection;
+  connection.destroy();
+  if ('stream' in core) core.stream?.destroy();
+}
+
+/** Returns the pool's sockets, including those still connecting. */
+export function streamsOf({ _allConnections: all }: CorePool): readonly Stream[] {
+  const streams = Array.from({ length: all?.length ?? 0 }, (_, nth) => all?.get(nth)?.stream);
+  return streams.filter((stream) => stream !== undefined);
+}
+
+/** Returns the mutable options from which the pool creates each new connection. */
+export function connectionConfigOf({ config }: CorePool): object {
+  return config?.connectionConfig ?? {};
+}

@@ -1,0 +1,179 @@
+/** The uses of pg's undocumented members, each covered by a canary test. */
+import type { EventEmitter } from 'node:events';
+import type { Stream } from '../shared/sql/pool.js';
+import type { DriverOptions } from '../shared/connection/connection-options.js';
+import {
+  loadPg,
+  trackedClientClass,
+  type KnownPoolOptions,
+  type PostgresClient,
+  type PostgresModule,
+  type PostgresPool,
+} from './postgres-client.js';
+
+/** The values that pg connects with, after applying the URL, the environment and its defaults. */
+export interface ConnectionParameters extends DriverOptions {
+  readonly host: string;
+  readonly port: number;
+  readonly database?: string;
+}
+
+/** Runs pg's own parser, without connecting. */
+export async function resolveParameters(options: DriverOptions): Promise<ConnectionParameters> {
+  const { Client } = await loadPg();
+  const client: object = new Client({ ...options, stream: undefined });
+  const { connectionParameters } = client as { connectionParameters: ConnectionParameters };
+  // The password is not enumerable.
+  return { ...connectionParameters, password: connectionParameters['password'] };
+}
+
+/** Detects a single `Client`, which has a `connect` method like a pool. */
+export function isClient(target: unknown): boolean {
+  return (
+    typeof target === 'object' && target !== null && 'connect' in target && 'connectionParameters' in target
+  );
+}
+
+/** Creates a client with the pool's options; undefined if the pool does not expose its client class. */
+export function clientLike(pool: PostgresPool): PostgresClient | undefined {
+  const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
+  return typeof Client === 'function' ? new Client(pool.options) : undefined;
+}
+
+/**
+ * Creates a second pool with the same options and 'connect' listeners; undefined if the pool does not expose its client
+ * class.
+ *
+ * @param clients tracks the new pool's connections from creation to close
+ */
+export function poolLike(
+  pool: PostgresPool,
+  clients: Set<PostgresClient>,
+  options: object,
+): PostgresPool | undefined {
+  const { Client } = pool as Partial<Pick<PostgresModule, 'Client'>>;
+  const Pool = poolClassOf(pool);
+  if (typeof Client !== 'function' || !Pool) return undefined;
+  // The password is not enumerable.
+  const { password } = pool.options as KnownPoolOptions;
+  const clone = new Pool({
+    ...pool.options,
+    password,
+    ...options,
+    Client: trackedClientClass(Client, clients),
+  });
+  clone.on('connect', (connection) => (pool as unknown as EventEmitter).emit('connect', connection));
+  return clone;
+}
+
+/** Finds pg's own class, since an application's subclass may take other arguments. */
+function poolClassOf(pool: PostgresPool): PostgresModule['Pool'] | undefined {
+  let found: PostgresModule['Pool'] | undefined;
+  let shape = Object.getPrototypeOf(pool) as object | null;
+  for (; shape; shape = Object.getPrototypeOf(shape) as object | null) {
+    if (Object.hasOwn(shape, 'connect')) found = shape.constructor as PostgresModule['Pool'];
+  }
+  return found;
+}
+
+/** Closes a connection immediately, in any state. */
+export function destroyClient(client: PostgresClient): void {
+  // Errors during the shutdown are irrelevant.
+  client.end().catch(() => undefined);
+  client.connection?.stream?.destroy();
+}
+
+export function streamsOf(clients: Iterable<PostgresClient>): readonly Stream[] {
+  return [...clients].flatMap(({ connection }) => connection?.stream ?? []);
+}
+
+/** Sets a variable idle timeout: pg reads the option on each release, and reuses connections in LIFO order. */
+export function setIdleTimeout(pool: PostgresPool, timeoutMs: () => number): void {
+  Object.defineProperty(pool.options, 'idleTimeoutMillis', { get: timeoutMs });
+}
+
+/** The protocol connection that pg passes to custom queries. */
+export interface PostgresWire {
+  readonly stream: { cork?(): void; uncork?(): void };
+  /** The text of each prepared statement, by name. */
+  readonly parsedStatements: Readonly<Record<string, string>>;
+  /** The statements being prepared; absent in older versions of pg. */
+  readonly submittedNamedStatements?: Record<string, string>;
+  parse(statement: { readonly name: string; readonly text: string }): void;
+  bind(values: { readonly statement: string; readonly values: readonly string[] }): void;
+  execute(portal: object): void;
+  sync(): void;
+}
+
+type Callback = (error: Error | undefined, rows: readonly string[]) => void;
+
+/**
+ * A statement that is prepared once per connection and returns one text column. It uses pg's Submittable interface, as
+ * pg-cursor does, because pg's own query requests a row description each time, which costs more than the result.
+ */
+export class PreparedQuery {
+  private readonly rows: string[] = [];
+
+  /** @param callback wrapped by pg when a query timeout is set */
+  constructor(
+    readonly name: string,
+    readonly text: string,
+    private readonly values: readonly string[],
+    readonly query_timeout: number,
+    public callback: Callback,
+  ) {}
+
+  /** Called by pg, as are the handlers below. */
+  submit(wire: PostgresWire): null {
+    const { name, text, values } = this;
+    const { stream, parsedStatements, submittedNamedStatements = {} } = wire;
+    stream.cork?.();
+    try {
+      if ((parsedStatements[name] ?? submittedNamedStatements[name]) === undefined) {
+        wire.parse({ name, text });
+        submittedNamedStatements[name] = text;
+      }
+      wire.bind({ statement: name, values });
+      wire.execute({});
+      wire.sync();
+    } finally {
+      stream.uncork?.();
+    }
+    return null;
+  }
+
+  handleDataRow({ fields }: { readonly fields: readonly string[] }): void {
+    this.rows.push(fields[0] ?? '');
+  }
+
+  handleError(error: Error): void {
+    this.callback(error, []);
+  }
+
+  /** The statement is committed only at this point. */
+  handleReadyForQuery(): void {
+    this.callback(undefined, this.rows);
+  }
+
+  handleRowDescription(): void {}
+
+  handleCommandComplete(): void {}
+
+  handleEmptyQuery(): void {}
+
+  handlePortalSuspended(): void {}
+}
+
+/** A client that accepts custom queries. */
+interface SubmittableClient {
+  /** Absent in other clients, such as pg-native. */
+  readonly connection?: object;
+  /** Pipelining supports only pg's own queries. */
+  readonly pipeline?: boolean;
+  query(step: PreparedQuery): unknown;
+}
+
+export function acceptsCustomQueries(client: object): client is SubmittableClient {
+  const { connection, pipeline = false } = client as Partial<SubmittableClient>;
+  return connection !== undefined && 'parsedStatements' in connection && !pipeline;
+}
