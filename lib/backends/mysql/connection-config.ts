@@ -7,7 +7,7 @@ import {
 import { parametersOf, splitUrl, withoutParameters } from '../shared/connection/connection-string.js';
 import { withoutLockSettings } from '../shared/sql/sql-settings.js';
 import { withValidPoolSize } from '../shared/sql/pool.js';
-import { loadMysql2, type MysqlPool } from './mysql-client.js';
+import { mysql2, type MysqlPool } from './mysql-client.js';
 import { RESPONSE_TIMEOUT_MS } from './mysql-request.js';
 import { allowLocalKeyRetrieval } from './public-key.js';
 import { withTlsParameters } from './tls-parameters.js';
@@ -46,7 +46,7 @@ export async function createOwnPool(
   { url, options }: ConnectionConfig,
   connectionLimit?: number,
 ): Promise<MysqlPool> {
-  const { createPool } = await loadMysql2();
+  const { createPool } = await mysql2.get();
   const pool = createPool({
     ...(url !== undefined && { uri: url }),
     connectTimeout: RESPONSE_TIMEOUT_MS,

@@ -1,7 +1,7 @@
 /** Structural types for mysql2, and helpers to load and call it. */
-import { BackendError } from '../../spi/backend-error.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { Stream } from '../shared/sql/pool.js';
+import { lazyDriver } from '../shared/connection/lazy-driver.js';
 import type { MysqlLockSettings } from './mysql-settings.js';
 
 /** A mysql2 query. */
@@ -147,16 +147,8 @@ export function isReadOnly(value: unknown): boolean {
   return !/^(0|OFF)$/i.test(String(value));
 }
 
-/** Imports mysql2 lazily: it is not needed with a user-supplied pool or another backend. */
-export async function loadMysql2(): Promise<MysqlModule> {
-  try {
-    const client: object = await import('mysql2/promise');
-    return 'createPool' in client ? (client as MysqlModule) : (client as { default: MysqlModule }).default;
-  } catch (cause) {
-    throw new BackendError(
-      'nestjs-interlock/mysql needs the package mysql2: install it with `npm install mysql2`.',
-      'denied',
-      { cause },
-    );
-  }
-}
+/** Imported lazily: it is not needed with a user-supplied pool or another backend. */
+export const mysql2 = lazyDriver('mysql', 'mysql2', async () => {
+  const client: object = await import('mysql2/promise');
+  return 'createPool' in client ? (client as MysqlModule) : (client as { default: MysqlModule }).default;
+});

@@ -1,7 +1,7 @@
 /** Structural types for pg, and helpers to load and inspect it. */
-import { BackendError } from '../../spi/backend-error.js';
 import { unusableDriver } from '../shared/connection/driver-version.js';
 import type { Stream } from '../shared/sql/pool.js';
+import { lazyDriver } from '../shared/connection/lazy-driver.js';
 import type { PostgresLockSettings } from './postgres-settings.js';
 
 /** A pg query. */
@@ -135,24 +135,16 @@ export function isInTransaction(connection: object): boolean {
   return status === 'T' || status === 'E';
 }
 
+const driver = lazyDriver('postgres', 'pg', async () => {
+  const client: object = await import('pg');
+  return (client as { default: PostgresModule }).default;
+});
+
 /** Imports pg lazily: it is not needed with a user-supplied pool or another backend. */
 export async function loadPg(): Promise<PostgresModule> {
-  const pg = await importPg();
+  const pg = await driver.get();
   // Before 8.0.3, pg waits for a socket state that Node.js 14 and later never report.
   if (!pg.DatabaseError && String(pg.Connection?.prototype.connect).includes('readyState'))
     throw unusableDriver('pg', '8.0.3');
   return pg;
-}
-
-async function importPg(): Promise<PostgresModule> {
-  try {
-    const client: object = await import('pg');
-    return (client as { default: PostgresModule }).default;
-  } catch (cause) {
-    throw new BackendError(
-      'nestjs-interlock/postgres needs the package pg: install it with `npm install pg`.',
-      'denied',
-      { cause },
-    );
-  }
 }

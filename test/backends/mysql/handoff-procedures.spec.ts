@@ -10,16 +10,16 @@ const [PAST, SOON] = [NOW - 5_000_000, NOW + 5_000_000];
 /** The columns owner, lease_until, closed_until, lingers and fence. */
 const LOCKS = {
   open: [null, 0, 0, 0, 1],
-  'given back': ['holder', 0, 0, 0, 1],
-  'given back, with a fence ahead of the clock': ['holder', 0, 0, 0, SOON],
+  released: ['holder', 0, 0, 0, 1],
+  'released, with a fence ahead of the clock': ['holder', 0, 0, 0, SOON],
   held: ['holder', SOON, SOON, 0, 1],
-  'held by somebody else': ['other', SOON, SOON, 0, 1],
-  'handed to him': ['me', SOON, SOON, 0, 1],
-  'lingering for him': ['me', SOON, SOON, 1, 1],
-  'handed to him, and run out': ['me', PAST, PAST, 0, 1],
+  'held by another owner': ['other', SOON, SOON, 0, 1],
+  'handed to the claimant': ['me', SOON, SOON, 0, 1],
+  'lingering for the claimant': ['me', SOON, SOON, 1, 1],
+  'handed to the claimant, and expired': ['me', PAST, PAST, 0, 1],
   lingering: ['holder', SOON, SOON, 1, 1],
   'in its delay': ['holder', PAST, SOON, 0, 1],
-  'run out': ['holder', PAST, PAST, 0, 1],
+  expired: ['holder', PAST, PAST, 0, 1],
   shared: [null, 0, 0, 0, 1],
 };
 /** Wait queues in FIFO order; expired waiters are in capitals. */
@@ -90,7 +90,7 @@ describe.each(MYSQL_WORLDS)('the optimized handoff procedures on $name', ({ star
         for (const waiters of QUEUES) {
           // An abandoned owner has neither a queue entry nor a grant.
           const tombstones =
-            /me/i.test(waiters.join()) || lock === 'handed to him' ? ['', 'late'] : ['', 'me'];
+            /me/i.test(waiters.join()) || lock === 'handed to the claimant' ? ['', 'late'] : ['', 'me'];
           const cases = [
             ...tombstones.map((gone) => [gone, 'e', 1] as const),
             ['', 's', 1] as const,

@@ -82,9 +82,9 @@ describe('MariaDB pools', () => {
           }),
         ),
     },
-    { what: 'a URL, with values as they came', target: () => mysql(trial.server.url, { typeCast: false }) },
-    { what: 'a pool with values as they came', target: () => mysql(pool(2, { typeCast: false })) },
-    { what: 'a pool whose rows come apart by tables', target: () => mysql(pool(2, { nestTables: true })) },
+    { what: 'a URL, with raw values', target: () => mysql(trial.server.url, { typeCast: false }) },
+    { what: 'a pool with raw values', target: () => mysql(pool(2, { typeCast: false })) },
+    { what: 'a pool with nested rows', target: () => mysql(pool(2, { nestTables: true })) },
   ])('can be configured with $what', async ({ target }) => {
     const { backend, reports } = await trial.connect(target());
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
@@ -187,22 +187,22 @@ describe('MariaDB pools', () => {
       repair: 'SET GLOBAL innodb_lock_wait_timeout = DEFAULT',
     },
     {
-      what: 'that takes a backslash as it is, and double quotes for those of names',
+      what: 'with NO_BACKSLASH_ESCAPES and ANSI_QUOTES',
       harm: `SET GLOBAL sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES,PIPES_AS_CONCAT'`,
       repair: 'SET GLOBAL sql_mode = DEFAULT',
     },
     {
-      what: 'that speaks like Oracle',
+      what: 'in Oracle mode',
       harm: `SET GLOBAL sql_mode = 'ORACLE'`,
       repair: 'SET GLOBAL sql_mode = DEFAULT',
     },
     {
-      what: 'that begins a transaction where one ends',
+      what: 'that chains transactions',
       harm: 'SET GLOBAL completion_type = 1',
       repair: 'SET GLOBAL completion_type = DEFAULT',
     },
     {
-      what: 'that hangs up where a transaction ends',
+      what: 'that disconnects after each transaction',
       harm: 'SET GLOBAL completion_type = 2',
       repair: 'SET GLOBAL completion_type = DEFAULT',
     },

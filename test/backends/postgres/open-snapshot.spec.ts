@@ -18,7 +18,7 @@ const claimArguments = (owner: string, mode = 'e'): string =>
   `'trial:key', '${owner}', '${mode}', 1, 1, 60000, 0, true, 'x'`;
 
 describe.each([
-  { when: 'before the server has looked at the tables', look: '' },
+  { when: 'before ANALYZE', look: '' },
   { when: 'when the server has found them nearly empty', look: 'ANALYZE' },
 ])('with an open PostgreSQL snapshot, $when,', ({ look }) => {
   let trial: PostgresTrial;
@@ -81,18 +81,18 @@ describe.each([
     ['a claim by the function', held],
     ['a release by the function', `SELECT interlock_release_v5('trial:key', 'a', 0)`, held],
     ['a renewal', `SELECT interlock_renew_v5(ARRAY['trial:key'], ARRAY['a'], ARRAY[60000])`, held],
-    ['joining the line', `SELECT interlock_claim_v5(${claimArguments('b')})`, held],
-    ['asking again', `SELECT interlock_claim_v5(${claimArguments('b')})`, waitedFor],
-    ['a sign of life', `SELECT interlock_stay_v5(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
-    ['asking whose turn it is', `SELECT interlock_turn_v5(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
-    ['a release to somebody who waits', `SELECT interlock_release_v5('trial:key', 'a', 0)`, waitedFor],
+    ['joining the wait queue', `SELECT interlock_claim_v5(${claimArguments('b')})`, held],
+    ['a retry', `SELECT interlock_claim_v5(${claimArguments('b')})`, waitedFor],
+    ['a heartbeat', `SELECT interlock_stay_v5(ARRAY['trial:key'], ARRAY['b'], 0)`, waitedFor],
+    ['a poll', `SELECT interlock_turn_v5(ARRAY['trial:key'], ARRAY['b'])`, waitedFor],
+    ['a release to a waiter', `SELECT interlock_release_v5('trial:key', 'a', 0)`, waitedFor],
     [
-      'the claim of who is next',
+      'the claim of the first waiter',
       `SELECT interlock_claim_v5(${claimArguments('b')})`,
       `${waitedFor}; SELECT interlock_release_v5('trial:key', 'a', 0)`,
     ],
     [
-      'giving up, as others did',
+      'a second abandon',
       `SELECT interlock_abandon_v5('trial:key', 'b', 60000)`,
       `${waitedFor}; SELECT interlock_abandon_v5('trial:key', 'c', 60000)`,
     ],
@@ -123,8 +123,8 @@ describe('a process that locks one key repeatedly', () => {
 
   it.each([
     { when: 'which it notices by itself', give: undefined },
-    { when: 'also when the server uses places anew that lie before the old versions', give: CYCLES / 4 },
-    { when: 'also then when there is always somebody who waits', give: CYCLES / 4, isWanted: true },
+    { when: 'even if the server reuses earlier pages', give: CYCLES / 4 },
+    { when: 'even if there is always a waiter', give: CYCLES / 4, isWanted: true },
   ])('reads few pages under an open snapshot, $when', async ({ give, isWanted }) => {
     const trial = await PostgresTrial.open('autovacuum=off');
     const { backend } = await trial.connect();
@@ -140,7 +140,7 @@ describe('a process that locks one key repeatedly', () => {
       const next = isWanted && (await busy(backend, trial.claim({ queue: true })));
       await backend.release(holder);
       const answer = next ? await next.retry() : await backend.claim(trial.claim());
-      if (!isGrant(answer)) throw new Error('It is not granted to who is next.');
+      if (!isGrant(answer)) throw new Error('It is not granted to the first waiter.');
       holder = answer;
     }
     // A connection flushes its statistics when it closes.

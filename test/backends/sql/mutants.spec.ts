@@ -25,12 +25,12 @@ interface Patch {
 interface SqlMutant {
   readonly bug: string;
   readonly caughtBy: readonly string[];
-  /** The `quick` patches apply to the fast path. */
+  /** The `fast` patches apply to the fast path. */
   readonly patch: {
     readonly postgres?: Patch;
-    readonly quickPostgres?: Patch;
+    readonly fastPostgres?: Patch;
     readonly mysql?: Patch;
-    readonly quickMysql?: Patch;
+    readonly fastMysql?: Patch;
   };
   readonly mutate?: (inner: LockBackend) => LockBackend;
 }
@@ -56,7 +56,7 @@ class EndsByItsOwnClock extends Delegate {
 
 const MUTANTS: readonly SqlMutant[] = [
   {
-    bug: 'a release that does not look at whose lease it is',
+    bug: 'a release that ignores the owner',
     caughtBy: ['stale-owner/exclusive', 'owner-identity'],
     patch: {
       postgres: {
@@ -67,12 +67,12 @@ const MUTANTS: readonly SqlMutant[] = [
         find: 'IF l_owner = p_owner AND l_lease > v_now THEN',
         replace: 'IF l_owner IS NOT NULL AND l_lease > v_now THEN',
       },
-      quickMysql: {
+      fastMysql: {
         find: 'owner = ? AND lingers = 0',
         replace: '? IS NOT NULL AND lingers = 0',
         caughtBy: ['stale-owner/exclusive'],
       },
-      quickPostgres: {
+      fastPostgres: {
         find: 'owner = $2 AND',
         replace: "$2 <> '' AND",
         caughtBy: ['stale-owner/exclusive'],
@@ -80,7 +80,7 @@ const MUTANTS: readonly SqlMutant[] = [
     },
   },
   {
-    bug: 'a fence that is not raised',
+    bug: 'a fencing token that does not increase',
     caughtBy: ['fence/exclusive'],
     patch: {
       postgres: {
@@ -88,12 +88,12 @@ const MUTANTS: readonly SqlMutant[] = [
         replace: 'l.fence',
       },
       mysql: { find: 'SET l_fence = GREATEST(l_fence + 1, v_now);', replace: 'SET l_fence = l_fence + 0;' },
-      quickMysql: { find: 'LAST_INSERT_ID(GREATEST(fence + 1, ', replace: 'LAST_INSERT_ID(LEAST(fence, ' },
-      quickPostgres: { find: 'greatest(fence + 1, ', replace: 'least(fence, ' },
+      fastMysql: { find: 'LAST_INSERT_ID(GREATEST(fence + 1, ', replace: 'LAST_INSERT_ID(LEAST(fence, ' },
+      fastPostgres: { find: 'greatest(fence + 1, ', replace: 'least(fence, ' },
     },
   },
   {
-    bug: 'a line that is not respected',
+    bug: 'a claim that ignores the wait queue',
     caughtBy: ['no-barging'],
     patch: {
       postgres: {
@@ -101,17 +101,17 @@ const MUTANTS: readonly SqlMutant[] = [
         replace: 'IF v_room AND (ahead.heads >= 0 OR (',
       },
       mysql: { find: 'IF v_room AND (v_ahead = 0 OR (', replace: 'IF v_room AND (v_ahead >= 0 OR (' },
-      quickMysql: { find: ' AND crowded = 0', replace: '' },
-      quickPostgres: { find: ' AND NOT crowded', replace: '' },
+      fastMysql: { find: ' AND crowded = 0', replace: '' },
+      fastPostgres: { find: ' AND NOT crowded', replace: '' },
     },
   },
   {
-    bug: 'a turn that is taken by whoever asks',
+    bug: 'a grant to a waiter that is not first',
     caughtBy: ['no-barging'],
     patch: { postgres: { find: 'IF v_first AND', replace: 'IF v_first IS NOT NULL AND' } },
   },
   {
-    bug: 'a lock that is handed over with the fence of the one before',
+    bug: 'a handoff that reuses the fencing token',
     caughtBy: ['fence-line'],
     patch: {
       postgres: {
@@ -127,7 +127,7 @@ const MUTANTS: readonly SqlMutant[] = [
     mutate: (inner) => new EndsByItsOwnClock(inner),
   },
   {
-    bug: "a renewal of a lease that is somebody else's",
+    bug: "a renewal of another owner's lease",
     caughtBy: ['stale-owner/exclusive', 'owner-identity'],
     patch: {
       postgres: {
@@ -141,7 +141,7 @@ const MUTANTS: readonly SqlMutant[] = [
     },
   },
   {
-    bug: 'a mark that nobody looks for',
+    bug: 'an ignored tombstone',
     caughtBy: ['late-claim/exclusive'],
     patch: {
       postgres: { find: 'IF NOT v_marked THEN', replace: 'IF v_fence > 0 THEN' },
@@ -149,7 +149,7 @@ const MUTANTS: readonly SqlMutant[] = [
     },
   },
   {
-    bug: 'a grant of what somebody holds',
+    bug: 'a grant of a held lock',
     caughtBy: ['busy-key/exclusive'],
     patch: {
       postgres: {
@@ -162,8 +162,8 @@ const MUTANTS: readonly SqlMutant[] = [
         // A non-waiting claim is answered by an earlier read.
         caughtBy: ['retry-decides'],
       },
-      quickMysql: { find: ' AND closed_until <= ', replace: ' AND 0 <= ' },
-      quickPostgres: { find: ' AND closed_until <= now()', replace: '' },
+      fastMysql: { find: ' AND closed_until <= ', replace: ' AND 0 <= ' },
+      fastPostgres: { find: ' AND closed_until <= now()', replace: '' },
     },
   },
 ];
@@ -210,8 +210,8 @@ const DATABASES: readonly Database[] = [
     backend: (url, name) => postgres(url, { name, create: false, max: 2, lock_timeout: 5_000 }),
   },
   {
-    name: 'the single statements that are tried first in PostgreSQL',
-    kind: 'quickPostgres',
+    name: 'the fast path in PostgreSQL',
+    kind: 'fastPostgres',
     ...POSTGRES,
     backend: (url, name) => postgres(url, { name, create: false, max: 2 }),
   },
@@ -223,8 +223,8 @@ const DATABASES: readonly Database[] = [
     backend: (url, name) => mysql(url, { name, create: false, resetOnRelease: true }),
   },
   {
-    name: 'the single statements that are tried first in MariaDB',
-    kind: 'quickMysql',
+    name: 'the fast path in MariaDB',
+    kind: 'fastMysql',
     ...MARIADB,
     backend: (url, name) => mysql(url, { name, create: false }),
   },
@@ -246,10 +246,10 @@ const HOUR_US = 3_600_000_000n;
 describe.each(DATABASES)('a mutant of $name', (database) => {
   let trial: PostgresTrial | MysqlTrial;
   let planted = 0;
-  const isQuick = database.kind.startsWith('quick');
+  const isFastPath = database.kind.startsWith('fast');
   beforeAll(async () => {
     trial = await database.open();
-    if (!isQuick) return;
+    if (!isFastPath) return;
     // Forces the fast path for non-waiting claims, which most cases use, and for long-held locks.
     FastPath.prototype.isEligible = function (request) {
       const settings = { ...this['settings'], allowsTry: true, maxHoldMs: Infinity };
@@ -315,7 +315,7 @@ describe.each(DATABASES)('a mutant of $name', (database) => {
     'is caught by the conformance suite: $bug',
     async (mutant) => {
       const { patch, mutate } = mutant;
-      const statementPatch = isQuick ? patch[database.kind] : undefined;
+      const statementPatch = isFastPath ? patch[database.kind] : undefined;
       const { caughtBy } = { ...mutant, ...(statementPatch ?? inTables(mutant)) };
       if (statementPatch) mutateStatements(statementPatch);
       const name = await createSchema(statementPatch ? undefined : inTables(mutant));
@@ -324,8 +324,8 @@ describe.each(DATABASES)('a mutant of $name', (database) => {
   );
 
   it.each([
-    ['is found by a look at the rows: a row that is swept away together with its fence', true],
-    ['is not in the sweep: it leaves the highest fence that it forgets', false],
+    ['is caught by inspecting rows: a sweep that does not raise the floor', true],
+    ['is absent from the original sweep, which raises the floor', false],
   ])('%s', async (_, wrong) => {
     const name = await createSchema(wrong ? inTables({ patch: FORGETS_FENCES }) : undefined);
     const { backend } = await trial.connect(database.backend(trial.server.url, name));

@@ -186,7 +186,7 @@ describe('polls for waiters without notifications', () => {
   });
 
   it.each([
-    ['was woken in vain', 'a', () => poller.refused(claim('a'))],
+    ['was woken spuriously', 'a', () => poller.refused(claim('a'))],
     ['began to wait meanwhile', 'b', () => wait('b', 8, 'another')],
   ])('[15] run at once for a waiter that %s while wake-ups were paused', async (_, owner, answer) => {
     wait('a', 8);
