@@ -5,7 +5,7 @@ const MAX_STACK_LENGTH = 1_500;
 const MAX_ERRORS = 5;
 
 /** The recorded form of a thrown value. */
-export interface JobError {
+export interface ErrorDescription {
   /** The message, followed by those of its causes. Never empty. */
   readonly error: string;
   /** The stack traces of the error and its causes. */
@@ -13,7 +13,7 @@ export interface JobError {
 }
 
 /** Reads only messages, codes and stacks: other properties, such as request headers, may hold secrets. */
-export function describeError(thrown: unknown): JobError {
+export function describeError(thrown: unknown): ErrorDescription {
   try {
     const chain = chainOf(thrown);
     const error = chain
@@ -22,7 +22,7 @@ export function describeError(thrown: unknown): JobError {
     const stack = chain.map(stackOf).join('\nCaused by: ');
     return { error: truncate(error), ...(chain.some((one) => textAt(one, 'stack')) && { stack }) };
   } catch {
-    return { error: 'The job threw a value whose properties cannot be read.' };
+    return { error: 'The handler threw a value whose properties cannot be read.' };
   }
 }
 

@@ -1,5 +1,5 @@
 import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
-import { describeError, type JobError } from '../job-error.js';
+import { describeError, type ErrorDescription } from '../job-error.js';
 import type { KnownJob } from '../known-job.js';
 import { currentRunScope, RunScope, runScopes } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';
@@ -20,7 +20,7 @@ export class FailureReporter {
     const scope = new RunScope(job.name, { ...order, tickMs }, false);
     const startedAt = new Date(wallNowMs());
     const deadlineMs = clock.now() + (job.policy.atMostMs ?? Infinity);
-    let failure: JobError | undefined;
+    let failure: ErrorDescription | undefined;
     try {
       return await runScopes.run(scope, work);
     } catch (error) {

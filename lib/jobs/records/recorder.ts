@@ -14,7 +14,7 @@ import {
   type RunNote,
 } from './job-state.js';
 import type { KnownJob } from '../known-job.js';
-import { describeError, truncate, type JobError } from '../job-error.js';
+import { describeError, truncate, type ErrorDescription } from '../job-error.js';
 import { Ledger } from './ledger.js';
 import type { OutputEntry } from './output-state.js';
 import type { CronTicks } from '../cron-ticks.js';
@@ -275,7 +275,7 @@ export class Recorder {
   private async carryOut<T>(job: KnownJob, { order, isNoted }: Begun, work: () => Promise<T>): Promise<T> {
     const scope = new RunScope(job.name, order);
     const beganMs = this.ledger.nowMs;
-    const end = (came: JobOutcome, { error, stack }: Partial<JobError> = {}): void => {
+    const end = (came: JobOutcome, { error, stack }: Partial<ErrorDescription> = {}): void => {
       scope.isOpen = false;
       this.running.delete(order.id);
       const note = this.noteOf({ job, scope }, beganMs, came, error);
