@@ -5,7 +5,7 @@ import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { ScheduledCall } from '../nest/internals/schedule.js';
 import { LockConfigurationError, quote } from '../common/errors.js';
 import type { CronTicks } from './cron-ticks.js';
-import { describeError } from './job-error.js';
+import { describeError } from '../common/describe-error.js';
 import { isSameSchedule } from './job-plan.js';
 import { JobTimer, type FiredTick } from './job-timer.js';
 import type { FailureReporter } from './records/failure-reporter.js';

@@ -1,5 +1,5 @@
 import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
-import { describeError, type ErrorDescription } from '../job-error.js';
+import { describeError, type ErrorDescription } from '../../common/describe-error.js';
 import type { KnownJob } from '../known-job.js';
 import { currentRunScope, RunScope, runScopes } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';

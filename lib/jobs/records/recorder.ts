@@ -14,7 +14,7 @@ import {
   type RunNote,
 } from './job-state.js';
 import type { KnownJob } from '../known-job.js';
-import { describeError, truncate, type ErrorDescription } from '../job-error.js';
+import { describeError, truncate, type ErrorDescription } from '../../common/describe-error.js';
 import { Ledger } from './ledger.js';
 import type { OutputEntry } from './output-state.js';
 import type { CronTicks } from '../cron-ticks.js';

@@ -1,12 +1,12 @@
-import { show } from '../common/errors.js';
+import { show } from './errors.js';
 
 const MAX_MESSAGE_LENGTH = 500;
 const MAX_STACK_LENGTH = 1_500;
 const MAX_ERRORS = 5;
 
-/** The recorded form of a thrown value. */
+/** The description of a thrown value, as stored in job records and dead letters. */
 export interface ErrorDescription {
-  /** The message, followed by those of its causes. Never empty. */
+  /** The message, followed by those of its causes and aggregated errors. Never empty. */
   readonly error: string;
   /** The stack traces of the error and its causes. */
   readonly stack?: string;
