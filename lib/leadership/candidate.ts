@@ -1,4 +1,5 @@
 /** The election loop of one instance in one group. */
+import { Backoff } from '../common/backoff.js';
 import { LockConfigurationError, NotLeaderError } from '../common/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import { pause, settledWithin } from '../common/timeouts.js';
@@ -110,22 +111,22 @@ export class Candidate {
   private async run(): Promise<void> {
     const { clock } = this.host;
     const { signal } = this.retiring;
-    let backoffMs = this.election.retryMs;
+    const { retryMs } = this.election;
+    const backoff = new Backoff({ initialMs: retryMs, maxMs: Math.max(retryMs, MAX_BACKOFF_MS) });
     while (!signal.aborted) {
       try {
         const lease = await this.acquirer.acquire(signal);
         this.leading = this.lead(lease);
         await this.leading;
-        backoffMs = this.election.retryMs;
+        backoff.reset();
         // let other candidates go first, although this one is the first to know that the lock is free
-        await pause(clock, this.election.retryMs, signal);
+        await pause(clock, retryMs, signal);
       } catch (error) {
         if (signal.aborted) return;
         // waiting cannot help
         if (error instanceof LockConfigurationError) this.decided.abort();
         this.callbacks.failed(error);
-        await pause(clock, this.host.jitter(backoffMs), signal);
-        backoffMs = Math.max(backoffMs, Math.min(MAX_BACKOFF_MS, backoffMs * 2));
+        await pause(clock, this.host.jitter(backoff.nextMs()), signal);
       }
     }
   }

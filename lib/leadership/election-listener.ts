@@ -3,7 +3,8 @@ import { LockConfigurationError, show } from '../common/errors.js';
 import { refuseUnknown } from '../core/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
-import { requestLeaders } from './leader-property.js';
+import { leaderServiceToken } from './leader.tokens.js';
+import { injectService } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 
 /** The options of `@OnElected` and `@OnDeposed`. */
@@ -31,7 +32,7 @@ export function electionListener(
       );
     }
     // the injected service only identifies whose elections the instance listens to
-    requestLeaders(target, locks);
+    injectService(target, leaderServiceToken(locks));
     recordGuard(target, { kind, property, subject: checkGroup(group), locks });
   };
 }

@@ -8,11 +8,10 @@ import { checkOnFollower, type LeaderCall, type OnFollower } from './leader-runn
 import { methodOf, scheduleOfMethod } from '../nest/internals/schedule.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { lateObservable, returnsObservable } from '../nest/invocation/late-observable.js';
-import { leadersOf, requestLeaders } from './leader-property.js';
 import type { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
-import { missingServiceError } from '../nest/tokens/service-property.js';
+import { injectService, missingServiceError, serviceOf } from '../nest/tokens/service-property.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { invoke } from '../nest/invocation/invoke.js';
 
@@ -58,7 +57,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     const { locks, onFollower } = options;
     if (onFollower !== undefined) checkOnFollower(onFollower, site);
     checkGroup(group);
-    requestLeaders(target, locks);
+    injectService(target, leaderServiceToken(locks));
     recordGuard(target, {
       kind: 'leader-only',
       property,
@@ -114,4 +113,10 @@ async function run(
 /** Each subscription checks leadership and counts as work of the term until it ends. */
 function observe(self: object, locks: string | undefined, call: LeaderCall): Observable<unknown> {
   return defer(() => leadersOf(self, locks, call.site).runner.observe(call));
+}
+
+function leadersOf(instance: unknown, name: string | undefined, site: string): LeaderService {
+  const service = serviceOf(instance, leaderServiceToken(name)) as LeaderService | null | undefined;
+  if (service) return service;
+  throw missingServiceError(instance, name, site);
 }

@@ -21,6 +21,7 @@ import {
 } from '../nest/invocation/guarded-call.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { isSseHandler } from '../nest/internals/handler-metadata.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import { disconnectSignal } from '../nest/requests/client-disconnect.js';
 
@@ -96,16 +97,12 @@ function requestKeys(key: RequestKey, site: string): (context: ExecutionContext)
   };
 }
 
-/** What `@Sse` leaves on a handler. */
-const SSE = '__sse__';
-
 /** Whether unsubscribing stops the handler: true for an Observable, false for a Promise. */
-export function isStream(context: ExecutionContext): boolean {
+function isStream(context: ExecutionContext): boolean {
   const handler = context.getHandler();
   const prototype = context.getClass().prototype as object;
   return (
-    Reflect.getMetadata('design:returntype', prototype, handler.name) === Observable ||
-    Reflect.getMetadata(SSE, handler) === true
+    Reflect.getMetadata('design:returntype', prototype, handler.name) === Observable || isSseHandler(handler)
   );
 }
 

@@ -6,7 +6,7 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
+import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { LeaderService } from '../leadership/leader.service.js';
 import { RUNNER, type GuardRunner } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
@@ -14,11 +14,12 @@ import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { unservedHandlers } from '../nest/discovery/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
 import { ShardService } from '../jobs/shard.service.js';
-import { LastModule, setModuleDistance } from './last.module.js';
+import { setModuleDistance } from '../nest/internals/module-order.js';
+import { LastModule } from './last.module.js';
 import { NEST_10_MODULES } from './nest-10.modules.js';
 
-/** Nest closes modules in the order of their distance from the root, which has 1. */
 const BEFORE_ALL = -1;
+const DRAINED_SERVICES = [LockService, LeaderService, ShardService, JobService];
 
 /**
  * Ends the jobs, leaderships and shards of an application before anything that they use is closed. The lock services
@@ -27,7 +28,6 @@ const BEFORE_ALL = -1;
  */
 @Module({ imports: [...NEST_10_MODULES, LastModule] })
 export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
-  /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     setModuleDistance(BEFORE_ALL, DrainModule, modules);
   }
@@ -48,26 +48,20 @@ export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModu
 
   /** Nest calls these hooks again later; they are idempotent. */
   async onModuleDestroy(): Promise<void> {
-    await Promise.all([...this.services()].map((service) => service.onModuleDestroy()));
+    await Promise.all(this.services().map((service) => service.onModuleDestroy()));
     // in case a bootstrap hook failed
     for (const { features } of this.runners()) features.endBootstrap();
   }
 
   private runners(): readonly GuardRunner[] {
     // a test double may inherit from LockService without having a runner
-    return [...this.services()].flatMap((service) => (RUNNER in service ? [service[RUNNER]] : []));
+    return this.services().flatMap((service) => (RUNNER in service ? [service[RUNNER]] : []));
   }
 
-  private *services(): Iterable<LockService | LeaderService | ShardService | JobService> {
-    for (const { providers } of this.modules.values()) {
-      for (const { instance } of providers.values()) {
-        const isDrainable =
-          instance instanceof LockService ||
-          instance instanceof LeaderService ||
-          instance instanceof ShardService ||
-          instance instanceof JobService;
-        if (isDrainable) yield instance;
-      }
-    }
+  private services(): InstanceType<(typeof DRAINED_SERVICES)[number]>[] {
+    return new DiscoveryService(this.modules)
+      .getProviders()
+      .map(({ instance }) => instance)
+      .filter((instance) => DRAINED_SERVICES.some((type) => instance instanceof type));
   }
 }

@@ -4,10 +4,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import { LockInventory } from '../jobs/lock-inventory.js';
-import type { NestModule } from '../nest/discovery/nest-providers.js';
-
-/** Nest closes modules in the order of their distance from the root; global ones have the largest number. */
-const AFTER_ALL = Infinity;
+import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
 
 /**
  * Stops the lock services after their last possible user. Queue workers stop in `onApplicationShutdown`, and Nest
@@ -15,9 +12,8 @@ const AFTER_ALL = Infinity;
  */
 @Module({})
 export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
-  /** @internal */
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    setModuleDistance(AFTER_ALL, LastModule, modules);
+    setModuleDistance(Infinity, LastModule, modules);
   }
 
   onModuleDestroy(): void {
@@ -40,11 +36,9 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
   private isUsedAfter(owner: NestModule): boolean {
     const sources = [...owner.providers.values()].flatMap(({ inject }) => inject ?? []);
     const tokens = sources.map((source) => (typeof source === 'object' ? source.token : source));
-    const others = [...this.modules.values()].filter(({ distance }) => distance < AFTER_ALL);
-    const order = others.sort((a, b) => b.distance - a.distance);
-    return order
-      .slice(0, order.indexOf(owner))
-      .some((module) => !tokens.some((token) => module.exports.has(token)) && hasForeignShutdownHook(module));
+    return modulesStartedBefore(owner, this.modules).some(
+      (module) => !tokens.some((token) => module.exports.has(token)) && hasForeignShutdownHook(module),
+    );
   }
 
   private *instances(): Iterable<readonly [LockService | LockInventory, NestModule]> {
@@ -52,12 +46,6 @@ export class LastModule implements OnModuleDestroy, OnApplicationShutdown {
       for (const { instance } of module.providers.values())
         if (instance instanceof LockService || instance instanceof LockInventory) yield [instance, module];
   }
-}
-
-/** Not documented: a Nest that refuses it closes that module in its turn. */
-export function setModuleDistance(distance: number, type: unknown, modules: ModulesContainer): void {
-  for (const module of modules.values())
-    if (module.metatype === type) Reflect.set(module, 'distance', distance);
 }
 
 function hasForeignShutdownHook({ providers }: NestModule): boolean {

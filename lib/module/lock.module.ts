@@ -17,7 +17,7 @@ import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { flag, refuseUnknown } from '../core/options.js';
 import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
-import { removePropertyInjections } from '../nest/tokens/service-property.js';
+import { removePropertyInjections } from '../nest/internals/property-injection.js';
 import { DrainModule } from './drain.module.js';
 import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';

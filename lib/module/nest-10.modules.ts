@@ -7,9 +7,9 @@
  */
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import type { NestModule } from '../nest/discovery/nest-providers.js';
+import { setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
 import { IS_NEST_10 } from '../nest/internals/nest-version.js';
-import { LastModule, setModuleDistance } from './last.module.js';
+import { LastModule } from './last.module.js';
 
 type Hook = 'onModuleDestroy' | 'beforeApplicationShutdown' | 'onApplicationShutdown';
 type Hooks = Partial<Record<Hook, () => unknown>>;

@@ -1,5 +1,5 @@
 import { Inject, Module, type DynamicModule, type OnModuleInit } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
+import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import type { LockService } from '../locks/lock.service.js';
 import { isLockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { checkTelemetryOptions, instrumentLocks, type LockTelemetryOptions } from './instrument-locks.js';
@@ -30,10 +30,7 @@ export class LockTelemetryModule implements OnModuleInit {
 
   /** @internal */
   onModuleInit(): void {
-    for (const { providers } of this.modules.values()) {
-      for (const [token, { instance }] of providers) {
-        if (isLockServiceToken(token) && instance) instrumentLocks(instance as LockService, this.options);
-      }
-    }
+    for (const { token, instance } of new DiscoveryService(this.modules).getProviders())
+      if (isLockServiceToken(token) && instance) instrumentLocks(instance as LockService, this.options);
   }
 }

@@ -75,8 +75,7 @@ const CELLS = ENTRIES.flatMap((entry) =>
 );
 
 /** The report that a cell must produce; undefined if it must run under its guarantee. */
-function expectedReport({ entry, result, scope, moment }: Cell): RegExp | undefined {
-  if (scope === 'REQUEST' && /Consumes|OnSignal/.test(entry)) return /Subject.run .* no (messages|signals)/;
+function expectedReport({ entry, result, moment }: Cell): RegExp | undefined {
   if (moment === 'shutdown') {
     if (entry.includes('Consumes')) return /still queued/;
     if (entry.includes('OnSignal')) return /0 receivers/;

@@ -11,7 +11,7 @@ describe('the settings of an election', () => {
       candidate: true,
       ttlMs: 15_000,
       retryMs: 2_000,
-      spareMs: 4_848,
+      marginMs: 4_848,
       stepDownMs: 4_848,
     });
     expect(plan({ ttl: '3s', groups: { slow: { ttl: '30s' } } }).forGroup('slow')).toMatchObject({

@@ -1,4 +1,5 @@
 /** Class metadata that records which of this package's decorators guard which methods. */
+import { addRecord, recordsOf } from './method-records.js';
 import type { GuardOptions } from '../../core/options.js';
 
 const RECORDS = Symbol.for('nestjs-interlock.guards');
@@ -38,30 +39,15 @@ export interface GuardRecord {
 
 /** Records a guard for the startup inventory. */
 export function recordGuard(target: object, record: GuardRecord): void {
-  Reflect.defineMetadata(RECORDS, [...ownRecords(target), record], target);
+  addRecord(RECORDS, target, record);
 }
 
 /** Lists the guards of a class, including inherited methods that it does not override. */
 export function guardsOf(prototype: object): readonly GuardRecord[] {
-  const found: GuardRecord[] = [];
-  const overridden = new Set<string | symbol>();
-  for (let level: object | null = prototype; level && level !== Object.prototype; level = above(level)) {
-    found.push(...ownRecords(level).filter(({ property }) => !overridden.has(property)));
-    for (const property of Reflect.ownKeys(level)) overridden.add(property);
-  }
-  return found;
+  return Array.from(recordsOf<GuardRecord>(RECORDS, prototype), ([record]) => record);
 }
 
 /** Whether the method has a guard with `claimsRuns` in the instance's class. */
 export function hasClaimedRuns(instance: object, method: string | symbol): boolean {
   return guardsOf(instance).some(({ claimsRuns, property }) => claimsRuns && property === method);
-}
-
-function above(level: object): object | null {
-  return Object.getPrototypeOf(level) as object | null;
-}
-
-function ownRecords(target: object): readonly GuardRecord[] {
-  const known: unknown = Reflect.getOwnMetadata(RECORDS, target);
-  return Array.isArray(known) ? (known as GuardRecord[]) : [];
 }

@@ -4,6 +4,7 @@ import { LockConfigurationError, show } from '../../common/errors.js';
 import { guardsOf, type Eligibility } from './guard-record.js';
 import type { NestProvider, NestProviders } from './nest-providers.js';
 import { serviceOf } from '../tokens/service-property.js';
+import { addRecord, recordsOf } from './method-records.js';
 import { methodLabel } from './method-label.js';
 import { RequestScope } from '../../core/request-scope.js';
 import { invoke } from '../invocation/invoke.js';
@@ -49,8 +50,8 @@ export function markMethod<T>(
         `${decorator} is on ${site}, which is ${typeof target === 'function' ? 'static' : show(descriptor.value)}; put it on an instance method of a provider.`,
       );
     }
-    const marks = [...marksOf<T>(feature, target), { decorator, property, note: note(site) }];
-    Reflect.defineMetadata(feature, marks, target);
+    const mark: Mark<T> = { decorator, property, note: note(site) };
+    addRecord(feature, target, mark);
   };
 }
 
@@ -65,22 +66,16 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
     const identity = isStatic ? instance : prototype;
     if (!prototype || typeof identity !== 'object' || identity === null || seen.has(identity)) continue;
     seen.add(identity);
-    const found = new Set<string | symbol>();
-    for (let level: object | null = prototype; level && level !== Object.prototype;) {
-      for (const mark of marksOf<T>(feature, level)) {
-        const { property, note } = mark;
-        if (found.has(property)) continue;
-        const guards = guardsOf(prototype).filter((guard) => guard.property === property);
-        const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
-        yield {
-          site: methodLabel(prototype, property),
-          note,
-          call: callerOf(provider, mark, methodLabel(level, property)),
-          eligibility: () => guards.flatMap((guard) => guard.eligibility?.(findService) ?? []),
-        };
-      }
-      for (const property of Reflect.ownKeys(level)) found.add(property);
-      level = Object.getPrototypeOf(level) as object | null;
+    for (const [mark, level] of recordsOf<Mark<T>>(feature, prototype)) {
+      const { property, note } = mark;
+      const guards = guardsOf(prototype).filter((guard) => guard.property === property);
+      const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
+      yield {
+        site: methodLabel(prototype, property),
+        note,
+        call: callerOf(provider, mark, methodLabel(level, property)),
+        eligibility: () => guards.flatMap((guard) => guard.eligibility?.(findService) ?? []),
+      };
     }
   }
 }
@@ -110,8 +105,4 @@ function instantiate({ module, token }: NestProvider, request: unknown): Promise
   const contextId = ContextIdFactory.create();
   moduleRef.registerRequestByContextId(request, contextId);
   return moduleRef.resolve<object>(token, contextId, { strict: true });
-}
-
-function marksOf<T>(feature: symbol, target: object): readonly Mark<T>[] {
-  return (Reflect.getOwnMetadata(feature, target) as readonly Mark<T>[] | undefined) ?? [];
 }

@@ -1,9 +1,8 @@
 /** Enumerates the providers and controllers of an application. */
 import type { InjectionToken } from '@nestjs/common';
-import type { ModulesContainer } from '@nestjs/core';
-import { isFired, SCHEDULE_OPTIONS, type Schedule } from '../internals/schedule.js';
-
-export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
+import { DiscoveryService, type ModulesContainer } from '@nestjs/core';
+import type { NestModule } from '../internals/module-order.js';
+import { isFiredBy, type Schedule } from '../internals/schedule.js';
 
 /** A provider or controller. */
 export interface NestProvider {
@@ -16,19 +15,18 @@ export interface NestProvider {
   readonly token: InjectionToken;
 }
 
-/** A live view of the application's providers and controllers. */
+/** A live view, module by module. `DiscoveryService` would move all controllers last, which reorders their handlers. */
 export class NestProviders {
   constructor(readonly modules: ModulesContainer) {}
 
   *[Symbol.iterator](): Iterator<NestProvider> {
     for (const module of this.modules.values()) {
       for (const wrapper of [...module.providers.values(), ...module.controllers.values()]) {
-        const { metatype, inject, instance } = wrapper as ProviderDefinition;
         yield {
           module,
           token: wrapper.token,
-          prototype: prototypeOf({ metatype, inject, instance }),
-          instance,
+          prototype: prototypeOf(wrapper),
+          instance: wrapper.instance,
           isStatic: wrapper.isDependencyTreeStatic() && !wrapper.isTransient,
         };
       }
@@ -46,21 +44,13 @@ export class NestProviders {
     return undefined;
   }
 
-  *tokens(): Iterable<unknown> {
-    for (const { providers } of this.modules.values()) yield* providers.keys();
+  tokens(): unknown[] {
+    return new DiscoveryService(this.modules).getProviders().map(({ token }) => token);
   }
 
   /** Whether a `ScheduleModule` in this application runs methods with this schedule. */
   fires(schedule: Schedule): boolean {
-    return [...this.modules.values()].some(({ providers }) => {
-      const options = providers.get(SCHEDULE_OPTIONS);
-      if (options) return isFired(schedule, options.instance);
-      // up to 4.0.0, @nestjs/schedule has no options and fires every kind
-      const hasScheduler = [...providers.values()].some(
-        ({ metatype }) => 'mountCron' in Object(metatype?.prototype),
-      );
-      return hasScheduler && isFired(schedule, { cronJobs: true, intervals: true, timeouts: true });
-    });
+    return [...this.modules.values()].some((module) => isFiredBy(module, schedule));
   }
 }
 

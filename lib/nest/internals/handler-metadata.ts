@@ -4,3 +4,7 @@ const HANDLER_KEYS: readonly string[] = ['path', 'microservices:pattern', 'messa
 export function isHandlerMethod(method: unknown): boolean {
   return typeof method === 'function' && HANDLER_KEYS.some((key) => Reflect.hasMetadata(key, method));
 }
+
+export function isSseHandler(method: object): boolean {
+  return Reflect.getMetadata('__sse__', method) === true;
+}

@@ -1,12 +1,14 @@
 /**
  * Reads the private metadata and options of `@nestjs/schedule`. It is not a dependency, so its keys are repeated here.
  */
+import type { NestModule } from './module-order.js';
+
 const TYPE = 'SCHEDULER_TYPE';
 const NAME = 'SCHEDULER_NAME';
 const CRON = 'SCHEDULE_CRON_OPTIONS';
 const INTERVAL = 'SCHEDULE_INTERVAL_OPTIONS';
 /** The token under which `ScheduleModule` provides its options. */
-export const SCHEDULE_OPTIONS = 'SCHEDULE_MODULE_OPTIONS';
+const SCHEDULE_OPTIONS = 'SCHEDULE_MODULE_OPTIONS';
 
 /** A cron schedule as declared by its decorator. `cronTime` is a cron expression or a date. */
 export interface CronOptions {
@@ -57,10 +59,13 @@ export function scheduleOf(method: unknown): Schedule | undefined {
   return { kind, name: typeof name === 'string' ? name : undefined, options };
 }
 
-/** Whether a `ScheduleModule` with these options runs the schedule. */
-export function isFired(schedule: Schedule, options: unknown): boolean {
+/** Whether the module is a `ScheduleModule` that runs the schedule. */
+export function isFiredBy({ providers }: NestModule, schedule: Schedule): boolean {
   if (schedule.kind === 'cron' && schedule.options.disabled === true) return false;
-  return Boolean(Reflect.get(Object(options) as object, SWITCHES[schedule.kind]));
+  const options = providers.get(SCHEDULE_OPTIONS);
+  if (options) return Boolean(Reflect.get(Object(options.instance) as object, SWITCHES[schedule.kind]));
+  // up to 4.0.0, @nestjs/schedule has no options and fires every kind
+  return [...providers.values()].some(({ metatype }) => 'mountCron' in Object(metatype?.prototype));
 }
 
 /**

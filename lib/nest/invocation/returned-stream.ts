@@ -1,21 +1,16 @@
 /** Holds a lock while a stream returned by a guarded method is being read. */
-import { AsyncResource } from 'node:async_hooks';
-import { finished, type Readable, type Transform } from 'node:stream';
+import { finished, type Readable, type Duplex } from 'node:stream';
 import { StreamableFile } from '@nestjs/common';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { Lease } from '../../core/lease/lease.js';
 import type { GuardOptions } from '../../core/options.js';
 import type { Clock, Timer } from '../../common/clock.js';
+import { bindProducer, isProducing, isTransform } from '../internals/node-stream.js';
 
 /** How long a stream without a reader keeps its lock. */
 const UNREAD_MS = 1_000;
 
 type Stream = Readable | ReadableStream;
-
-/** By what Node itself knows its streams, those of packages included. */
-interface NodeStream extends Partial<Readable> {
-  readonly _readableState?: { readonly ended: boolean };
-}
 
 /**
  * Returns undefined unless the result is an unfinished stream. Otherwise resolves when the lock can be released: the
@@ -29,7 +24,7 @@ export function awaitStreamRead(
 ): Promise<void> | undefined {
   const stream = streamIn(result);
   if (!stream) return undefined;
-  if ('_read' in stream) stream._read = AsyncResource.bind(stream._read);
+  bindProducer(stream);
   return new Promise((resolve) => {
     const { signal } = lease;
     let timer: Timer | undefined;
@@ -61,12 +56,11 @@ function streamIn(result: unknown): Stream | undefined {
   const isFile = result instanceof StreamableFile;
   // a StreamableFile may wrap any value
   const stream = Object(isFile ? result.getStream() : result) as object;
-  const { pipe, pipeTo, _readableState: state } = stream as NodeStream & Partial<ReadableStream>;
+  const { pipeTo, writable } = stream as Partial<Duplex & ReadableStream>;
   if (pipeTo) return stream instanceof ReadableStream ? stream : undefined;
-  if (!pipe || !state || state.ended) return undefined;
+  if (!isProducing(stream)) return undefined;
   // a duplex connection outlives the work that opened it
-  const { writable, _transform } = stream as Partial<Transform>;
-  return isFile || !writable || _transform ? (stream as Readable) : undefined;
+  return isFile || !writable || isTransform(stream) ? (stream as Readable) : undefined;
 }
 
 /** A destroyed stream counts until it has finished closing. */

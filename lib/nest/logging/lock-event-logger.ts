@@ -1,4 +1,5 @@
 /** Writes lock events to the application log. */
+import { evictOldest } from '../../common/evict-oldest.js';
 import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/clock.js';
 import { errorMessage, LockUnavailableError, quote } from '../../common/errors.js';
@@ -154,11 +155,8 @@ export class LockEventLogger implements EventLog {
     const loggedAtMs = this.lastLogged.get(id);
     if (loggedAtMs !== undefined && atMs - loggedAtMs < REPEAT_INTERVAL_MS) return;
     this.lastLogged.delete(id);
-    for (const oldest of this.lastLogged.size >= MAX_MESSAGES ? this.lastLogged.keys() : []) {
-      this.lastLogged.delete(oldest);
-      break;
-    }
     this.lastLogged.set(id, atMs);
+    evictOldest(this.lastLogged, MAX_MESSAGES);
     this.warn(message);
   }
 

@@ -4,9 +4,6 @@ import { LockConfigurationError } from '../../common/errors.js';
 import { RUNNER, type GuardRunner, type RunnerOwner } from '../invocation/guard-runner.js';
 import { lockServiceToken } from './lock.tokens.js';
 
-/** What is injected into the properties of a class, by its name in Nest. */
-const PROPERTIES = 'self:properties_metadata';
-
 /** A decorated instance, which stores each injected service under its token. */
 type InjectionTarget = { [token: symbol]: unknown };
 
@@ -32,28 +29,6 @@ export function injectService(prototype: object, token: symbol): void {
   });
   Inject(token)(prototype, token);
   Optional()(prototype, token);
-}
-
-/**
- * Removes property injections from a dependency of the services and from its transitive dependencies, because Nest 11
- * would hang on the cycle. `LockInventory` assigns the services later.
- */
-export function removePropertyInjections(
-  type: unknown,
-  tokens: readonly symbol[],
-  seen: Set<unknown> = new Set(),
-): void {
-  if (typeof type !== 'function' || seen.has(type)) return;
-  seen.add(type);
-  const known = metadataOf<{ readonly key: unknown; readonly type: unknown }>(PROPERTIES, type);
-  const properties = known.filter(({ key }) => !tokens.some((token) => token === key));
-  if (properties.length < known.length) Reflect.defineMetadata(PROPERTIES, properties, type);
-  const needed = [...metadataOf('design:paramtypes', type), ...properties.map((property) => property.type)];
-  for (const other of needed) removePropertyInjections(other, tokens, seen);
-}
-
-function metadataOf<T>(key: string, type: object): readonly T[] {
-  return (Reflect.getMetadata(key, type) as readonly T[] | undefined) ?? [];
 }
 
 export function setService(instance: object, token: symbol, service: unknown): void {

@@ -1,0 +1,155 @@
+/** Canaries for `lib/nest/internals`: a failure here names the private API that a dependency has changed. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { Duplex, PassThrough, Readable } from 'node:stream';
+import { describe, expect, test } from '@jest/globals';
+import { Controller, Get, Inject, Injectable, Module, Sse, type ModuleMetadata } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { EventPattern, MessagePattern } from '@nestjs/microservices';
+import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { SubscribeMessage } from '@nestjs/websockets';
+import { LockModule } from 'nestjs-interlock';
+import { findRequestScope } from '../../lib/core/request-scope.js';
+import { NestProviders } from '../../lib/nest/discovery/nest-providers.js';
+import { isHandlerMethod, isSseHandler } from '../../lib/nest/internals/handler-metadata.js';
+import { modulesStartedBefore, setModuleDistance } from '../../lib/nest/internals/module-order.js';
+import { IS_NEST_10 } from '../../lib/nest/internals/nest-version.js';
+import { bindProducer, isProducing, isTransform } from '../../lib/nest/internals/node-stream.js';
+import { removePropertyInjections } from '../../lib/nest/internals/property-injection.js';
+import { ANY_CRON, scheduleOf, type Schedule } from '../../lib/nest/internals/schedule.js';
+import { serve } from '../support/apps/http-app.js';
+
+declare const NEST_MAJOR: 10 | 11 | 12;
+
+const compile = (metadata: ModuleMetadata) => Test.createTestingModule(metadata).compile();
+
+async function providersOf(metadata: ModuleMetadata): Promise<NestProviders> {
+  return new NestProviders((await compile(metadata)).get(ModulesContainer));
+}
+
+function methodWith(decorator: MethodDecorator): object {
+  class Subject {
+    @decorator run(): void {}
+  }
+  return Subject.prototype.run;
+}
+
+describe('Nest', () => {
+  test('exports IntrinsicException from version 11 on', () => {
+    expect(IS_NEST_10).toBe(NEST_MAJOR === 10);
+  });
+
+  test.each([
+    [100, ['Moved', 'Other']],
+    [-1, ['Other', 'Moved']],
+  ])('orders lifecycle hooks by a module distance of %i', async (distance, order) => {
+    const started: string[] = [];
+    const closed: string[] = [];
+    @Module({})
+    class Other {
+      onModuleInit = () => started.push(this.constructor.name);
+      onModuleDestroy = () => closed.push(this.constructor.name);
+    }
+    @Module({})
+    class Moved extends Other {
+      constructor(modules: ModulesContainer) {
+        super();
+        setModuleDistance(distance, Moved, modules);
+      }
+    }
+    const app = await (await compile({ imports: [Other, Moved] })).init();
+    await app.close();
+    expect(started).toEqual(order);
+    expect(NEST_MAJOR === 10 ? closed : closed.reverse()).toEqual(order);
+
+    const modules = app.get(ModulesContainer);
+    const earlier = [...modules.values()]
+      .filter(({ metatype }) => metatype === Moved)
+      .flatMap((module) => modulesStartedBefore(module, modules));
+    expect(earlier.some(({ metatype }) => metatype === Other)).toBe(order[0] === 'Other');
+  });
+
+  test('reads property injections from self:properties_metadata', async () => {
+    const token = Symbol('service');
+    @Injectable()
+    class Subject {
+      @Inject(token) readonly kept?: string;
+    }
+    Inject(token)(Subject.prototype, token);
+    removePropertyInjections(Subject, [token]);
+    const app = await compile({ providers: [Subject, { provide: token, useValue: 'injected' }] });
+    expect([app.get(Subject).kept, token in app.get(Subject)]).toEqual(['injected', false]);
+  });
+
+  test('runs handlers through InterceptorsConsumer.intercept', async () => {
+    @Controller()
+    class Api {
+      @Get() get(): object {
+        return { hasScope: findRequestScope() !== undefined };
+      }
+    }
+    const { get } = await serve({ imports: [LockModule.forRoot()], controllers: [Api] });
+    expect((await get('/')).body).toEqual({ hasScope: true });
+  });
+
+  test.each([
+    ['Get', Get(), true, false],
+    ['Sse', Sse(), true, true],
+    ['MessagePattern', MessagePattern('a'), true, false],
+    ['EventPattern', EventPattern('a') as MethodDecorator, true, false],
+    ['SubscribeMessage', SubscribeMessage('a'), true, false],
+    ['Interval', Interval(1), false, false],
+  ])('sets the expected handler metadata for @%s', (_name, decorator, isHandler, isSse) => {
+    const method = methodWith(decorator);
+    expect([isHandlerMethod(method), isSseHandler(method)]).toEqual([isHandler, isSse]);
+  });
+});
+
+describe('@nestjs/schedule', () => {
+  const SCHEDULES: Schedule[] = [ANY_CRON, { kind: 'interval', everyMs: 5 }, { kind: 'timeout' }];
+
+  test('stores schedules under the known metadata keys', () => {
+    const decorators = [Cron('0 0 * * *', { name: 'daily', timeZone: 'UTC' }), Interval(5), Timeout(5)];
+    expect(decorators.map(methodWith).map(scheduleOf)).toMatchObject([
+      { kind: 'cron', name: 'daily', options: { cronTime: '0 0 * * *', timeZone: 'UTC' } },
+      { kind: 'interval', everyMs: 5 },
+      { kind: 'timeout' },
+    ]);
+  });
+
+  test.each([
+    [{ cronJobs: false }, [false, true, true]],
+    [{ intervals: false }, [true, false, true]],
+    [{ timeouts: false }, [true, true, false]],
+  ])('provides the options %j under the known token', async (options, expected) => {
+    const providers = await providersOf({ imports: [ScheduleModule.forRoot(options)] });
+    expect(SCHEDULES.map((schedule) => providers.fires(schedule))).toEqual(expected);
+  });
+});
+
+describe('Node streams', () => {
+  test('set _readableState.ended before the data is consumed', () => {
+    const stream = new Readable();
+    stream.push('data');
+    expect(isProducing(stream)).toBe(true);
+    stream.push(null);
+    expect(isProducing(stream)).toBe(false);
+  });
+
+  test('have _transform only if they are transforms', () => {
+    expect([new PassThrough(), new Duplex()].map(isTransform)).toEqual([true, false]);
+  });
+
+  test('produce data through a replaceable _read', async () => {
+    const storage = new AsyncLocalStorage<string>();
+    const stream = new Readable({
+      objectMode: true,
+      read() {
+        this.push(storage.getStore());
+        this.push(null);
+      },
+    });
+    storage.run('producer', () => bindProducer(stream));
+    expect(await storage.run('reader', () => stream.toArray())).toEqual(['producer']);
+  });
+});
