@@ -24,11 +24,7 @@ export interface GroupHost extends ElectionHost {
   readonly candidateName: string;
   /** Never throws. */
   warn(message: string): void;
-  announce(event: {
-    readonly type: 'elected' | 'deposed';
-    readonly group: string;
-    readonly term: bigint;
-  }): void;
+  announce(event: { type: 'elected' | 'deposed'; group: string; term: bigint }): void;
 }
 
 /** Dispatches election results to the leader watcher, waiters and listeners. Has at most one candidate. */
@@ -61,23 +57,20 @@ export class ElectionGroup implements ElectionCallbacks {
     const current = this.candidate?.term;
     if (current) return Promise.resolve(current);
     return new Promise((resolve, reject) => {
-      const listeners = signals.map((signal) => {
-        const listener = (): void => {
-          end();
-          reject(signal.reason as Error);
-        };
-        return { signal, listener };
-      });
+      const onAbort = (): void => {
+        end();
+        reject(signals.find(({ aborted }) => aborted)?.reason as Error);
+      };
       const onTerm = (term: Term): void => {
         end();
         resolve(term);
       };
       const end = (): void => {
         this.termWaiters.delete(onTerm);
-        for (const { signal, listener } of listeners) forgetAbort(signal, listener);
+        for (const signal of signals) forgetAbort(signal, onAbort);
       };
       this.termWaiters.add(onTerm);
-      for (const { signal, listener } of listeners) onceAborted(signal, listener);
+      for (const signal of signals) onceAborted(signal, onAbort);
     });
   }
 

@@ -6,10 +6,7 @@ import { ElectionGroup, type GroupHost } from './election-group.js';
 import { DEFAULT_GROUP, ElectionConfig, type LeadershipSettings } from './leadership-settings.js';
 import type { Term } from './term.js';
 
-/**
- * The election groups of one instance. States: `new` → `running` (from bootstrap) → `closing`. Candidates start only
- * while `running`.
- */
+/** The election groups of one instance. States: `new` → `running` (from bootstrap; candidates start) → `closing`. */
 export class Elections {
   private readonly config: ElectionConfig;
   private readonly host: GroupHost;

@@ -71,6 +71,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
     });
     const observable = returnsObservable(method, target, property);
 
+    const lazy = observable ? 'subscribe' : 'observe';
     const wrapper = wrapMethod(method, (self, args) => {
       const schedule = scheduleOfMethod(wrapper, self, property);
       const isHandler = [wrapper, methodOf(self, property)].some(isHandlerMethod);
@@ -78,13 +79,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
         site,
         group,
         onFollower: onFollower ?? (isHandler ? 'throw' : 'skip'),
-        body: () =>
-          invoke(
-            { decorator: DECORATOR, site, lazy: observable ? 'subscribe' : 'observe' },
-            method,
-            self,
-            args,
-          ),
+        body: () => invoke({ decorator: DECORATOR, site, lazy }, method, self, args),
       };
       if (observable) return observe(self, locks, call);
       const body = async (): Promise<unknown> => {

@@ -2,7 +2,7 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { deadlineOf } from '../core/lease/hold.js';
-import { refuseUnknown } from '../core/options.js';
+import { refuseUnknown, flag } from '../core/options.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */
 export interface ElectionSettings {
@@ -103,10 +103,7 @@ export function checkGroup(group: unknown): string {
 }
 
 /** Extracts the identity and address from a leader's owner id. */
-export function parseLeaderOwner(owner: string): {
-  readonly identity: string;
-  readonly address: string | undefined;
-} {
+export function parseLeaderOwner(owner: string): { identity: string; address: string | undefined } {
   const name = owner.slice(0, owner.lastIndexOf('~'));
   const slash = name.indexOf('/');
   if (slash < 0) return { identity: name, address: undefined };
@@ -138,9 +135,8 @@ function candidateName(identity: string, address: unknown): string {
 }
 
 function resolveElection(settings: ElectionSettings, label: string): ResolvedElection {
-  const { candidate = true, ttl = 15_000 } = settings;
-  if (typeof candidate !== 'boolean')
-    throw new LockConfigurationError(`candidate of ${label} is ${show(candidate)}; expected true or false.`);
+  const { ttl = 15_000 } = settings;
+  const candidate = flag(`candidate of ${label}`, settings.candidate, true);
   const ttlMs = durationMs(`ttl of ${label}`, ttl, TTL);
   const { renewDeadline = Math.round((ttlMs * 2) / 3) } = settings;
   const renewDeadlineMs = durationMs(`renewDeadline of ${label}`, renewDeadline, INTERVAL);

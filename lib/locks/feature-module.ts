@@ -1,7 +1,7 @@
 /** Builds the dynamic module of a feature (queues, signals, latches) on top of a lock service. */
 import type { DynamicModule, Provider, Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { LockConfigurationError, show } from '../common/errors.js';
+import { flag } from '../core/options.js';
 import { aliasesOf } from '../nest/tokens/class-tokens.js';
 import type { LockService } from './lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
@@ -43,9 +43,8 @@ export function featureModuleOf(
   services: readonly FeatureService[],
   extras: FeatureExtras,
 ): DynamicModule {
-  const { locks, global = true } = extras;
-  if (typeof global !== 'boolean')
-    throw new LockConfigurationError(`global is ${show(global)}; expected true or false.`);
+  const { locks } = extras;
+  const global = flag('global', extras.global, true);
   const parts = services.map(({ token, create }): Exclude<Provider, Type> => ({
     provide: token(locks),
     inject: [lockServiceToken(locks), ModulesContainer],

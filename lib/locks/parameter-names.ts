@@ -100,14 +100,9 @@ function withoutComments(source: string): string {
       : source.startsWith('/*', at)
         ? endOf(source, '*/', at + 2)
         : -1;
-    if (end >= 0) {
-      bare += ' ';
-      at = end;
-    } else {
-      const next = afterToken(source, at);
-      bare += source.slice(at, next);
-      at = next;
-    }
+    const next = end >= 0 ? end : afterToken(source, at);
+    bare += end >= 0 ? ' ' : source.slice(at, next);
+    at = next;
   }
   return bare;
 }

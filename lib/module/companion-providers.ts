@@ -28,10 +28,7 @@ export interface CompanionSettings {
   readonly version?: string | undefined;
 }
 
-/**
- * @param name the name of the lock service
- * @param source the token of the settings
- */
+/** Creates the providers for the lock service `name`. */
 export function companionProviders(
   name: string | undefined,
   source: InjectionToken<CompanionSettings>,

@@ -262,12 +262,11 @@ function checkObject(options: unknown): void {
 
 function checkExtras(name: string | undefined, global: unknown): void {
   if (name !== undefined) checkName(name);
-  if (global === undefined || typeof global === 'boolean') return;
-  throw new LockConfigurationError(`global is ${show(global)}; expected true or false.`);
+  flag('global', global, true);
 }
 
-/** @throws LockConfigurationError if an option is invalid */
-function checkOptions(options: LockModuleOptions): void {
+/** Validates all options, and returns those that are settings of the lock service. */
+function checkOptions(options: LockModuleOptions): LockSettings {
   checkObject(options);
   const misplaced = ['name', 'global'].find((extra) => extra in options);
   if (misplaced !== undefined) {
@@ -278,8 +277,7 @@ function checkOptions(options: LockModuleOptions): void {
   refuseUnknown('setting', options, SETTINGS);
   const { backend, leadership, records, version, requestScope, ...settings } = options;
   flag('requestScope', requestScope, true);
-  if (records !== undefined && typeof records !== 'boolean')
-    throw new LockConfigurationError(`records is ${show(records)}; expected true or false.`);
+  flag('records', records, true);
   const isVersion = typeof version === 'string' && version.length > 0 && version.length <= MAX_VERSION_LENGTH;
   if (version !== undefined && !isVersion)
     throw new LockConfigurationError(
@@ -287,27 +285,18 @@ function checkOptions(options: LockModuleOptions): void {
     );
   const { identity } = settingsOf(settings);
   if (leadership !== undefined) new ElectionConfig(leadership, identity);
-  if (backend === undefined) return;
+  if (backend === undefined) return settings;
   const isBackend = typeof backend === 'object' && backend !== null;
   const missing = BACKEND_METHODS.find((method) => !isBackend || typeof backend[method] !== 'function');
-  if (missing === undefined) return;
+  if (missing === undefined) return settings;
   throw new LockConfigurationError(
     `backend is ${show(backend)} without ${missing}(); expected memory(), redis(…), or another LockBackend.`,
   );
 }
 
-/** @throws LockConfigurationError if an option is invalid */
 function createService(options: LockModuleOptions, name: string | undefined): LockService {
-  checkOptions(options);
-  const {
-    backend = memory(),
-    leadership: _leadership,
-    records: _records,
-    version: _version,
-    requestScope: _requestScope,
-    ...settings
-  } = options;
-  return new LockService(backend, settings, name);
+  const settings = checkOptions(options);
+  return new LockService(options.backend ?? memory(), settings, name);
 }
 
 /** Rejects two global lock services with the same name, because injection would be ambiguous. */

@@ -62,7 +62,7 @@ function servicesOf({ providers }: NestModule): Hooks[] {
 }
 
 abstract class ShutdownPhases {
-  protected abstract run(hook: Hook): Promise<void>;
+  constructor(private readonly run: (hook: Hook) => Promise<void>) {}
 
   onModuleDestroy(): Promise<void> {
     return this.run('onModuleDestroy');
@@ -79,23 +79,15 @@ abstract class ShutdownPhases {
 
 @Module({ providers: [ShutdownOrder], exports: [ShutdownOrder] })
 class PhaseEndModule extends ShutdownPhases {
-  constructor(@Inject(ShutdownOrder) private readonly order: ShutdownOrder) {
-    super();
-  }
-
-  protected run(hook: Hook): Promise<void> {
-    return this.order.endPhase(hook);
+  constructor(@Inject(ShutdownOrder) order: ShutdownOrder) {
+    super((hook) => order.endPhase(hook));
   }
 }
 
 @Module({ imports: [PhaseEndModule] })
 class PhaseStartModule extends ShutdownPhases {
-  constructor(@Inject(ShutdownOrder) private readonly order: ShutdownOrder) {
-    super();
-  }
-
-  protected run(hook: Hook): Promise<void> {
-    return this.order.startPhase(hook);
+  constructor(@Inject(ShutdownOrder) order: ShutdownOrder) {
+    super((hook) => order.startPhase(hook));
   }
 }
 

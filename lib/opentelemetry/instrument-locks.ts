@@ -29,20 +29,13 @@ export interface LockTelemetryOptions {
 }
 
 const SCOPE = 'nestjs-interlock';
-const NAMES: ReadonlySet<string> = new Set([
-  'meterProvider',
-  'tracerProvider',
-  'metrics',
-  'spans',
-  'keys',
-  'nodes',
-  'queues',
-]);
+const FLAGS = ['metrics', 'spans', 'keys', 'nodes', 'queues'] as const;
+const NAMES: ReadonlySet<string> = new Set(['meterProvider', 'tracerProvider', ...FLAGS]);
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
   refuseUnknown('option of telemetry', options, NAMES);
-  for (const name of ['metrics', 'spans', 'keys', 'nodes', 'queues'] as const) {
+  for (const name of FLAGS) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === 'boolean') continue;
     throw new LockConfigurationError(`${name} is ${show(value)}; use true or false.`);
@@ -67,18 +60,15 @@ export function instrumentLocks(locks: LockService, options: LockTelemetryOption
     queues = true,
   } = checkTelemetryOptions(options);
   const about = locks.about;
-  const lockMetrics = wantsMetrics
-    ? new LockMetrics(locks, meterProvider.getMeter(SCOPE, VERSION), about, nodes)
-    : undefined;
-  const spans = wantsSpans
-    ? new LockSpans(tracerProvider.getTracer(SCOPE, VERSION), labelsOf(about), keys)
-    : undefined;
+  const meter = wantsMetrics ? meterProvider.getMeter(SCOPE, VERSION) : undefined;
+  const tracer = wantsSpans ? tracerProvider.getTracer(SCOPE, VERSION) : undefined;
+  const lockMetrics = meter && new LockMetrics(locks, meter, about, nodes);
+  const spans = tracer && new LockSpans(tracer, labelsOf(about), keys);
   const stopTracing = spans && locks.trace(spans);
   const { queueTelemetry } = runnerOf(locks);
   const samplers = queues ? queueTelemetry.samplers : undefined;
-  const queueMetrics =
-    lockMetrics && new QueueMetrics(meterProvider.getMeter(SCOPE, VERSION), labelsOf(about), samplers);
-  const queueSpans = spans && new QueueSpans(tracerProvider.getTracer(SCOPE, VERSION), labelsOf(about));
+  const queueMetrics = meter && new QueueMetrics(meter, labelsOf(about), samplers);
+  const queueSpans = tracer && new QueueSpans(tracer, labelsOf(about));
   if (queueSpans) queueTelemetry.tracer = queueSpans;
   let isStopped = false;
   const stop = (): void => {

@@ -29,7 +29,7 @@ export class LockMetrics {
   private readonly labels = new Map<string, Attributes>();
   /** For each group that this instance has led, whether it still does. */
   private readonly leads = new Map<string, boolean>();
-  private readonly stopObserving: () => void;
+  readonly stop: () => void;
 
   /** @param checksHealth whether each collection runs the cached health check */
   constructor(
@@ -39,48 +39,36 @@ export class LockMetrics {
     checksHealth: boolean,
   ) {
     this.base = labelsOf(about);
-    const seconds = { unit: 's', advice: { explicitBucketBoundaries: BUCKETS } };
-    this.acquisitions = meter.createCounter('interlock.acquisitions', {
-      unit: '{acquisition}',
-      description: 'Lock acquisitions, by outcome',
-    });
-    this.waits = meter.createHistogram('interlock.wait.duration', {
-      description: 'Time spent waiting for a lock, by outcome',
-      ...seconds,
-    });
-    this.holds = meter.createHistogram('interlock.hold.duration', {
-      description: 'How long locks were held',
-      ...seconds,
-    });
-    this.losses = meter.createCounter('interlock.losses', {
-      unit: '{loss}',
-      description: 'Locks lost while held, by reason',
-    });
-    this.lateRenewals = meter.createCounter('interlock.renewals.late', {
-      unit: '{renewal}',
-      description: 'Renewals delayed by a blocked event loop',
-    });
-    this.skips = meter.createCounter('interlock.skips', {
-      unit: '{skip}',
-      description: 'Guarded methods that did not run',
-    });
-    this.jobFailures = meter.createCounter('interlock.job.failures', {
-      unit: '{run}',
-      description: 'Jobs that failed their last attempt, or were due and did not run',
-    });
-    this.cleanups = meter.createCounter('interlock.cleanups', {
-      unit: '{cleanup}',
-      description: 'Cleanups of state possibly left on the lock server, by outcome',
-    });
-    this.errors = meter.createCounter('interlock.backend.errors', {
-      unit: '{error}',
-      description: 'Background backend errors not reported to any caller',
-    });
-    this.stopObserving = this.observe(meter, checksHealth);
-  }
-
-  stop(): void {
-    this.stopObserving();
+    const counter = (name: string, unit: string, description: string) =>
+      meter.createCounter(name, { unit, description });
+    const duration = (name: string, description: string) =>
+      meter.createHistogram(name, { description, unit: 's', advice: { explicitBucketBoundaries: BUCKETS } });
+    this.acquisitions = counter('interlock.acquisitions', '{acquisition}', 'Lock acquisitions, by outcome');
+    this.waits = duration('interlock.wait.duration', 'Time spent waiting for a lock, by outcome');
+    this.holds = duration('interlock.hold.duration', 'How long locks were held');
+    this.losses = counter('interlock.losses', '{loss}', 'Locks lost while held, by reason');
+    this.lateRenewals = counter(
+      'interlock.renewals.late',
+      '{renewal}',
+      'Renewals delayed by a blocked event loop',
+    );
+    this.skips = counter('interlock.skips', '{skip}', 'Guarded methods that did not run');
+    this.jobFailures = counter(
+      'interlock.job.failures',
+      '{run}',
+      'Jobs that failed their last attempt, or were due and did not run',
+    );
+    this.cleanups = counter(
+      'interlock.cleanups',
+      '{cleanup}',
+      'Cleanups of state possibly left on the lock server, by outcome',
+    );
+    this.errors = counter(
+      'interlock.backend.errors',
+      '{error}',
+      'Background backend errors not reported to any caller',
+    );
+    this.stop = this.observe(meter, checksHealth);
   }
 
   count(event: LockEvent): void {

@@ -24,10 +24,7 @@ interface HoldSpan {
   readonly open: Set<string>;
 }
 
-/**
- * Creates an acquire span and a hold span in the caller's trace. The hold span is the parent of work inside `using` and
- * `@Locked`.
- */
+/** Adds acquire and hold spans to the caller's trace. Work inside `using` and `@Locked` is a child of the hold span. */
 export class LockSpans implements LockTracer {
   private readonly holds = new Map<string, HoldSpan>();
   private readonly contexts = new WeakMap<Lease, Context>();

@@ -10,12 +10,7 @@ export function isNamed({ name }: { readonly name: string }): boolean {
 
 /** The name of an instance's class, or of its nearest named superclass. */
 export function classNameOf(instance: object): string | undefined {
-  for (
-    let type: unknown = instance.constructor;
-    typeof type === 'function';
-    type = Object.getPrototypeOf(type)
-  ) {
-    if (isNamed(type)) return type.name;
-  }
-  return undefined;
+  let type: unknown = instance.constructor;
+  while (typeof type === 'function' && !isNamed(type)) type = Object.getPrototypeOf(type);
+  return typeof type === 'function' ? type.name : undefined;
 }

@@ -44,10 +44,7 @@ export function runWithDeferredRelease(
   });
 }
 
-/**
- * Offers an Observable and the lock under which it was created to one subscriber. States: offered → taken, or withdrawn
- * on timeout or lock loss.
- */
+/** Offers an Observable and its lock to one subscriber. States: offered → taken, or withdrawn (timeout, lock loss). */
 class SubscriptionOffer {
   /** Settles when the lock can be released. */
   readonly done: Promise<void>;

@@ -1,5 +1,5 @@
 /** Rejects methods and results that a decorator cannot guard. */
-import { isObservable, type Connectable } from 'rxjs';
+import { needsSubscriber } from '../../core/lazy-result.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { Method } from './method-wrapper.js';
 
@@ -56,16 +56,10 @@ function isAsyncGenerator(value: unknown): boolean {
 
 /** Also rejects a cold Observable, for guards that do not subscribe to it. */
 export function refuseLazy<T>(decorator: string, value: T, site: string): T {
-  if (!isObservable(value)) return refuseGenerator(decorator, value, site);
-  if (isConnectable(value)) return value;
+  if (!needsSubscriber(value)) return refuseGenerator(decorator, value, site);
   throw new LockConfigurationError(
     `${nameOf(decorator)} is on ${site}, but an Observable runs only when it is subscribed to, after the guard has ended; return a Promise instead.`,
   );
-}
-
-/** A connectable Observable, such as the result of `ClientProxy.emit()`, runs without subscribers. */
-function isConnectable(value: object): boolean {
-  return typeof (value as Partial<Connectable<unknown>>).connect === 'function';
 }
 
 function nameOf(decorator: string): string {

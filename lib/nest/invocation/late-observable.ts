@@ -4,10 +4,7 @@ import { concatAll, defer, isObservable, Observable, of } from 'rxjs';
 /** RxJS's interop key. */
 const OBSERVABLE = (Reflect.get(Symbol, 'observable') ?? '@@observable') as PropertyKey;
 
-/**
- * Whether a method is declared to return an Observable; undefined when that cannot be known, because its compiler (esbuild,
- * as in tsx and vitest) leaves no metadata.
- */
+/** Whether the declared return type is Observable; undefined without metadata, as with esbuild (tsx, vitest). */
 export function returnsObservable(
   method: object,
   target: object,

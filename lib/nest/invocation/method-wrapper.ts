@@ -7,10 +7,7 @@ const shared = globalThis as { [SHARED]?: WeakMap<object, Method> };
 /** Maps wrappers to wrapped methods. Shared by all loaded copies of this package. */
 const originals = (shared[SHARED] ??= new WeakMap());
 
-/**
- * Returns a wrapper that calls `around`. It keeps the method's name, length and metadata, so decorator order does not
- * matter.
- */
+/** The wrapper keeps the method's name, length and metadata, so decorator order does not matter. */
 export function wrapMethod(method: Method, around: (self: object, args: unknown[]) => unknown): Method {
   const wrapper = new Proxy(method, {
     apply: (_target, self: object, args: unknown[]) => around(self, args),

@@ -14,10 +14,7 @@ const NO_BACKEND: BackendTraits = {
   remote: false,
 };
 
-/**
- * Returns a lock service's runner. For a partial test double, returns one that lets the application start but rejects
- * every guarded call.
- */
+/** Returns a lock service's runner. A partial test double gets one that allows startup but rejects guarded calls. */
 export function runnerOf(locks: Partial<RunnerOwner>): GuardRunner {
   return locks[RUNNER] ?? refusingRunner();
 }

@@ -14,10 +14,7 @@ import { OutageLogger } from './outage-logger.js';
 const REPEAT_INTERVAL_MS = 30_000;
 const MAX_MESSAGES = 100;
 
-/**
- * Logs each actionable event once. Simultaneous events share a line, and the consequences of an outage go to the debug
- * level.
- */
+/** Logs each actionable event once. Simultaneous events share a line; an outage's consequences are debug lines. */
 export class LockEventLogger implements EventLog {
   private readonly logger: LogSink;
   private readonly outage: OutageLogger;
