@@ -1,8 +1,5 @@
-/**
- * The folders of lib, from the top to the bottom: each may import what is below it, and nothing beside it or above. Specs
- * are not part of the package and may reach what they like.
- */
-const floors = [
+/** The layers of lib, from top to bottom. A folder may import only from lower layers. Specs are exempt. */
+const layers = [
   ['index.ts'],
   ['testing'],
   ['module', 'cli', 'terminus', 'opentelemetry'],
@@ -19,7 +16,7 @@ const floors = [
   ['common'],
 ];
 const spec = '\\.spec\\.ts$';
-/** It is bundled with what it is made with, and runs in a browser. */
+/** Bundled with its dependencies, and runs in a browser. */
 const page = '^lib/console/page/';
 const clients =
   '^(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)(/|$)|node_modules/(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)/';
@@ -27,17 +24,17 @@ const redisFamily = '^lib/backends/(redlock/|redis/index)';
 const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd)/';
 
 /** @returns {import('dependency-cruiser').IForbiddenRuleType[]} */
-function arrows() {
-  return floors.slice(1).flatMap((rooms, floor) =>
-    rooms.map((room) => ({
-      name: `${room.replace('.ts', '')}-looks-down`,
+function layerRules() {
+  return layers.slice(1).flatMap((folders, layer) =>
+    folders.map((folder) => ({
+      name: `${folder.replace('.ts', '')}-imports-downwards`,
       severity: 'error',
-      from: { path: `^lib/${room.replace('.', '\\.')}`, pathNot: spec },
+      from: { path: `^lib/${folder.replace('.', '\\.')}`, pathNot: spec },
       to: {
-        path: floors
-          .slice(0, floor + 2)
+        path: layers
+          .slice(0, layer + 2)
           .flat()
-          .filter((other) => other !== room)
+          .filter((other) => other !== folder)
           .map((other) => `^lib/${other}`),
       },
     })),
@@ -92,7 +89,7 @@ export default {
       from: { path: '^lib/', pathNot: spec },
       to: { path: spec },
     },
-    ...arrows(),
+    ...layerRules(),
     {
       name: 'core-runs-by-itself',
       comment: 'The core runs without Nest and without any client library.',

@@ -1,4 +1,4 @@
-/** `npm run check`: everything a machine can say without running the code. `--update` repairs what can be repaired. */
+/** `npm run check`: all static checks. `--update` fixes formatting and the type snapshot. */
 import embedLua from './embed-lua.mjs';
 import { run, script } from './run.mjs';
 

@@ -1,4 +1,4 @@
-/** The entry points of the package by what they are called in `dist`, and their sources in `lib`. */
+/** The package's entry points: name in `dist` → source in `lib`. */
 export const entries = {
   index: 'index',
   etcd: 'backends/etcd/index',

@@ -9,7 +9,7 @@ import { rolldown } from 'rolldown';
 import { root, script } from './run.mjs';
 
 const source = join(root, 'lib/console/page');
-/** What the page is made with, and whose licence has to come along. */
+/** The bundled dependencies, whose licences must be included. */
 const PARTS = ['preact', 'cronstrue'];
 
 async function licences() {

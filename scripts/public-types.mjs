@@ -132,7 +132,7 @@ async function describe(types, entry) {
     if (found.has(key)) continue;
     const module = await load(reference.file);
     const text = module.declarations.get(reference.name) ?? [];
-    // What is reached but not exported cannot be named by a user, and is marked so.
+    // A reachable type that is not exported appears without `export`.
     const shown = text.map((statement) =>
       statement.replace(/^export (?!default)/, '').replace(/^declare /, ''),
     );
@@ -145,7 +145,7 @@ async function describe(types, entry) {
   }
   return (
     [...found.entries()]
-      // not by the file, which may be moved
+      // sorted without the path, so that moving a file changes nothing
       .map(([key, text]) => [key.split(' ')[0] ?? '', text.join('\n')])
       .sort((a, b) => (a.join(' ') < b.join(' ') ? -1 : 1))
       .map(([, text]) => text)

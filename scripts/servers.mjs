@@ -64,7 +64,7 @@ function classPathOf(names) {
 }
 
 /**
- * Where redis-server is; undefined when it is nowhere.
+ * The path of redis-server, or undefined.
  * @returns {string | undefined}
  */
 export function findRedisServer() {
@@ -108,7 +108,7 @@ export function scratchPostgres() {
     'listen_addresses=127.0.0.1',
     'unix_socket_directories=',
     'max_connections=300',
-    // what a killed process has written the system still has
+    // the OS cache survives a killed server process
     'fsync=off',
   ].flatMap((setting) => ['-c', setting]);
   return {
@@ -119,7 +119,7 @@ export function scratchPostgres() {
 }
 
 /**
- * Where pgbouncer is; undefined when it is nowhere.
+ * The path of pgbouncer, or undefined.
  * @returns {string | undefined}
  */
 export function findPgbouncer() {
@@ -135,7 +135,7 @@ export function findMariadb() {
   return server && install ? { server, install } : undefined;
 }
 
-/** Of ZooKeeper's many, those that a server without its web pages needs. */
+/** The jars that a ZooKeeper server needs without its admin interface. */
 const ZOOKEEPER_JARS = (
   'zookeeper zookeeper-jute slf4j-api slf4j-simple metrics-core snappy-java commons-cli commons-io jackson-core ' +
   'jackson-databind jackson-annotations netty-buffer netty-codec netty-common netty-handler netty-resolver ' +
@@ -205,7 +205,7 @@ export function mysqlUrl() {
 }
 
 /**
- * Where Chromium is; undefined when it is nowhere.
+ * The path of Chromium, or undefined.
  * @returns {string | undefined}
  */
 export function findChromium() {
