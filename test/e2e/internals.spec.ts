@@ -10,6 +10,7 @@ import { Test } from '@nestjs/testing';
 import { SubscribeMessage } from '@nestjs/websockets';
 import { LockModule } from 'nestjs-interlock';
 import { findRequestScope } from '../../lib/core/request-scope.js';
+import { cronTimeClassOf } from '../../lib/jobs/cron-time-class.js';
 import { NestProviders } from '../../lib/nest/discovery/nest-providers.js';
 import { isHandlerMethod, isSseHandler } from '../../lib/nest/internals/handler-metadata.js';
 import { modulesStartedBefore, setModuleDistance } from '../../lib/nest/internals/module-order.js';
@@ -45,13 +46,14 @@ describe('Nest', () => {
   ])('orders lifecycle hooks by a module distance of %i', async (distance, order) => {
     const started: string[] = [];
     const closed: string[] = [];
-    @Module({})
-    class Other {
+    class Recorder {
       onModuleInit = () => started.push(this.constructor.name);
       onModuleDestroy = () => closed.push(this.constructor.name);
     }
     @Module({})
-    class Moved extends Other {
+    class Other extends Recorder {}
+    @Module({})
+    class Moved extends Recorder {
       constructor(modules: ModulesContainer) {
         super();
         setModuleDistance(distance, Moved, modules);
@@ -124,6 +126,14 @@ describe('@nestjs/schedule', () => {
   ])('provides the options %j under the known token', async (options, expected) => {
     const providers = await providersOf({ imports: [ScheduleModule.forRoot(options)] });
     expect(SCHEDULES.map((schedule) => providers.fires(schedule))).toEqual(expected);
+  });
+
+  test('creates CronTime objects through addCron and mountCron of its orchestrator', async () => {
+    const providers = await providersOf({ imports: [ScheduleModule.forRoot()] });
+    const CronTime = cronTimeClassOf(providers.instances());
+    const time = CronTime && new CronTime('0 3 * * *', 'UTC');
+    expect(time).toMatchObject({ source: '0 3 * * *', timeZone: 'UTC', hour: { 3: true } });
+    expect(time?.getNextDateFrom(new Date(0), 'UTC').toMillis()).toBe(3 * 3_600_000);
   });
 });
 
