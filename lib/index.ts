@@ -1,3 +1,5 @@
+/** The main entry point: locks, leader election, jobs, the in-memory backend and the backend contract. */
+
 export { LockModule } from './module/lock.module.js';
 export type {
   LockModuleAsyncOptions,
@@ -72,7 +74,7 @@ export {
 } from './common/errors.js';
 export type { Census as LockCensus } from './core/census.js';
 export type { LockEvent, LockMessage, LockSubject } from './core/events.js';
-export type { HealthOptions, LockHealth } from './core/health/health.js';
+export type { HealthOptions, LockHealth } from './core/health/health-checker.js';
 export { FenceGuard, StaleFenceError } from './core/fence-guard.js';
 export type { Lease } from './core/lease/lease.js';
 export type { Keys } from './common/key.js';

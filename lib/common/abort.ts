@@ -1,37 +1,37 @@
-/** Those who wait for each signal. */
-const waiting = new WeakMap<AbortSignal, Set<() => void>>();
+/** AbortSignal helpers that leak no listeners, however many callers share a signal. */
+
+const listenersBySignal = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
- * Calls `listener` when the signal aborts. However many wait for one signal, it has a single listener of ours: Node
- * takes eleven for a leak, and says so on the console. Those who came last are called first, so that nobody moves
- * up in a line only to leave it.
+ * Calls `listener` when the signal aborts. All listeners of a signal share one event listener, because Node warns of a
+ * leak from eleven on. They run in reverse order, so that no waiter advances in a queue only to leave it.
  */
 export function onceAborted(signal: AbortSignal, listener: () => void): void {
-  const listeners = waiting.get(signal);
+  const listeners = listenersBySignal.get(signal);
   if (listeners) return void listeners.add(listener);
-  waiting.set(signal, new Set([listener]));
-  signal.addEventListener('abort', tellAll, { once: true });
+  listenersBySignal.set(signal, new Set([listener]));
+  signal.addEventListener('abort', notifyListeners, { once: true });
 }
 
 /** Undoes {@link onceAborted}. */
 export function forgetAbort(signal: AbortSignal, listener: () => void): void {
-  const listeners = waiting.get(signal);
+  const listeners = listenersBySignal.get(signal);
   if (!listeners?.delete(listener) || listeners.size > 0) return;
-  waiting.delete(signal);
-  signal.removeEventListener('abort', tellAll);
+  listenersBySignal.delete(signal);
+  signal.removeEventListener('abort', notifyListeners);
 }
 
-function tellAll(this: AbortSignal): void {
-  const listeners = waiting.get(this) ?? [];
-  waiting.delete(this);
+function notifyListeners(this: AbortSignal): void {
+  const listeners = listenersBySignal.get(this) ?? [];
+  listenersBySignal.delete(this);
   for (const listener of [...listeners].reverse()) listener();
 }
 
 /**
- * A signal that aborts when one of several does, until `end`. Unlike those of `AbortSignal.any` it leaves nothing behind: on
- * Node 20 a signal that lasts remembers for ever that others were made of it.
+ * A signal that aborts when any source does, until `end`. `AbortSignal.any` would leak: on Node 20, a long-lived signal
+ * retains every signal derived from it.
  */
-export class EitherSignal {
+export class CombinedSignal {
   private readonly controller = new AbortController();
   private readonly listeners: readonly (() => void)[];
 
@@ -46,7 +46,7 @@ export class EitherSignal {
     return this.controller.signal;
   }
 
-  /** It aborts no more. */
+  /** Detaches from the sources. */
   end(): void {
     this.each(forgetAbort);
   }
@@ -59,7 +59,7 @@ export class EitherSignal {
   }
 }
 
-/** What the promise comes to; undefined when the signal aborts first. */
+/** Settles like the promise, or resolves with undefined if the signal aborts first. */
 export function unlessAborted<T>(
   signal: AbortSignal | undefined,
   promise: Promise<T>,

@@ -1,3 +1,5 @@
+/** The injectable time source and its default, which also counts time spent in system suspend. */
+
 /** A timer that was set on a {@link Clock}. Clearing it twice, or after it fired, is harmless. */
 export interface Timer {
   /** Cancels the timer. */
@@ -15,8 +17,8 @@ export interface Clock {
   setTimer(callback: () => void, delayMs: number, background?: boolean): Timer;
 }
 
-/** Node turns longer delays into 1 ms; a longer wait is made of several. */
-const LONGEST_DELAY_MS = 2 ** 31 - 1;
+/** Node turns longer delays into 1 ms, so a longer wait chains several timers. */
+const MAX_DELAY_MS = 2 ** 31 - 1;
 
 class SystemTimer implements Timer {
   private handle!: NodeJS.Timeout;
@@ -34,8 +36,8 @@ class SystemTimer implements Timer {
   }
 
   private arm(delayMs: number): void {
-    if (delayMs > LONGEST_DELAY_MS) {
-      this.handle = setTimeout(() => this.arm(delayMs - LONGEST_DELAY_MS), LONGEST_DELAY_MS);
+    if (delayMs > MAX_DELAY_MS) {
+      this.handle = setTimeout(() => this.arm(delayMs - MAX_DELAY_MS), MAX_DELAY_MS);
     } else {
       this.handle = setTimeout(this.callback, Math.max(0, Math.ceil(delayMs)));
     }
@@ -43,19 +45,19 @@ class SystemTimer implements Timer {
   }
 }
 
-/** The wall clock counts whole milliseconds; only what it gains beyond its grain is time. */
-const GRAIN_MS = 5;
+/** The wall clock has millisecond resolution; gains up to this size are noise. */
+const TOLERANCE_MS = 5;
 
-/** Read once: it never changes, and each look at it costs more than a look at both clocks. */
+/** Cached, because reading it costs more than reading both clocks. */
 const { timeOrigin } = performance;
 
 /** How far the wall clock is ahead of the monotonic one, from the start of the process. */
-function leadOfWallMs(monotonicMs: number): number {
+function wallClockLeadMs(monotonicMs: number): number {
   return Date.now() - timeOrigin - monotonicMs;
 }
 
-/** Of the process, not of an instance, so that all instances agree. */
-const suspension = { totalMs: 0, leadMs: leadOfWallMs(performance.now()) };
+/** Process-wide, so that all instances agree. */
+const suspension = { totalMs: 0, leadMs: wallClockLeadMs(performance.now()) };
 
 /**
  * The monotonic clock, plus any time that the wall clock has gained on it.
@@ -67,10 +69,10 @@ const suspension = { totalMs: 0, leadMs: leadOfWallMs(performance.now()) };
 export class SystemClock implements Clock {
   now(): number {
     const monotonicMs = performance.now();
-    const leadMs = leadOfWallMs(monotonicMs);
+    const leadMs = wallClockLeadMs(monotonicMs);
     const gainedMs = leadMs - suspension.leadMs;
-    if (gainedMs > GRAIN_MS) suspension.totalMs += gainedMs;
-    if (gainedMs > GRAIN_MS || gainedMs < 0) suspension.leadMs = leadMs;
+    if (gainedMs > TOLERANCE_MS) suspension.totalMs += gainedMs;
+    if (gainedMs > TOLERANCE_MS || gainedMs < 0) suspension.leadMs = leadMs;
     return monotonicMs + suspension.totalMs;
   }
 

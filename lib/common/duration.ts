@@ -1,3 +1,4 @@
+/** Parses and validates durations. */
 import { LockConfigurationError, show } from './errors.js';
 
 type Unit =
@@ -64,13 +65,13 @@ const ISO_8601 = new RegExp(
 export interface DurationLimits {
   readonly minMs: number;
   readonly maxMs: number;
-  /** Whether `Infinity`, without end, is meant to be possible. */
+  /** Whether `Infinity` is accepted. */
   readonly endless?: boolean;
 }
 
 /**
- * @param option how the caller knows the value, for the message
- * @returns whole milliseconds within the limits
+ * @param option the option's name, for the error message
+ * @returns integer milliseconds within the limits
  * @throws LockConfigurationError otherwise
  */
 export function durationMs(option: string, value: unknown, limits: DurationLimits): number {

@@ -1,8 +1,9 @@
+/** The library's error classes, and helpers that format values safely for messages. */
 import { redact } from './redact.js';
 
 /**
- * Errors are recognised by what they say they are, not by class identity: one process may have loaded this
- * package twice, once as an ES module and once as CommonJS.
+ * `instanceof` compares this list of class names, because one process may load the package twice, as an ES module and
+ * as CommonJS.
  */
 const LINEAGE = Symbol.for('nestjs-interlock.error.lineage');
 
@@ -26,7 +27,7 @@ export class LockError extends Error {
     this.name = new.target.kind;
     // A subclass may define `code` on its prototype, possibly as a getter without a setter.
     if (!Reflect.has(this, 'code')) this.code = details.code ?? new.target.defaultCode;
-    // what is not there is not printed either
+    // An unset property stays out of the printed error.
     if (details.key !== undefined) this.key = details.key;
     const lineage: string[] = [];
     for (let kind: unknown = new.target; isKind(kind); kind = Object.getPrototypeOf(kind)) {
@@ -153,35 +154,35 @@ export class NotLeaderError extends LockError {
   }
 }
 
-/** Whatever was thrown or reported, as an error. */
+/** Converts any thrown value to an error. */
 export function asError(thrown: unknown): Error {
   if (thrown instanceof Error) return thrown;
   return new Error(typeof thrown === 'string' ? thrown : show(thrown));
 }
 
-/** For messages: what something thrown says, whatever it is. */
+/** Returns the message of any thrown value. */
 export function errorMessage(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : show(thrown);
 }
 
-/** All but line breaks by which a text can steer a terminal, or read as something else than it is. */
-const STEERING = /(?!\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
+/** Control and bidirectional characters, except newline, which could control a terminal or disguise text. */
+const CONTROL_CHARACTERS = /(?!\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 
-/** For terminals and logs: a text of which nothing is carried out, and all is seen. */
+/** Escapes control characters for terminals and logs. */
 export function printable(text: string): string {
-  return text.replace(STEERING, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return text.replace(CONTROL_CHARACTERS, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
-const LONGEST_QUOTE = 200;
+const MAX_QUOTE_LENGTH = 200;
 
-/** For messages: somebody's text, in quotes, on one line, and not the whole of a long one. */
+/** Quotes untrusted text on one line, truncated if long. */
 export function quote(text: string): string {
   const inQuotes = (some: string): string => printable(JSON.stringify(some));
-  if (text.length <= LONGEST_QUOTE) return inQuotes(text);
-  return `${inQuotes(`${text.slice(0, LONGEST_QUOTE)}…`)} (${text.length} characters)`;
+  if (text.length <= MAX_QUOTE_LENGTH) return inQuotes(text);
+  return `${inQuotes(`${text.slice(0, MAX_QUOTE_LENGTH)}…`)} (${text.length} characters)`;
 }
 
-/** For messages: a value as a person would write it, of bounded length and without credentials. */
+/** Formats a value for a message, with bounded length and without credentials. */
 export function show(value: unknown): string {
   let text: string;
   if (typeof value === 'string') text = printable(JSON.stringify(redact(value)));

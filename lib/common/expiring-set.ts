@@ -1,19 +1,19 @@
 /**
- * Names that were added of late, in constant memory and time: two generations, of which the older one is thrown
- * away when the younger one is old enough, or full.
+ * A set of recently added strings with bounded memory and constant-time operations. Keeps two generations and drops the
+ * older one when the younger one expires or is full.
  */
-export class Recent {
+export class ExpiringSet {
   private young = new Set<string>();
   private old = new Set<string>();
-  private bornAtMs = -Infinity;
+  private rotatedAtMs = -Infinity;
 
   /**
-   * @param keepMs each name is remembered for at least that long, and at most twice
-   * @param most names a generation; when there are more, they are forgotten sooner
+   * @param keepMs entries are retained for at least this long, and at most twice as long
+   * @param generationSize entries per generation; beyond that, entries are dropped early
    */
   constructor(
     private readonly keepMs: number,
-    private readonly most: number,
+    private readonly generationSize: number,
   ) {}
 
   get size(): number {
@@ -21,26 +21,26 @@ export class Recent {
   }
 
   add(name: string, nowMs: number): void {
-    this.age(nowMs);
-    if (this.young.size >= this.most) this.turn(nowMs);
+    this.expire(nowMs);
+    if (this.young.size >= this.generationSize) this.rotate(nowMs);
     this.young.add(name);
   }
 
   has(name: string, nowMs: number): boolean {
-    this.age(nowMs);
+    this.expire(nowMs);
     return this.young.has(name) || this.old.has(name);
   }
 
-  private age(nowMs: number): void {
-    const ageMs = nowMs - this.bornAtMs;
+  private expire(nowMs: number): void {
+    const ageMs = nowMs - this.rotatedAtMs;
     if (ageMs < this.keepMs) return;
-    this.turn(nowMs);
+    this.rotate(nowMs);
     if (ageMs >= 2 * this.keepMs) this.old.clear();
   }
 
-  private turn(nowMs: number): void {
+  private rotate(nowMs: number): void {
     this.old = this.young;
     this.young = new Set();
-    this.bornAtMs = nowMs;
+    this.rotatedAtMs = nowMs;
   }
 }

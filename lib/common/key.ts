@@ -1,10 +1,11 @@
+/** Validates lock keys and converts them to the canonical form that backends store. */
 import { createHash } from 'node:crypto';
 import { LockConfigurationError, LockKeyError, show } from './errors.js';
 import { Memo } from './memo.js';
 
-/** Characters that every backend takes as they are. `~` is left out: it marks a shortened key. */
+/** Characters that no backend needs to escape. `~` is reserved for shortened keys. */
 const PLAIN = /^[A-Za-z0-9_.:/@-]{1,200}$/;
-/** What becomes of a key that is long or unusual. */
+/** The hashed form of a long or unusual key. */
 const SHORTENED = /^[A-Za-z0-9_.:/@-]{1,40}~[0-9a-f]{64}$/;
 const PREFIX = /^[A-Za-z0-9_./@-]{1,64}$/;
 const READABLE_LENGTH = 40;
@@ -19,11 +20,11 @@ export function checkPrefix(prefix: unknown): string {
 }
 
 /**
- * The name of a lock on every backend: `prefix:key`. A key that is long or has unusual characters becomes its
- * readable beginning, `~` and a SHA-256 over its UTF-16 code units, so that distinct keys stay distinct
- * whatever a server thinks of case, Unicode forms or length.
+ * Returns the name of a lock on every backend: `prefix:key`. A long key, or one with unusual characters, becomes its
+ * readable beginning, `~` and a SHA-256 of its UTF-16 code units, so that distinct keys stay distinct regardless of a
+ * server's collation, normalization or length limit.
  *
- * @throws LockKeyError when the key is no text, or empty
+ * @throws LockKeyError if the key is not a non-empty string
  */
 export function canonicalKey(prefix: string, key: unknown): string {
   if (typeof key !== 'string') {
@@ -39,12 +40,12 @@ export function canonicalKey(prefix: string, key: unknown): string {
 }
 
 /**
- * The locks that somebody may mean by a key, the likeliest first: `list` shows the short forms of keys, and those stand for
- * themselves. Not so where a lock is acquired, else a key could be made to meet another one.
+ * Returns the canonical keys that an admin operation may refer to, likeliest first: a shortened key from `list` also
+ * stands for itself. Acquisition must not use this, or a crafted key could collide with another.
  *
- * @throws LockKeyError when the key is no text, or empty
+ * @throws LockKeyError if the key is not a non-empty string
  */
-export function locksMeantBy(prefix: string, key: string): readonly string[] {
+export function candidateKeys(prefix: string, key: string): readonly string[] {
   const canonical = canonicalKey(prefix, key);
   return SHORTENED.test(key) ? [`${prefix}:${key}`, canonical] : [canonical];
 }
@@ -52,27 +53,27 @@ export function locksMeantBy(prefix: string, key: string): readonly string[] {
 /** One or more keys. Multiple keys are acquired all or nothing. */
 export type Keys = string | readonly string[];
 
-/** A key by its two names: the canonical one, and the one that its caller wrote. */
+/** A canonical `key`, with the `name` that the caller passed. */
 export interface NamedKey {
   readonly key: string;
   readonly name: string;
 }
 
-/** The names of one service's keys. What was wanted lately is often what is wanted next, and is not worked out anew. */
-export class KeyNames {
-  private readonly known = new Memo((name): readonly [NamedKey] => [
+/** Resolves caller keys to canonical keys for one service, caching recent ones. */
+export class KeyResolver {
+  private readonly cache = new Memo((name): readonly [NamedKey] => [
     { key: canonicalKey(this.prefix, name), name },
   ]);
 
   constructor(private readonly prefix: string) {}
 
   /**
-   * One or several keys as given by a caller: without duplicates, in the order in which all callers take them.
+   * Returns the keys without duplicates, in the global acquisition order that prevents deadlocks.
    *
-   * @throws LockKeyError when one of them is no key, or there is none
+   * @throws LockKeyError if a key is invalid or the list is empty
    */
-  of(keys: unknown): readonly [NamedKey, ...NamedKey[]] {
-    return typeof keys === 'string' ? this.known.of(keys) : canonicalKeys(this.prefix, keys);
+  resolve(keys: unknown): readonly [NamedKey, ...NamedKey[]] {
+    return typeof keys === 'string' ? this.cache.of(keys) : canonicalKeys(this.prefix, keys);
   }
 }
 
@@ -80,11 +81,11 @@ function canonicalKeys(prefix: string, keys: unknown): readonly [NamedKey, ...Na
   if (!Array.isArray(keys))
     throw new LockKeyError(`A lock key must be a string or an array of strings, but is ${show(keys)}.`);
   if (keys.length === 0) throw new LockKeyError('The list of keys is empty; pass at least one.');
-  // not keys.map, which would leave the holes of a list as they are
+  // `keys.map` would skip the holes of a sparse array.
   const pairs = Array.from(keys, (key: unknown): [string, NamedKey] => {
     const named = { key: canonicalKey(prefix, key), name: key as string };
     return [named.key, named];
   });
-  const different = [...new Map(pairs).values()];
-  return different.sort((a, b) => (a.key < b.key ? -1 : 1)) as [NamedKey, ...NamedKey[]];
+  const unique = [...new Map(pairs).values()];
+  return unique.sort((a, b) => (a.key < b.key ? -1 : 1)) as [NamedKey, ...NamedKey[]];
 }

@@ -1,19 +1,19 @@
 import { expect, test } from '@jest/globals';
 import { LinkedList, type Link } from './linked-list.js';
 
-class Knot implements Link<Knot> {
-  before: Knot | undefined;
-  after: Knot | undefined;
+class Item implements Link<Item> {
+  before: Item | undefined;
+  after: Item | undefined;
   constructor(readonly name: string) {}
 }
 
-function listOf(names: string): { list: LinkedList<Knot>; knots: Knot[]; names: () => string } {
-  const list = new LinkedList<Knot>();
-  const knots = Array.from(names, (name) => new Knot(name));
-  for (const knot of knots) list.add(knot);
+function listOf(names: string): { list: LinkedList<Item>; items: Item[]; names: () => string } {
+  const list = new LinkedList<Item>();
+  const items = Array.from(names, (name) => new Item(name));
+  for (const item of items) list.add(item);
   return {
     list,
-    knots,
+    items,
     names: () =>
       list
         .toArray()
@@ -22,7 +22,7 @@ function listOf(names: string): { list: LinkedList<Knot>; knots: Knot[]; names: 
   };
 }
 
-test('they stand in the order in which they came', () => {
+test('keeps insertion order', () => {
   const { list, names } = listOf('abc');
 
   expect([names(), list.size, list.first?.name, list.last?.name]).toEqual(['abc', 3, 'a', 'c']);
@@ -32,33 +32,33 @@ test.each([
   [0, 'bcd'],
   [1, 'acd'],
   [3, 'abc'],
-])('number %i can leave', (index, left) => {
-  const { list, knots, names } = listOf('abcd');
-  const knot = knots[index] as Knot;
+])('deletes the node at index %i', (index, left) => {
+  const { list, items, names } = listOf('abcd');
+  const item = items[index] as Item;
 
-  expect(list.delete(knot)).toBe(true);
+  expect(list.delete(item)).toBe(true);
   expect([names(), list.size, list.first?.name, list.last?.name]).toEqual([left, 3, left[0], left[2]]);
-  expect([knot.before, knot.after]).toEqual([undefined, undefined]);
+  expect([item.before, item.after]).toEqual([undefined, undefined]);
 });
 
-test('the last one leaves nothing behind', () => {
-  const { list, knots } = listOf('ab');
-  for (const knot of knots) list.delete(knot);
+test('is empty after all nodes are deleted', () => {
+  const { list, items } = listOf('ab');
+  for (const item of items) list.delete(item);
 
   expect([list.size, list.first, list.last, list.toArray()]).toEqual([0, undefined, undefined, []]);
 });
 
-test('who left can come back, at the end', () => {
-  const { list, knots, names } = listOf('abc');
-  list.delete(knots[0] as Knot);
-  list.add(knots[0] as Knot);
+test('appends a deleted node that is added again', () => {
+  const { list, items, names } = listOf('abc');
+  list.delete(items[0] as Item);
+  list.add(items[0] as Item);
 
   expect(names()).toBe('bca');
 });
 
-test.each(['', 'a', 'ab'])('who does not stand in %j cannot leave it', (others) => {
+test.each(['', 'a', 'ab'])('ignores the deletion of a node that is not in %j', (others) => {
   const { list, names } = listOf(others);
-  const stranger = new Knot('x');
+  const unlinked = new Item('x');
 
-  expect([list.delete(stranger), names(), list.size]).toEqual([false, others, others.length]);
+  expect([list.delete(unlinked), names(), list.size]).toEqual([false, others, others.length]);
 });

@@ -1,3 +1,5 @@
+/** An intrusive doubly linked list for short-lived entries on hot paths. */
+
 /** A node of at most one {@link LinkedList} at a time. */
 export interface Link<T> {
   before: T | undefined;
@@ -5,9 +7,9 @@ export interface Link<T> {
 }
 
 /**
- * Things that know their neighbours, in the order in which they came. It is for what comes and goes with every lock,
- * where a Set would be a trap: V8 moves a Set to a new table every so often, the old table keeps the new one alive,
- * and once one of them has grown old, so does all that is ever put into the Set, until the next full collection.
+ * Keeps nodes in insertion order. A Set would defeat generational GC under heavy churn: V8 periodically rehashes it,
+ * each old table references the next, and once one table is promoted, so is every later entry until the next full
+ * collection.
  */
 export class LinkedList<T extends Link<T>> {
   first: T | undefined;
@@ -27,7 +29,7 @@ export class LinkedList<T extends Link<T>> {
     this.count++;
   }
 
-  /** False when it does not stand in here (any more). */
+  /** Returns false if the node is not in the list. */
   delete(link: T): boolean {
     const { before, after } = link;
     if (!before && this.first !== link) return false;
@@ -41,7 +43,7 @@ export class LinkedList<T extends Link<T>> {
     return true;
   }
 
-  /** As they stand now: for a caller who changes the list while he goes through it. */
+  /** Returns a snapshot, so that the caller can modify the list while iterating. */
   toArray(): T[] {
     const all: T[] = [];
     for (let link = this.first; link; link = link.after) all.push(link);

@@ -1,22 +1,24 @@
-/** So many are remembered; then all are forgotten, which is cheaper than to know which of them came last. */
-const MOST = 256;
-/** What is longer is not kept: callers may use whole documents as keys. */
-const LONGEST = 500;
+/** A small bounded cache for values computed from lock keys. */
+
+/** A full cache is cleared, which is cheaper than tracking recency. */
+const MAX_ENTRIES = 256;
+/** Longer inputs are not cached, because callers may use whole documents as keys. */
+const MAX_INPUT_LENGTH = 500;
 
 /**
- * What was worked out for texts that come again and again. Of one that came once only that is noted: most keys never do
- * again, but for their release, which finds them as the latest.
+ * Memoizes a function of a string. A result is stored only on the second lookup: most keys recur only for their
+ * release, which the most recent result serves.
  */
 export class Memo<T> {
   private readonly known = new Map<string, T | undefined>();
   private latestText: string | undefined;
   private latestValue: T | undefined;
 
-  constructor(private readonly make: (text: string) => T) {}
+  constructor(private readonly compute: (text: string) => T) {}
 
   of(text: string): T {
     if (text === this.latestText) return this.latestValue as T;
-    if (text.length > LONGEST) return this.make(text);
+    if (text.length > MAX_INPUT_LENGTH) return this.compute(text);
     this.latestValue = this.lookUp(text);
     this.latestText = text;
     return this.latestValue;
@@ -25,10 +27,10 @@ export class Memo<T> {
   private lookUp(text: string): T {
     const known = this.known.get(text);
     if (known !== undefined) return known;
-    const value = this.make(text);
-    const cameBefore = this.known.has(text);
-    if (!cameBefore && this.known.size === MOST) this.known.clear();
-    this.known.set(text, cameBefore ? value : undefined);
+    const value = this.compute(text);
+    const wasSeen = this.known.has(text);
+    if (!wasSeen && this.known.size === MAX_ENTRIES) this.known.clear();
+    this.known.set(text, wasSeen ? value : undefined);
     return value;
   }
 }

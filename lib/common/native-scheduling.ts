@@ -1,6 +1,6 @@
 /**
- * Taken once, when this is loaded: tests put others in their place that wait until a clock is moved (`jest.useFakeTimers`),
- * and an answer of a real server would never arrive.
+ * Node's scheduling functions, captured at load time. Under `jest.useFakeTimers` their replacements would never deliver
+ * the response of a real server.
  */
 export const { nextTick } = process;
 export const { queueMicrotask, setImmediate } = globalThis;

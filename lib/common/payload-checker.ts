@@ -1,3 +1,4 @@
+/** Detects payload content that JSON would drop or change. */
 import { types } from 'node:util';
 import { LockConfigurationError, quote, show } from './errors.js';
 

@@ -1,3 +1,5 @@
+/** Keeps the credentials in connection strings out of messages. */
+
 /** Extends to the last `@`, because an unescaped password may contain any character. */
 const USER_INFO = /(:\/+|\/\/).*@/s;
 /** A password in a query string or a `key=value` connection string. Its end is unknown. */

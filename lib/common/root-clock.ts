@@ -2,8 +2,8 @@ import { AsyncResource } from 'node:async_hooks';
 import type { Clock, Timer } from './clock.js';
 
 /**
- * The time of what a service does by itself, for all of its locks: its timers fire in nobody's request, whoever's call
- * it was that set them. Else each renewal would belong to the trace of the first who ever took a lock.
+ * A clock for background work, whose timers fire outside any caller's async context. Otherwise every renewal would
+ * belong to the trace of the first acquisition.
  */
 export class RootClock implements Clock {
   private readonly root = new AsyncResource('nestjs-interlock');

@@ -3,9 +3,9 @@ import { Observable, Subscriber, type Observer, type OperatorFunction, type Subs
 type Listener<T> = (value: T) => unknown;
 
 /**
- * A stream that outlives its listeners. What one of them throws, or rejects with, would otherwise be an uncaught
- * exception and end the process; here it goes to `onThrow`, and the listener goes on. Behind operators as well; what
- * an operator throws ends what is behind it, and goes to `onThrow` unless the listener handles errors.
+ * Wraps an Observable so that subscriber errors cannot crash the process. A throw or rejection goes to `onThrow` and
+ * the subscription continues, also after `pipe`. An operator's error ends that subscription and goes to `onThrow`
+ * unless the subscriber handles errors.
  */
 export function safeStream<T>(source: Observable<T>, onThrow: (error: unknown) => void): Observable<T> {
   const plain = new Observable<T>((subscriber) => source.subscribe(subscriber));
@@ -15,7 +15,7 @@ export function safeStream<T>(source: Observable<T>, onThrow: (error: unknown) =
     error?: Listener<unknown> | null,
     complete?: (() => unknown) | null,
   ): Subscription => {
-    // those of operators pass on what happens to them; the one at the end is what has to be guarded
+    // An operator's subscriber forwards its errors; only the final one needs guarding.
     if (given instanceof Subscriber) return plain.subscribe(given);
     const listener = typeof given === 'object' ? given : undefined;
     const next = typeof given === 'function' ? given : undefined;
@@ -23,7 +23,7 @@ export function safeStream<T>(source: Observable<T>, onThrow: (error: unknown) =
     return plain.subscribe({
       next: (value) => guard(onThrow, () => (listener ? listener.next?.(value) : next?.(value))),
       error: (reason: unknown) =>
-        // of an operator; without anybody who handles it, nobody else would hear of it
+        // An operator's error would go unnoticed without a handler.
         guard(onThrow, () => (failed ? failed(reason) : onThrow(reason))),
       complete: () => guard(onThrow, () => (listener ? listener.complete?.() : complete?.())),
     });

@@ -1,7 +1,8 @@
+/** Bounded waits on an injected clock. */
 import type { Clock } from './clock.js';
 import { forgetAbort, onceAborted } from './abort.js';
 
-/** Resolves when the work has settled, however, or after `limitMs`; says whether it has settled. */
+/** Resolves with true when the work settles, or with false after `limitMs`. Never rejects. */
 export function settledWithin(clock: Clock, limitMs: number, work: Promise<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     const timer = clock.setTimer(() => resolve(false), limitMs);
@@ -13,7 +14,7 @@ export function settledWithin(clock: Clock, limitMs: number, work: Promise<unkno
   });
 }
 
-/** A pause that ends early when the signal aborts; never rejects. */
+/** Sleeps without keeping the process alive, and ends early if the signal aborts. Never rejects. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   if (signal?.aborted) return Promise.resolve();
   return new Promise((resolve) => {

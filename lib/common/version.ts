@@ -1,2 +1,2 @@
-/** Of this package, as package.json has it; a test compares the two. */
+/** The package version. A test compares it with package.json. */
 export const VERSION = '0.1.0';

@@ -1,5 +1,5 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
 /** Console options. `forRootAsync` gets them from a factory. */
@@ -56,7 +56,7 @@ export const EXTRA_NAMES: readonly string[] = [...EXTRAS];
 
 /** @throws LockConfigurationError that says which option is wrong, and how */
 export function checkOptions(options: ConsoleOptions): ConsoleOptions {
-  refuseUnknown('option of the console', options, OPTIONS);
+  assertKnownKeys('option of the console', options, OPTIONS);
   const { write = false, title, by, csrfToken, csrfHeader } = options;
   if (typeof write !== 'boolean' && typeof write !== 'function')
     throw new LockConfigurationError(
@@ -81,7 +81,7 @@ export function checkOptions(options: ConsoleOptions): ConsoleOptions {
 
 /** @throws LockConfigurationError when the path is none, or when nobody guards the console and that is not said in words */
 export function checkExtras(extras: ConsoleExtras): RouteOptions {
-  refuseUnknown('option of the console', extras, EXTRAS);
+  assertKnownKeys('option of the console', extras, EXTRAS);
   const { path = 'interlock', guards = [], decorators = [], open } = extras;
   if (typeof path !== 'string' || !PATH.test(path))
     throw new LockConfigurationError(`path is ${show(path)}; expected a route such as 'interlock'.`);

@@ -1,4 +1,4 @@
-import { EitherSignal } from '../common/abort.js';
+import { CombinedSignal } from '../common/abort.js';
 import { pause, settledWithin } from '../common/timeouts.js';
 import { RootClock } from '../common/root-clock.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -6,7 +6,7 @@ import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { QueueService } from '../queues/queue.service.js';
 import type { Clock } from '../common/clock.js';
 import { errorMessage } from '../common/errors.js';
-import type { LockHealth } from '../core/health/health.js';
+import type { LockHealth } from '../core/health/health-checker.js';
 import { GroupSight } from './group-sight.js';
 import { JobSight } from './job-sight.js';
 import { KeyIndex } from './key-index.js';
@@ -130,7 +130,7 @@ export class Lookout {
     this.first = first;
     let commands = await first;
     while (this.isWanted) {
-      const either = new EitherSignal([signal, this.hurrying.signal]);
+      const either = new CombinedSignal([signal, this.hurrying.signal]);
       await pause(this.clock, Math.max(SHORTEST_PAUSE_MS, commands * PAUSE_PER_COMMAND_MS), either.signal);
       either.end();
       if (this.hurrying.signal.aborted) this.hurrying = new AbortController();

@@ -12,19 +12,16 @@ export interface Census {
   readonly waiting: number;
 }
 
-/** Somebody who holds a lock or waits for one. */
-interface Party {
+/** A holder or waiter. */
+interface Counted {
   readonly pattern: string | undefined;
   readonly mode: LockMode;
 }
 
-/**
- * Counts those who are there now; whoever is not there does not appear. Counters that go up and down by events would be
- * wrong for good after one that was missed.
- */
-export function censusOf(holders: readonly Party[], waiters: readonly Party[]): Census[] {
+/** Counts the current holders and waiters. Event-driven counters would stay wrong after one missed event. */
+export function censusOf(holders: readonly Counted[], waiters: readonly Counted[]): Census[] {
   const counts = new Map<string, { -readonly [K in keyof Census]: Census[K] }>();
-  const add = ({ mode, pattern }: Party, what: 'held' | 'waiting'): void => {
+  const add = ({ mode, pattern }: Counted, what: 'held' | 'waiting'): void => {
     const label = `${mode} ${pattern ?? ''}`;
     const count = counts.get(label) ?? { mode, pattern, held: 0, waiting: 0 };
     count[what]++;

@@ -1,15 +1,19 @@
+/** Tracks the locks held by the current async context, for reentrancy and `currentLease()`. */
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import type { Hold } from './lease/hold.js';
+import type { HeldLock } from './lease/held-lock.js';
 import type { HeldLease, Lease } from './lease/lease.js';
 import { scopeStorage } from './scope-storage.js';
 import { findRequestScope, type RequestScope } from './request-scope.js';
 
-/** The stretch of a program in which a lock is held: the callback of `using`, the body of `@Locked`. */
+/**
+ * The code that runs under a lock, such as the callback of `using` or the body of `@Locked`. Shared between loaded
+ * copies of the package.
+ */
 export interface Scope {
   readonly lease: HeldLease;
-  /** By canonical key; made when something is locked within, which in most scopes nothing is. */
-  holds: ReadonlyMap<string, Hold> | undefined;
-  /** Whose locks these are; two services with the same keys have nothing in common. */
+  /** By canonical key. Built on the first nested acquisition, which most scopes never make. */
+  holds: ReadonlyMap<string, HeldLock> | undefined;
+  /** The owning service. Equal keys of different services are unrelated. */
   readonly service: object;
   readonly outer: Scope | undefined;
   /** The request scope in which it was opened. */
@@ -24,7 +28,7 @@ export interface Scope {
 
 const storage = scopeStorage as AsyncLocalStorage<Scope | undefined>;
 
-/** Within the scope around the caller, if there is one. */
+/** Creates a scope nested in the current one, if any. */
 export function openScope(lease: HeldLease, service: object): Scope {
   return { lease, holds: undefined, service, outer: currentScope(), request: findRequestScope(), open: true };
 }
@@ -39,8 +43,8 @@ export function currentScope(): Scope | undefined {
   return scope;
 }
 
-/** The hold on that key by which this asynchronous context is its owner. */
-export function holdInScope(service: object, key: string): Hold | undefined {
+/** Returns the lock on the key that an enclosing scope holds. */
+export function holdInScope(service: object, key: string): HeldLock | undefined {
   for (let scope = storage.getStore(); scope; scope = scope.outer) {
     if (!scope.open || scope.service !== service) continue;
     const hold = (scope.holds ??= scope.lease.holdsByKey).get(key);
@@ -49,7 +53,7 @@ export function holdInScope(service: object, key: string): Hold | undefined {
   return undefined;
 }
 
-/** The leases around the caller whose work has to end before they are lost: those of a leadership, or with `atMost`. */
+/** Returns the enclosing leases that a leadership term or `atMost` limits. */
 export function limitedLeases(): readonly HeldLease[] {
   const found: HeldLease[] = [];
   for (let scope = storage.getStore(); scope; scope = scope.outer) {
@@ -58,8 +62,8 @@ export function limitedLeases(): readonly HeldLease[] {
   return found;
 }
 
-/** The caller does not begin, so the work around it is not complete, whatever it returns. */
-export function leaveWorkOut(): void {
+/** Marks all enclosing work as incomplete, whatever it returns, because the caller was skipped. */
+export function markWorkSkipped(): void {
   for (let scope = storage.getStore(); scope; scope = scope.outer) scope.lease.leftWorkOut = true;
 }
 

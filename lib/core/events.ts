@@ -1,3 +1,4 @@
+/** The events of a lock service, and their delivery to subscribers, the log and the diagnostics channel. */
 import { channel } from 'node:diagnostics_channel';
 import { Subject, type Observable } from 'rxjs';
 import type { Certainty } from '../spi/backend-error.js';
@@ -200,7 +201,7 @@ export class LockEvents {
 
   /** Emits synchronously, so that subscribers see the state that the event describes. */
   emit(event: LockEvent): void {
-    outsideOfScopes(() => this.tell(event));
+    outsideOfScopes(() => this.publish(event));
   }
 
   /** Like `emit`, but also logs the event. */
@@ -215,7 +216,7 @@ export class LockEvents {
     this.subject.complete();
   }
 
-  private tell(event: LockEvent): void {
+  private publish(event: LockEvent): void {
     if (this.origin && DIAGNOSTICS.hasSubscribers) {
       DIAGNOSTICS.publish({ event, locks: this.origin } satisfies LockMessage);
     }

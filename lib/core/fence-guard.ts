@@ -1,3 +1,4 @@
+/** Resource-side fencing: rejects writes that carry a stale token. */
 import { LockConfigurationError, LockError, show, quote } from '../common/errors.js';
 
 /** A write carried a fencing token older than one already seen: its holder has lost the lock. */

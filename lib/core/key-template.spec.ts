@@ -3,11 +3,11 @@ import { LockConfigurationError, LockKeyError } from '../common/errors.js';
 import { KeyTemplate } from './key-template.js';
 import { HOSTILE_KEYS } from '../../test/support/backends/hostile-keys.js';
 
-/** The key of a template for the values by their names. */
+/** Fills a template with named values. */
 const fill = (text: string, values: Record<string, unknown>): string =>
   new KeyTemplate(text, 'Seats.sell').fill(({ head }) => values[head]);
 
-const refusal = (make: () => unknown): string => {
+const configurationError = (make: () => unknown): string => {
   try {
     make();
   } catch (error) {
@@ -67,7 +67,7 @@ describe('a key template', () => {
       new URL('a:b'),
       'an object (a URL; select one of its properties with a path or a key function)',
     ],
-  ])('refuses %s', (_what, value, shown) => {
+  ])('rejects %s', (_what, value, shown) => {
     const message = keyError('order:<id>', { id: value });
     expect(message).toContain(`Seats.sell has no key for "order:<id>": <id> is ${shown}`);
     expect(message).toMatch(
@@ -76,7 +76,7 @@ describe('a key template', () => {
     expect(keyError('order:<order.id>', { order: { id: value } })).toContain(`<order.id> is ${shown}`);
   });
 
-  it('refuses a path that leads nowhere, and says where it ended', () => {
+  it('rejects a missing path and reports where it ended', () => {
     expect(keyError('<a.b.c>', { a: {} })).toContain('a.b is undefined, which has no "c"');
     expect(keyError('<a.b.c>', { a: { b: null } })).toContain('a.b is null, which has no "c"');
     expect(keyError('<a.b>', {})).toContain('a is undefined, which has no "b"');
@@ -84,7 +84,7 @@ describe('a key template', () => {
     expect(keyError('<a.toString>', { a: {} })).toContain('<a.toString> is function toString');
   });
 
-  it('says long values shortly', () => {
+  it('truncates long values in errors', () => {
     expect(keyError('<a.b>', { a: 'x'.repeat(1_000_000) }).length).toBeLessThan(400);
   });
 
@@ -142,11 +142,11 @@ describe('a key template', () => {
       '<a>%<b>',
       `The key "<a>%<b>" of Seats.sell has only "%" between two placeholders, so different values could produce the same key; separate them with punctuation, as in '<a>:<b>'.`,
     ],
-  ])('%j is refused at its definition, in a sentence', (text, message) => {
-    expect(refusal(() => new KeyTemplate(text, 'Seats.sell'))).toBe(message);
+  ])('rejects the template %j with a descriptive error', (text, message) => {
+    expect(configurationError(() => new KeyTemplate(text, 'Seats.sell'))).toBe(message);
   });
 
-  it('[4] never makes one key of different values, whatever is in them and between them', () => {
+  it('[4] never maps different values to one key, for any content and separator', () => {
     const pieces = [
       'a',
       'b',
@@ -195,7 +195,7 @@ describe('a key template', () => {
     }
   });
 
-  it('[4] makes the key that somebody would write by hand, whatever the value', () => {
+  it('[4] leaves the last value unescaped, like string concatenation', () => {
     const values = [...HOSTILE_KEYS, 's3://bucket/a%20b', '2026-06-01T12:00:00Z', 'urn:isbn:1', 'YQ/+=='];
     for (const value of values) {
       expect(fill('file:<path>', { path: value }) === `file:${value}`).toBe(true);
@@ -203,7 +203,7 @@ describe('a key template', () => {
     }
   });
 
-  it('[4] encodes in the values before the last what could be taken for their end', () => {
+  it('[4] escapes separators in all values but the last', () => {
     expect(fill('<a>:<b>', { a: 'a:b', b: 'c' })).toBe('a%3Ab:c');
     expect(fill('<a>:<b>', { a: 'a', b: 'b:c' })).toBe('a:b:c');
     expect(fill('<a>-<b>', { a: 'x-y', b: '50%' })).toBe('x%2Dy-50%');
@@ -213,7 +213,7 @@ describe('a key template', () => {
     expect(fill('<a>', { a: '__proto__' })).toBe('__proto__');
   });
 
-  it('reads a value once, and passes on what a getter throws', () => {
+  it("reads a value once and propagates a getter's error", () => {
     let reads = 0;
     const order = {
       get id(): number {

@@ -1,3 +1,4 @@
+/** Parses and fills key templates such as `seat:<id>`. */
 import { LockConfigurationError, LockKeyError, show } from '../common/errors.js';
 
 /** One `<head.path>` of a template. */
@@ -9,24 +10,24 @@ export interface Placeholder {
   readonly path: readonly string[];
 }
 
-/** Where the values of a template come from: what a placeholder's head stands for, at one call. */
+/** Resolves the head of a placeholder for one call. */
 export type Lookup = (placeholder: Placeholder) => unknown;
 
 const NAME = /^[\p{ID_Start}$_][\p{ID_Continue}$-]*$/u;
 const POSITION = /^(?:0|[1-9]\d{0,2})$/;
-/** They lead from a value to its class and its prototype, where no key is to be found. */
-const NO_SEGMENTS: ReadonlySet<string> = new Set(['__proto__', 'constructor', 'prototype']);
-/** In all values but the last they become %HH, whatever stands between the placeholders. */
+/** These lead to a value's class or prototype instead of its data. */
+const FORBIDDEN_SEGMENTS: ReadonlySet<string> = new Set(['__proto__', 'constructor', 'prototype']);
+/** Percent-encoded in all values but the last, whatever the separators are. */
 const ALWAYS_ESCAPED = ['%', ':', '/'];
 
 /**
- * A key with places for values: `seat:<seatId>`, `order:<order.id>:<0>`. Parsed once, at the definition of a
- * class, so that a wrong one is found when the application is loaded.
+ * A key with placeholders: `seat:<seatId>`, `order:<order.id>:<0>`. Parsed at class definition, so that an invalid
+ * template fails when the application loads.
  *
- * The last value stands as it is, so `seat:<id>` makes the key that `'seat:' + id` is. In those before it `%`, `:`, `/` and
- * every sign that stands between two placeholders are percent-encoded. So one template makes the same key only of the same
- * values: the first separator ends the first value, and what is left at the end is the last one. Different templates can
- * meet in one key (`seat:<id>`, `seat:<row>:<number>`), which costs waiting and never lets two in.
+ * The last value is inserted verbatim, so `seat:<id>` equals `'seat:' + id`. In earlier values, `%`, `:`, `/` and all
+ * punctuation between placeholders are percent-encoded, so one template never maps different values to one key.
+ * Different templates can collide (`seat:<id>`, `seat:<row>:<number>`), which causes waiting but never violates mutual
+ * exclusion.
  */
 export class KeyTemplate {
   readonly placeholders: readonly Placeholder[];
@@ -35,8 +36,8 @@ export class KeyTemplate {
   private readonly escaped: ReadonlySet<string>;
 
   /**
-   * @param site whose template it is, for messages: `Seats.sell`
-   * @throws LockConfigurationError when the text is no template
+   * @param site the decorated method, for messages: `Seats.sell`
+   * @throws LockConfigurationError if the template is invalid
    */
   constructor(
     readonly text: string,
@@ -46,7 +47,7 @@ export class KeyTemplate {
     this.literals = literals;
     this.placeholders = placeholders;
     const between = literals.slice(1, -1);
-    for (const separator of between) refuseWeakSeparator(separator, text, site);
+    for (const separator of between) assertSeparator(separator, text, site);
     this.escaped = new Set([
       ...ALWAYS_ESCAPED,
       ...between
@@ -65,7 +66,7 @@ export class KeyTemplate {
     let key = this.literals[0] ?? '';
     const last = this.placeholders.length - 1;
     this.placeholders.forEach((placeholder, index) => {
-      const value = this.textOf(placeholder, this.follow(placeholder, lookup(placeholder)));
+      const value = this.stringify(placeholder, this.follow(placeholder, lookup(placeholder)));
       key += (index === last ? value : this.escape(value)) + (this.literals[index + 1] ?? '');
     });
     return key;
@@ -76,7 +77,7 @@ export class KeyTemplate {
     let reached = placeholder.head;
     for (const segment of placeholder.path) {
       if (typeof value !== 'object' || value === null) {
-        throw this.refusal(placeholder, `${reached} is ${show(value)}, which has no ${show(segment)}`);
+        throw this.keyError(placeholder, `${reached} is ${show(value)}, which has no ${show(segment)}`);
       }
       value = (value as Record<string, unknown>)[segment];
       reached += `.${segment}`;
@@ -84,25 +85,25 @@ export class KeyTemplate {
     return value;
   }
 
-  private textOf(placeholder: Placeholder, value: unknown): string {
+  private stringify(placeholder: Placeholder, value: unknown): string {
     if (typeof value === 'string' && value !== '') return value;
     if (typeof value === 'bigint' || typeof value === 'boolean') return String(value);
     if (typeof value === 'number' && Number.isFinite(value)) return String(value);
-    if (typeof value === 'object' && value !== null) return this.textIn(placeholder, value);
+    if (typeof value === 'object' && value !== null) return this.stringifyObject(placeholder, value);
     const shown = value === '' ? 'an empty string' : show(value);
-    throw this.refusal(placeholder, `${placeholder.text} is ${shown}`);
+    throw this.keyError(placeholder, `${placeholder.text} is ${shown}`);
   }
 
-  /** Only identifiers of MongoDB are known to be the same text each time. */
-  private textIn(placeholder: Placeholder, value: object): string {
+  /** MongoDB ObjectIds are the only objects known to have a stable string form. */
+  private stringifyObject(placeholder: Placeholder, value: object): string {
     const hex = (value as { toHexString?(): unknown }).toHexString?.();
-    if (typeof hex === 'string') return this.textOf(placeholder, hex);
+    if (typeof hex === 'string') return this.stringify(placeholder, hex);
     const { name } = value.constructor ?? Object;
     const hint =
       Array.isArray(value) || name === 'Object'
         ? ''
         : ` (a ${name}; select one of its properties with a path or a key function)`;
-    throw this.refusal(placeholder, `${placeholder.text} is ${show(value)}${hint}`);
+    throw this.keyError(placeholder, `${placeholder.text} is ${show(value)}${hint}`);
   }
 
   private escape(value: string): string {
@@ -114,7 +115,7 @@ export class KeyTemplate {
     return text;
   }
 
-  private refusal(placeholder: Placeholder, what: string): LockKeyError {
+  private keyError(placeholder: Placeholder, what: string): LockKeyError {
     return new LockKeyError(
       `${this.site} has no key for "${this.text}": ${what}. A ${placeholder.text} must be a non-empty string, a finite number, a bigint or a boolean. Nothing has run.`,
       { key: this.text },
@@ -158,8 +159,8 @@ function parse(text: string, site: string): { literals: string[]; placeholders: 
 
 function placeholderOf(inside: string, text: string, site: string): Placeholder {
   const [head = '', ...path] = inside.split('.');
-  const wrong = path.find((segment) => NO_SEGMENTS.has(segment));
-  if (wrong !== undefined || NO_SEGMENTS.has(head)) {
+  const wrong = path.find((segment) => FORBIDDEN_SEGMENTS.has(segment));
+  if (wrong !== undefined || FORBIDDEN_SEGMENTS.has(head)) {
     throw new LockConfigurationError(
       `<${inside}> in the key "${text}" of ${site} goes through ${wrong ?? head}, which belongs to the class and not to the value; name a property of the value.`,
     );
@@ -172,8 +173,8 @@ function placeholderOf(inside: string, text: string, site: string): Placeholder 
   );
 }
 
-/** `<a><b>` would make one key of ('x', 'yz') and ('xy', 'z'), and so would a separator that values may contain. */
-function refuseWeakSeparator(separator: string, text: string, site: string): void {
+/** `<a><b>` would map ('x', 'yz') and ('xy', 'z') to one key, as would a separator that is not escaped in values. */
+function assertSeparator(separator: string, text: string, site: string): void {
   if (/[^A-Za-z0-9%]/.test(separator)) return;
   const what = separator === '' ? 'nothing' : `only "${separator}"`;
   throw new LockConfigurationError(

@@ -1,3 +1,4 @@
+/** Detects return values whose work continues after the call: Observables and streams. */
 import { Readable } from 'node:stream';
 import { isObservable, type Observable } from 'rxjs';
 

@@ -1,37 +1,44 @@
+/** The framework-independent lock API that `LockService` extends. */
 import type { Observable } from 'rxjs';
 import type { LockBackend, LockSnapshot } from '../spi/lock-backend.js';
 import type { Census } from './census.js';
 import { Acquirer } from './acquire/acquirer.js';
-import { Admission, refuseTurns } from './acquire/admission.js';
+import { Admission, assertHandoffSupported } from './acquire/admission.js';
 import { Adoption } from './lease/adoption.js';
-import { BackendLife } from './backend-life.js';
+import { BackendLifecycle } from './backend-lifecycle.js';
 import { openScope, runInScope } from './context.js';
 import { asError, LockConfigurationError, quote } from '../common/errors.js';
 import { LockEvents, type LockEvent, type LockMessage } from './events.js';
-import { Health, type HealthOptions, type LockHealth } from './health/health.js';
+import { HealthChecker, type HealthOptions, type LockHealth } from './health/health-checker.js';
 import type { Keys } from '../common/key.js';
 import { assertNeverLost, HeldLease, type Lease } from './lease/lease.js';
-import { NodeWatch } from './health/node-watch.js';
+import { NodeHealthMonitor } from './health/node-health-monitor.js';
 import {
   flag,
-  refuseUnknown,
-  termsOf,
+  assertKnownKeys,
+  resolveLockOptions,
   type AdoptOptions,
   type GuardOptions,
   type LockOptions,
-  type Terms,
+  type ResolvedLockOptions,
 } from './options.js';
-import { errorOf, leaseOf, rejecting, type Refusal, type Reply } from './acquire/refusal.js';
+import {
+  errorOf,
+  leaseOf,
+  rejecting,
+  type AcquireFailure,
+  type AcquireReply,
+} from './acquire/acquire-failure.js';
 import { RootClock } from '../common/root-clock.js';
 import { ServerLocks } from './server-locks.js';
-import { settingsOf, type LockSettings, type ResolvedSettings } from './settings.js';
+import { resolveSettings, type LockSettings, type ResolvedSettings } from './settings.js';
 import type { LockTracer } from './tracer.js';
 import { needsReader, needsSubscriber } from './lazy-result.js';
 import { findRequestScope, RequestScope } from './request-scope.js';
 import { UsageWarnings } from './usage-warnings.js';
 import { NestedEntries } from './acquire/nested-entries.js';
 
-/** What a health check leaves behind, should its release be lost, is gone after that. */
+/** Bounds how long a health probe's lock survives a lost release. */
 const PROBE_TTL_MS = 10_000;
 const ADOPT_OPTIONS: ReadonlySet<string> = new Set(['renew', 'once']);
 
@@ -47,12 +54,12 @@ export class Locks {
   protected readonly events = new LockEvents();
   private readonly usageWarnings = new UsageWarnings(this.events);
   private readonly acquirer: Acquirer;
-  private readonly usualTerms: Terms;
+  private readonly usualTerms: ResolvedLockOptions;
   private readonly admission: Admission;
-  private readonly healthChecks: Health;
-  private readonly nodes: NodeWatch;
-  protected readonly life: BackendLife;
-  /** @internal As the server has them, whoever holds them. */
+  private readonly healthChecks: HealthChecker;
+  private readonly nodes: NodeHealthMonitor;
+  protected readonly life: BackendLifecycle;
+  /** @internal Inspection and eviction of any holder's locks. */
   readonly onServer: ServerLocks;
   private readonly adoption: Adoption;
 
@@ -62,10 +69,10 @@ export class Locks {
     settings: LockSettings = {},
     private readonly name?: string,
   ) {
-    this.settings = settingsOf(settings);
-    refuseTurns(backend, this.settings.turnsMs);
+    this.settings = resolveSettings(settings);
+    assertHandoffSupported(backend, this.settings.turnsMs);
     this.events$ = this.events.stream;
-    this.usualTerms = termsOf(undefined, this.settings);
+    this.usualTerms = resolveLockOptions(undefined, this.settings);
     this.acquirer = new Acquirer(backend, this.settings, this.events, this);
     this.admission = new Admission(
       backend,
@@ -75,22 +82,22 @@ export class Locks {
       new NestedEntries(this, this.settings.clock, this.acquirer, this.usageWarnings),
     );
     this.events.origin = this.about;
-    this.nodes = new NodeWatch(this.events, new RootClock(this.settings.clock), () =>
+    this.nodes = new NodeHealthMonitor(this.events, new RootClock(this.settings.clock), () =>
       this.healthChecks.checkServers({ maxAge: 0 }),
     );
-    this.healthChecks = new Health({
+    this.healthChecks = new HealthChecker({
       clock: this.settings.clock,
       backend,
-      obstacle: () => this.life.obstacle,
+      unavailableReason: () => this.life.obstacle,
       requests: this.acquirer.requests,
       problems: () => this.life.problems.describe(),
       tryLock: () => this.tryLock(),
-      seen: (found) => this.nodes.see(found),
+      onNodes: (found) => this.nodes.update(found),
     });
     this.life = this.lifeOf(backend);
     this.adoption = new Adoption(backend, this.settings, this.life, this.acquirer);
     this.onServer = new ServerLocks(backend, this.life, this.settings.prefix, (key) =>
-      this.acquirer.held.doubt((claim) => claim.key === key),
+      this.acquirer.held.revalidate((claim) => claim.key === key),
     );
   }
 
@@ -239,7 +246,7 @@ export class Locks {
    * @throws LockConfigurationError if the handle is invalid or from a service with another prefix
    */
   async adopt(handle: string, options: AdoptOptions = {}): Promise<Lease> {
-    refuseUnknown('option of adopt', options, ADOPT_OPTIONS);
+    assertKnownKeys('option of adopt', options, ADOPT_OPTIONS);
     const { once, ...rest } = options;
     const terms = this.terms(rest);
     return flag('once', once, false)
@@ -281,14 +288,14 @@ export class Locks {
   }
 
   /** @throws LockConfigurationError if an option is invalid */
-  protected terms(options: GuardOptions | undefined): Terms {
-    return options === undefined ? this.usualTerms : termsOf(options, this.settings);
+  protected terms(options: GuardOptions | undefined): ResolvedLockOptions {
+    return options === undefined ? this.usualTerms : resolveLockOptions(options, this.settings);
   }
 
   /** Runs the body in the scope of the lease, and ends both. */
   protected async guard<T>(
     lease: HeldLease,
-    terms: Terms,
+    terms: ResolvedLockOptions,
     body: (lease: Lease) => Promise<T> | T,
   ): Promise<T> {
     const scope = openScope(lease, this);
@@ -316,7 +323,7 @@ export class Locks {
     }
   }
 
-  /** @internal Runs the body in the scope of a lease, which goes on after it. */
+  /** @internal Runs the body in the scope of a lease without ending the lease. */
   async within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T> {
     const scope = openScope(lease, this);
     try {
@@ -327,9 +334,9 @@ export class Locks {
   }
 
   /**
-   * @internal Lets somebody follow all acquisitions from here on, instead of whoever did before.
+   * @internal Traces all later acquisitions, replacing the previous tracer.
    *
-   * @returns ends that
+   * @returns a function that removes the tracer
    */
   trace(tracer: LockTracer): () => void {
     const { admission } = this;
@@ -339,31 +346,35 @@ export class Locks {
     };
   }
 
-  /** @internal What is said of these locks beside each event. */
+  /** @internal Identifies this service in diagnostics messages. */
   get about(): LockMessage['locks'] {
     const { prefix, identity } = this.settings;
     return { name: this.name, prefix, identity, backend: this.backend.traits.name };
   }
 
   /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
-  protected obtain(keys: Keys, terms: Terms): Promise<HeldLease | Refusal> {
+  protected obtain(keys: Keys, terms: ResolvedLockOptions): Promise<HeldLease | AcquireFailure> {
     return this.request(keys, terms).then((reply) => reply.take());
   }
 
-  /** @internal The same, for what comes all the time. */
-  protected request(keys: Keys, terms: Terms): Promise<Reply> {
+  /** @internal Like `obtain`, for hot paths: the promise does not retain the result. */
+  protected request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply> {
     return this.admission.obtain(keys, terms);
   }
 
-  private obtainFor<T>(keys: Keys, terms: Terms, body: (lease: Lease) => Promise<T> | T): Promise<T> {
+  private obtainFor<T>(
+    keys: Keys,
+    terms: ResolvedLockOptions,
+    body: (lease: Lease) => Promise<T> | T,
+  ): Promise<T> {
     return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
   }
 
-  private lifeOf(backend: LockBackend): BackendLife {
-    return new BackendLife(backend, this.settings, {
+  private lifeOf(backend: LockBackend): BackendLifecycle {
+    return new BackendLifecycle(backend, this.settings, {
       doubt: (owner) => {
-        if (owner === undefined) this.nodes.hope();
-        this.acquirer.held.doubt((claim) => owner === undefined || claim.owner === owner);
+        if (owner === undefined) this.nodes.checkRecovery();
+        this.acquirer.held.revalidate((claim) => owner === undefined || claim.owner === owner);
       },
       report: (error) => {
         this.events.alert({ type: 'backend-error', error: asError(error) });

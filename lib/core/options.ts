@@ -1,3 +1,4 @@
+/** The options of an acquisition, with their validation and defaults. */
 import type { LockMode } from '../spi/lock-backend.js';
 import { durationMs, type Duration, type DurationLimits } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
@@ -7,8 +8,8 @@ const TTL: DurationLimits = { minMs: 20, maxMs: DAY_MS };
 const WAIT: DurationLimits = { minMs: 0, maxMs: 30 * DAY_MS, endless: true };
 const MIN_HOLD: DurationLimits = { minMs: 0, maxMs: DAY_MS };
 const TURNS: DurationLimits = { minMs: 0, maxMs: 100 };
-const MOST_PERMITS = 1_000_000;
-export const LONGEST_PATTERN = 200;
+const MAX_PERMITS = 1_000_000;
+export const MAX_PATTERN_LENGTH = 200;
 
 /** The options of an acquisition. */
 export interface LockOptions {
@@ -82,7 +83,7 @@ export interface AdoptOptions extends Pick<LockOptions, 'renew'> {
 }
 
 /** Validated options with defaults applied. */
-export interface Terms {
+export interface ResolvedLockOptions {
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
@@ -111,7 +112,7 @@ export interface Terms {
   readonly identity?: string;
 }
 
-export interface TermDefaults {
+export interface LockDefaults {
   readonly reentrant?: boolean | 'serial';
   readonly ttlMs: number;
   readonly waitMs: number;
@@ -136,9 +137,12 @@ export const LOCK_OPTION_NAMES: readonly string[] = [
 const NAMES: ReadonlySet<string> = new Set(LOCK_OPTION_NAMES);
 
 /** @throws LockConfigurationError if an option is invalid */
-export function termsOf(options: GuardOptions | undefined, defaults: TermDefaults): Terms {
+export function resolveLockOptions(
+  options: GuardOptions | undefined,
+  defaults: LockDefaults,
+): ResolvedLockOptions {
   const given: GuardOptions = options === undefined ? {} : options;
-  refuseUnknown('option', given, NAMES);
+  assertKnownKeys('option', given, NAMES);
   const ttlMs = given.ttl === undefined ? defaults.ttlMs : durationMs('ttl', given.ttl, TTL);
   const minHoldMs = given.minHold === undefined ? 0 : durationMs('minHold', given.minHold, MIN_HOLD);
   if (minHoldMs > ttlMs) {
@@ -162,7 +166,7 @@ export function termsOf(options: GuardOptions | undefined, defaults: TermDefault
 }
 
 /** The module's defaults, under the same limits as the options of a call. */
-export function defaultTerms(ttl: unknown, wait: unknown, turns: unknown): TermDefaults {
+export function resolveLockDefaults(ttl: unknown, wait: unknown, turns: unknown): LockDefaults {
   return {
     ttlMs: durationMs('ttl', ttl, TTL),
     waitMs: durationMs('wait', wait, WAIT),
@@ -174,25 +178,25 @@ export function ttlMsOf(value: unknown): number {
   return durationMs('ttl', value, TTL);
 }
 
-/** @param what the noun, and whose: `option of health` */
-export function refuseUnknown(what: string, given: unknown, names: ReadonlySet<string>): void {
-  const [noun = what, whose = ''] = what.split(/(?= of )/);
+/** @param what describes the property in messages, as in `option of health` */
+export function assertKnownKeys(what: string, given: unknown, names: ReadonlySet<string>): void {
+  const [noun = what, qualifier = ''] = what.split(/(?= of )/);
   if (typeof given !== 'object' || given === null || Array.isArray(given)) {
     const [first = ''] = names;
     const example = names.has('ttl') ? "{ ttl: '30s' }" : `{ ${first}: … }`;
     throw new LockConfigurationError(
-      `The ${noun}s${whose} are ${show(given)}; expected an object such as ${example}.`,
+      `The ${noun}s${qualifier} are ${show(given)}; expected an object such as ${example}.`,
     );
   }
   for (const name of Object.keys(given)) {
     if (names.has(name)) continue;
     throw new LockConfigurationError(
-      `There is no ${noun} ${show(name)}${whose}; expected one of: ${[...names].join(', ')}.`,
+      `There is no ${noun} ${show(name)}${qualifier}; expected one of: ${[...names].join(', ')}.`,
     );
   }
 }
 
-function sharing(given: LockOptions): Pick<Terms, 'mode' | 'take' | 'of'> {
+function sharing(given: LockOptions): Pick<ResolvedLockOptions, 'mode' | 'take' | 'of'> {
   const mode = oneOf('mode', given.mode, ['exclusive', 'shared']);
   if (given.permits === undefined) {
     if (given.take !== undefined) {
@@ -207,13 +211,13 @@ function sharing(given: LockOptions): Pick<Terms, 'mode' | 'take' | 'of'> {
       `mode ('${mode}') and permits (${show(given.permits)}) are mutually exclusive; set only one of them.`,
     );
   }
-  const of = count('permits', given.permits, MOST_PERMITS);
+  const of = count('permits', given.permits, MAX_PERMITS);
   return { mode: 'permits', take: count('take', given.take ?? 1, of), of };
 }
 
-function count(option: string, value: unknown, most: number): number {
-  if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer from 1 to ${most}.`);
+function count(option: string, value: unknown, max: number): number {
+  if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
+  throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer from 1 to ${max}.`);
 }
 
 export function checkReentrant(value: unknown, fallback: boolean | 'serial' = true): boolean | 'serial' {
@@ -245,10 +249,10 @@ export function checkSignal(signal: unknown): AbortSignal | undefined {
 function checkPattern(pattern: unknown): string | undefined {
   if (
     pattern === undefined ||
-    (typeof pattern === 'string' && pattern.length > 0 && pattern.length <= LONGEST_PATTERN)
+    (typeof pattern === 'string' && pattern.length > 0 && pattern.length <= MAX_PATTERN_LENGTH)
   )
     return pattern;
   throw new LockConfigurationError(
-    `pattern is ${show(pattern)}; expected a string of 1 to ${LONGEST_PATTERN} characters, such as 'seat:<id>'.`,
+    `pattern is ${show(pattern)}; expected a string of 1 to ${MAX_PATTERN_LENGTH} characters, such as 'seat:<id>'.`,
   );
 }

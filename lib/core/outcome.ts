@@ -1,60 +1,60 @@
+/** Runs backend calls with a timeout and classifies each outcome as success, denial or unknown. */
 import { BackendError, type Certainty } from '../spi/backend-error.js';
 import { LinkedList, type Link } from '../common/linked-list.js';
 import type { Clock, Timer } from '../common/clock.js';
 
-/** A call that did not succeed. `unknown` is not a denial: it may have been carried out. */
+/** A failed call. With `unknown` certainty, it may still have been executed. */
 export interface Failure {
   readonly ok: false;
   readonly certainty: Certainty;
   readonly error: Error;
-  /** Whether it is of no use to try again, ever. */
+  /** True if no retry can succeed. */
   readonly isFinal?: true | undefined;
 }
 
-/** What came of a backend call. */
+/** The result of a backend call. */
 export type Outcome<T> = { readonly ok: true; readonly value: T } | Failure;
 
 /**
- * After an event loop that was blocked or starved, timers fire before the sockets are read. An answer that has
- * long been there is read within one more turn of the loop, and only then the server counts as silent.
+ * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that
+ * responses already received are read first.
  */
-const ANSWERS_IN_HAND_MS = 0;
+const TIMEOUT_DEFERRAL_MS = 0;
 
-/** Who is told, once, what came of a call. */
-export interface Caller<T> {
+/** Receives the outcome of a call, once. */
+export interface OutcomeListener<T> {
   onOutcome(outcome: Outcome<T>): void;
 }
 
-/** A call to a backend, and who is told what came of it: once, and after `send` has returned. */
-export interface Call<T> extends Caller<T> {
+/** A backend call. Its outcome is delivered after `send` has returned. */
+export interface Call<T> extends OutcomeListener<T> {
   send(): Promise<T>;
 }
 
-/** A call whose answer is awaited. Who made it hears of the answer or of the silence, whichever comes first. */
-class Pending<T = unknown> implements Caller<T>, Link<Pending> {
-  before: Pending | undefined;
-  after: Pending | undefined;
+/** Delivers the response or the timeout of a call, whichever comes first. */
+class PendingCall<T = unknown> implements OutcomeListener<T>, Link<PendingCall> {
+  before: PendingCall | undefined;
+  after: PendingCall | undefined;
 
   constructor(
-    private readonly others: LinkedList<Pending>,
-    private readonly caller: Caller<T>,
+    private readonly list: LinkedList<PendingCall>,
+    private readonly listener: OutcomeListener<T>,
     readonly deadlineMs: number,
   ) {
-    others.add(this);
+    list.add(this);
   }
 
   onOutcome(outcome: Outcome<T>): void {
-    if (this.others.delete(this)) this.caller.onOutcome(outcome);
+    if (this.list.delete(this)) this.listener.onOutcome(outcome);
   }
 }
 
 /**
- * Carries out backend calls under deadlines of our own. Nearly all have the same limit, so their deadlines come
- * in the order of their calls: a list and one timer serve them all, and a call that is answered in time, as
- * nearly all are, never touches a timer.
+ * Runs backend calls and delivers exactly one outcome for each. Nearly all share one timeout, so their deadlines are in
+ * call order and one list with one timer serves them. A timely response touches no timer.
  */
-export class Calls {
-  private readonly pending = new LinkedList<Pending>();
+export class CallRunner {
+  private readonly pending = new LinkedList<PendingCall>();
   private timer: Timer | undefined;
 
   constructor(
@@ -63,65 +63,63 @@ export class Calls {
   ) {}
 
   /**
-   * Whatever a backend rejects with that is no BackendError proves nothing, and counts as unknown; so does
-   * silence.
+   * Sends the call. A timeout, or any rejection other than a BackendError, is an unknown outcome.
    *
-   * @param nowMs the time, or a moment ago
-   * @param timeoutMs when it is other than the usual limit
+   * @param nowMs a recent clock reading
    */
-  make<T>(call: Call<T>, nowMs: number, timeoutMs = this.limitMs): void {
-    if (timeoutMs !== this.limitMs) return makeAlone(this.clock, call, timeoutMs);
-    // sent first: what is written down about it is done while the server works
-    this.watch(answerOf(call), call, nowMs);
+  run<T>(call: Call<T>, nowMs: number, timeoutMs = this.limitMs): void {
+    if (timeoutMs !== this.limitMs) return runWithOwnTimer(this.clock, call, timeoutMs);
+    // Sends first, so that the bookkeeping overlaps the round trip.
+    this.watch(sendSafely(call), call, nowMs);
   }
 
-  /** For an answer that was asked for already. */
-  watch<T>(answer: Promise<T>, caller: Caller<T>, nowMs: number): void {
-    const pending = new Pending(this.pending, caller, nowMs + this.limitMs);
+  /** Applies the timeout to a request that was already sent. */
+  watch<T>(response: Promise<T>, listener: OutcomeListener<T>, nowMs: number): void {
+    const pending = new PendingCall(this.pending, listener, nowMs + this.limitMs);
     this.timer ??= this.clock.setTimer(this.expireDue, this.limitMs, true);
-    settle(answer, pending);
+    settle(response, pending);
   }
 
-  /** The same for those who rather wait. Never rejects. */
+  /** The promise form of {@link run}. Never rejects. */
   outcome<T>(
     send: () => Promise<T>,
     timeoutMs = this.limitMs,
     nowMs = this.clock.now(),
   ): Promise<Outcome<T>> {
     return new Promise((resolve) => {
-      this.make({ send, onOutcome: resolve }, nowMs, timeoutMs);
+      this.run({ send, onOutcome: resolve }, nowMs, timeoutMs);
     });
   }
 
-  /** Gives up on the calls that are still pending: somebody may wait for what they come to. */
+  /** Times out all pending calls, so that no caller waits forever. */
   stop(): void {
     this.timer?.clear();
     this.timer = undefined;
-    for (const call of this.pending.toArray()) call.onOutcome(silence(this.limitMs));
+    for (const call of this.pending.toArray()) call.onOutcome(timeoutFailure(this.limitMs));
   }
 
   private readonly expireDue = (): void => {
     const nowMs = this.clock.now();
-    this.timer = this.clock.setTimer(() => this.expireUnanswered(nowMs), ANSWERS_IN_HAND_MS, true);
+    this.timer = this.clock.setTimer(() => this.expireUnanswered(nowMs), TIMEOUT_DEFERRAL_MS, true);
   };
 
   private expireUnanswered(nowMs: number): void {
     for (let due = this.pending.first; due && due.deadlineMs <= nowMs; due = this.pending.first) {
-      due.onOutcome(silence(this.limitMs));
+      due.onOutcome(timeoutFailure(this.limitMs));
     }
     const { first } = this.pending;
     this.timer = first && this.clock.setTimer(this.expireDue, first.deadlineMs - this.clock.now(), true);
   }
 }
 
-/** One call, under a deadline with a timer of its own. Never rejects, like {@link Calls.outcome}. */
+/** Runs one call with its own timer. Never rejects, like {@link CallRunner.outcome}. */
 export function outcomeOf<T>(clock: Clock, timeoutMs: number, send: () => Promise<T>): Promise<Outcome<T>> {
   return new Promise((resolve) => {
-    makeAlone(clock, { send, onOutcome: resolve }, timeoutMs);
+    runWithOwnTimer(clock, { send, onOutcome: resolve }, timeoutMs);
   });
 }
 
-function makeAlone<T>(clock: Clock, call: Call<T>, timeoutMs: number): void {
+function runWithOwnTimer<T>(clock: Clock, call: Call<T>, timeoutMs: number): void {
   let isPending = true;
   const onOutcome = (outcome: Outcome<T>): void => {
     if (!isPending) return;
@@ -130,13 +128,13 @@ function makeAlone<T>(clock: Clock, call: Call<T>, timeoutMs: number): void {
     call.onOutcome(outcome);
   };
   let timer = clock.setTimer(() => {
-    timer = clock.setTimer(() => onOutcome(silence(timeoutMs)), ANSWERS_IN_HAND_MS);
+    timer = clock.setTimer(() => onOutcome(timeoutFailure(timeoutMs)), TIMEOUT_DEFERRAL_MS);
   }, timeoutMs);
-  settle(answerOf(call), { onOutcome });
+  settle(sendSafely(call), { onOutcome });
 }
 
-/** Backends may be anybody's: one that throws, or has its answer at once, answers like all others. */
-export function answerOf<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
+/** Always returns a promise, even if a third-party backend throws or returns synchronously. */
+export function sendSafely<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
   try {
     return Promise.resolve(call.send());
   } catch (thrown) {
@@ -145,14 +143,14 @@ export function answerOf<T>(call: Pick<Call<T>, 'send'>): Promise<T> {
   }
 }
 
-function settle<T>(answer: Promise<T>, caller: Caller<T>): void {
-  answer.then(
-    (value) => caller.onOutcome({ ok: true, value }),
-    (reason: unknown) => caller.onOutcome(failureOf(reason)),
+function settle<T>(response: Promise<T>, listener: OutcomeListener<T>): void {
+  response.then(
+    (value) => listener.onOutcome({ ok: true, value }),
+    (reason: unknown) => listener.onOutcome(failureOf(reason)),
   );
 }
 
-function silence(timeoutMs: number): Failure {
+function timeoutFailure(timeoutMs: number): Failure {
   const error = new BackendError(
     `the lock server did not respond within ${Math.round(timeoutMs)} ms`,
     'unknown',
@@ -160,7 +158,7 @@ function silence(timeoutMs: number): Failure {
   return { ok: false, certainty: 'unknown', error };
 }
 
-/** What is no BackendError proves nothing. */
+/** Anything other than a BackendError is an unknown outcome. */
 export function failureOf(reason: unknown): Failure {
   if (reason instanceof BackendError) {
     return { ok: false, certainty: reason.certainty, error: reason, isFinal: reason.isFinal };

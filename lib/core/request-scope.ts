@@ -1,5 +1,5 @@
 import type { AsyncLocalStorage } from 'node:async_hooks';
-import type { Hold } from './lease/hold.js';
+import type { HeldLock } from './lease/held-lock.js';
 import type { HeldLease } from './lease/lease.js';
 import { requestStorage } from './scope-storage.js';
 
@@ -13,7 +13,7 @@ export class RequestScope {
   hasUntrackedWork: (() => boolean) | undefined;
   private pending = 1;
   private readonly retained: HeldLease[] = [];
-  private holds: Map<object, Map<string, Hold>> | undefined;
+  private holds: Map<object, Map<string, HeldLock>> | undefined;
 
   constructor(readonly outer?: RequestScope) {}
 
@@ -51,7 +51,7 @@ export class RequestScope {
 
   /** Keeps the locks of a lease after the lease itself has ended. */
   retain(service: object, lease: HeldLease): void {
-    const holds = this.holds?.get(service) ?? new Map<string, Hold>();
+    const holds = this.holds?.get(service) ?? new Map<string, HeldLock>();
     const added = [...lease.holdsByKey].filter(([key, hold]) => holds.get(key) !== hold);
     if (added.length === 0) return;
     for (const [key, hold] of added) holds.set(key, hold);
@@ -71,7 +71,7 @@ export class RequestScope {
     return other !== undefined && (other === this || this.encloses(other.outer));
   }
 
-  holdsOf(service: object): ReadonlyMap<string, Hold> | undefined {
+  holdsOf(service: object): ReadonlyMap<string, HeldLock> | undefined {
     return this.holds?.get(service);
   }
 
@@ -99,7 +99,7 @@ export function openRequestScopes(): RequestScope[] {
 }
 
 /** The hold on that key that a request scope around the caller retains. */
-export function retainedHold(service: object, key: string): Hold | undefined {
+export function retainedHold(service: object, key: string): HeldLock | undefined {
   for (let scope = storage.getStore(); scope; scope = scope.outer) {
     const hold = scope.isOpen ? scope.holdsOf(service)?.get(key) : undefined;
     if (hold && hold.state !== 'released') return hold;

@@ -1,3 +1,4 @@
+/** The process-wide AsyncLocalStorage instances of lock scopes and request scopes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 const SHARED = Symbol.for('nestjs-interlock.context');
@@ -8,13 +9,9 @@ const shared = globalThis as {
 };
 /** The request scope around a caller, shared by all loaded copies of this package. */
 export const requestStorage = (shared[REQUESTS] ??= new AsyncLocalStorage<unknown>());
-/** Of the scopes around a caller. One for the process, though this package may be loaded twice (ES module and CommonJS). */
+/** The lock scope around a caller, shared in the same way. */
 export const scopeStorage = (shared[SHARED] ??= new AsyncLocalStorage<unknown>());
 
-/**
- * Calls those who are told of something. They hear of it in the context of whoever caused it, which may be the scope of
- * somebody else's lock, and that must not become theirs.
- */
 export function outsideOfScopes(tell: () => void): void {
   detached(tell);
 }

@@ -1,43 +1,43 @@
 import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError } from '../common/errors.js';
 import type { ServerLink } from '../spi/server-link.js';
-import type { BackendLife } from './backend-life.js';
+import type { BackendLifecycle } from './backend-lifecycle.js';
 import type { HealthProblems } from './health/health-problems.js';
 import type { ResolvedSettings } from './settings.js';
 
 type Kind = ServerLink['kind'];
 
-/** The server that the locks of one service are on, for features that keep more there. */
+/** Gives queues, signals and other features access to the server of a lock service. */
 export class ServerAccess {
   constructor(
     private readonly backend: Pick<LockBackend, 'traits' | 'link'>,
-    private readonly life: Pick<BackendLife, 'start' | 'ask' | 'problems'>,
+    private readonly lifecycle: Pick<BackendLifecycle, 'start' | 'ask' | 'problems'>,
     readonly settings: ResolvedSettings,
   ) {}
 
   /** Problems reported here make the service's health `degraded` until they are cleared. */
   get problems(): HealthProblems {
-    return this.life.problems;
+    return this.lifecycle.problems;
   }
 
-  /** The kind of that server, once the locks have started; undefined where nothing more can be kept. */
+  /** The kind of server, once the service has started; undefined if it supports only locks. */
   get kind(): Kind | undefined {
     return this.backend.link?.().kind;
   }
 
   /**
-   * Starts the locks, if need be.
+   * Returns the server link, starting the service if necessary.
    *
    * @param feature in the plural, as in "Queues"
-   * @param kinds the servers that it knows
-   * @throws LockConfigurationError when the locks are on another one
-   * @throws LockUnavailableError when the server cannot be used
+   * @param kinds the servers that the feature supports
+   * @throws LockConfigurationError if the backend is not one of them
+   * @throws LockUnavailableError if the server is unavailable
    */
   async link<K extends Kind>(
     feature: string,
     kinds: readonly K[],
   ): Promise<Extract<ServerLink, { kind: K }>> {
-    await this.life.start();
+    await this.lifecycle.start();
     const link = this.backend.link?.();
     if (link && isOneOf(link, kinds)) return link;
     throw new LockConfigurationError(
@@ -46,13 +46,13 @@ export class ServerAccess {
   }
 
   /**
-   * One step on the server, which has `callTimeout`.
+   * Runs one server operation within `callTimeout`.
    *
    * @param what as in "take from the queue mails"
-   * @throws LockUnavailableError that says what could not be done; its cause says whether it may have been done all the same
+   * @throws LockUnavailableError naming the operation; its cause tells whether the outcome is unknown
    */
-  ask<T>(what: string, step: () => Promise<T>): Promise<T> {
-    return this.life.ask(what, step);
+  ask<T>(what: string, operation: () => Promise<T>): Promise<T> {
+    return this.lifecycle.ask(what, operation);
   }
 }
 

@@ -1,53 +1,57 @@
 import type { KeySight, LockBackend, LockSnapshot } from '../spi/lock-backend.js';
 import { quote } from '../common/errors.js';
-import { locksMeantBy } from '../common/key.js';
-import type { BackendLife } from './backend-life.js';
+import { candidateKeys } from '../common/key.js';
+import type { BackendLifecycle } from './backend-lifecycle.js';
 import { serializable } from '../common/serializable.js';
 
-/** The locks as the server has them, whoever holds them: to be looked at, and to be freed by force. */
+/** Inspects, lists and force-releases the locks on the server, regardless of their holder. */
 export class ServerLocks {
-  /** @param evicted told of each key that was, or may have been, taken from its holders */
+  /** @param evicted called for each key that was, or may have been, evicted */
   constructor(
     private readonly backend: LockBackend,
-    private readonly life: BackendLife,
+    private readonly lifecycle: BackendLifecycle,
     private readonly prefix: string,
     private readonly evicted: (key: string) => void,
   ) {}
 
   async inspect(key: string): Promise<LockSnapshot | null> {
-    for (const canonical of locksMeantBy(this.prefix, key)) {
-      const snapshot = await this.life.ask(`inspect ${quote(key)}`, () => this.backend.inspect(canonical));
+    for (const canonical of candidateKeys(this.prefix, key)) {
+      const snapshot = await this.lifecycle.ask(`inspect ${quote(key)}`, () =>
+        this.backend.inspect(canonical),
+      );
       if (snapshot) return publicSnapshot(snapshot, key);
     }
     return null;
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot, void, undefined> {
-    await this.life.start();
-    const ours = `${this.prefix}:`;
-    const snapshots = relay(() => this.backend.list(ours + prefix));
+    await this.lifecycle.start();
+    const namespace = `${this.prefix}:`;
+    const snapshots = relay(() => this.backend.list(namespace + prefix));
     try {
       for (;;) {
-        const step = await this.life.ask('list the locks', () => snapshots.next());
+        const step = await this.lifecycle.ask('list the locks', () => snapshots.next());
         if (step.done) return;
-        if (step.value) yield publicSnapshot(step.value, step.value.key.slice(ours.length));
+        if (step.value) yield publicSnapshot(step.value, step.value.key.slice(namespace.length));
       }
     } finally {
       void snapshots.return().catch(() => undefined);
     }
   }
 
-  /** The keys that begin with `prefix`, many in each step, which asks the server about once. */
+  /** Yields the keys that start with `prefix` in pages, with about one request per page. */
   async *keys(prefix: string): AsyncGenerator<readonly KeySight[], void, undefined> {
     const { backend } = this;
-    await this.life.start();
-    const ours = `${this.prefix}:`;
-    const pages = relay(() => backend.keys?.(ours + prefix) ?? sightsOf(backend.list(ours + prefix)));
+    await this.lifecycle.start();
+    const namespace = `${this.prefix}:`;
+    const pages = relay(
+      () => backend.keys?.(namespace + prefix) ?? keyPagesOf(backend.list(namespace + prefix)),
+    );
     try {
       for (;;) {
-        const step = await this.life.ask('list the locks', () => pages.next());
+        const step = await this.lifecycle.ask('list the locks', () => pages.next());
         if (step.done) return;
-        yield step.value.map(({ key, isWaitedFor }) => ({ key: key.slice(ours.length), isWaitedFor }));
+        yield step.value.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
       }
     } finally {
       void pages.return().catch(() => undefined);
@@ -61,13 +65,13 @@ export class ServerLocks {
     return backend.inspectAll !== undefined && !(link?.kind === 'redis' && link.isDivided);
   }
 
-  /** The states of keys as `keys` has them, in the same order. */
+  /** Returns the states of keys yielded by `keys`, in order. */
   async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
     const { backend } = this;
     const names = keys.map((key) => `${this.prefix}:${key}`);
-    const look = (): Promise<readonly (LockSnapshot | null)[]> =>
+    const read = (): Promise<readonly (LockSnapshot | null)[]> =>
       backend.inspectAll?.(names) ?? Promise.all(names.map((name) => backend.inspect(name)));
-    const snapshots = await this.life.ask('sample the locks', look);
+    const snapshots = await this.lifecycle.ask('sample the locks', read);
     return keys.map((key, nth) => {
       const snapshot = snapshots[nth] ?? null;
       return snapshot && { ...snapshot, key };
@@ -75,11 +79,12 @@ export class ServerLocks {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    for (const canonical of locksMeantBy(this.prefix, key)) {
+    for (const canonical of candidateKeys(this.prefix, key)) {
       try {
-        if (await this.life.ask(`release ${quote(key)}`, () => this.backend.evict(canonical))) return true;
+        if (await this.lifecycle.ask(`release ${quote(key)}`, () => this.backend.evict(canonical)))
+          return true;
       } finally {
-        // also when that is not known: it may have been done
+        // Also on failure, because the outcome may be unknown.
         this.evicted(canonical);
       }
     }
@@ -87,14 +92,14 @@ export class ServerLocks {
   }
 }
 
-async function* sightsOf(
+async function* keyPagesOf(
   list: AsyncIterable<LockSnapshot | undefined>,
 ): AsyncGenerator<readonly KeySight[], void, undefined> {
   for await (const snapshot of list)
     yield snapshot ? [{ key: snapshot.key, isWaitedFor: snapshot.waiting > 0 }] : [];
 }
 
-/** Backends may be anybody's: whatever is wrong with their list is what a step of this one rejects with. */
+/** Turns a third-party backend's synchronous throw or invalid iterable into a rejection of `next()`. */
 async function* relay<T>(list: () => AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
   yield* list();
 }

@@ -3,7 +3,7 @@ import { durationMs, type Duration } from '../common/duration.js';
 import { systemClock, type Clock } from '../common/clock.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkPrefix } from '../common/key.js';
-import { checkReentrant, defaultTerms, refuseUnknown } from './options.js';
+import { checkReentrant, resolveLockDefaults, assertKnownKeys } from './options.js';
 
 /** Lock service settings. All have defaults. */
 export interface LockSettings {
@@ -61,15 +61,15 @@ const NAMES: ReadonlySet<string> = new Set(SETTING_NAMES);
 const CALL = { minMs: 10, maxMs: 60_000 };
 const LIFECYCLE = { minMs: 0, maxMs: 600_000 };
 
-/** @throws LockConfigurationError that says which setting is wrong, and how */
-export function settingsOf(given: LockSettings): ResolvedSettings {
-  refuseUnknown('setting', given, NAMES);
+/** @throws LockConfigurationError if a setting is invalid */
+export function resolveSettings(given: LockSettings): ResolvedSettings {
+  assertKnownKeys('setting', given, NAMES);
   return {
     prefix: checkPrefix(given.prefix ?? 'interlock'),
     identity: checkIdentity(
       given.identity ?? `${hostname()}:${process.pid}`.replace(/[^\w.:@-]/g, '-').slice(-64),
     ),
-    ...defaultTerms(given.ttl ?? 30_000, given.wait ?? 5_000, given.turns ?? 0),
+    ...resolveLockDefaults(given.ttl ?? 30_000, given.wait ?? 5_000, given.turns ?? 0),
     reentrant: checkReentrant(given.reentrant),
     callTimeoutMs: durationMs('callTimeout', given.callTimeout ?? 1_000, CALL),
     startTimeoutMs: durationMs('startTimeout', given.startTimeout ?? 10_000, LIFECYCLE),

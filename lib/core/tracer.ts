@@ -1,24 +1,24 @@
 import type { NamedKey } from '../common/key.js';
 import type { HeldLease, Lease } from './lease/lease.js';
-import type { Terms } from './options.js';
-import type { Refusal } from './acquire/refusal.js';
+import type { ResolvedLockOptions } from './options.js';
+import type { AcquireFailure } from './acquire/acquire-failure.js';
 
 /**
- * Whoever follows acquisitions and holds in the asynchronous contexts of their callers. Events cannot serve for that: they
- * come in the context of whatever caused them, often the reply to somebody else's call. None of these may throw.
+ * Hooks for tracing acquisitions and guarded work in the caller's async context. Events are unsuitable, because they
+ * often fire in the context of another caller's response. No hook may throw.
  */
 export interface LockTracer {
   /**
-   * Calls `acquire`, once, and hands on what it comes to; itself called where the acquisition was.
+   * Calls `acquire` once and returns its result.
    *
-   * @param server what `LockBackend.serverOf` says, when it is the same for all keys
+   * @param server the result of `LockBackend.serverOf`, if equal for all keys
    */
   acquiring(
     wanted: readonly NamedKey[],
-    terms: Terms,
-    acquire: () => Promise<HeldLease | Refusal>,
+    options: ResolvedLockOptions,
+    acquire: () => Promise<HeldLease | AcquireFailure>,
     server: unknown,
-  ): Promise<HeldLease | Refusal>;
-  /** Calls `run`, once, and hands on what it comes to: the work under a lease. */
+  ): Promise<HeldLease | AcquireFailure>;
+  /** Calls `run`, the guarded work, once and returns its result. */
   holding<T>(lease: Lease, run: () => T): T;
 }

@@ -1,5 +1,5 @@
 import { LockConfigurationError } from '../common/errors.js';
-import { termsOf } from '../core/options.js';
+import { resolveLockOptions } from '../core/options.js';
 import { guardsIn, type Guard } from './guard.js';
 import { scheduleOf } from '../nest/internals/schedule.js';
 
@@ -33,7 +33,7 @@ function lossOf(upper: Guard, lower: Guard): string | undefined {
       if (!keepsLeaderOut(upper)) return undefined;
       return `a follower may hold the key when the leader needs it. ${ORDER}`;
     case 'locked above once-per-tick':
-      if (termsOf(upper.lock, { ttlMs: ANY_TTL_MS, waitMs: Infinity, turnsMs: 0 }).waitMs === 0)
+      if (resolveLockOptions(upper.lock, { ttlMs: ANY_TTL_MS, waitMs: Infinity, turnsMs: 0 }).waitMs === 0)
         return undefined;
       return `the tick is determined only after waiting for the key, when a later tick may be due. ${ORDER}`;
     case 'sharded above leader-only':
@@ -49,6 +49,6 @@ function lossOf(upper: Guard, lower: Guard): string | undefined {
 
 /** The others hold the key for a moment, which a leader that waits gets over, or for `minHold`. */
 function keepsLeaderOut({ lock }: Guard): boolean {
-  const { mode, waitMs, minHoldMs } = termsOf(lock, { ttlMs: ANY_TTL_MS, waitMs: 0, turnsMs: 0 });
+  const { mode, waitMs, minHoldMs } = resolveLockOptions(lock, { ttlMs: ANY_TTL_MS, waitMs: 0, turnsMs: 0 });
   return mode !== 'shared' && (waitMs === 0 || minHoldMs > 0);
 }

@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 
@@ -31,7 +31,7 @@ export interface JobListenerNote {
  */
 export function OnJobFailed(job?: string, options: JobListenerOptions = {}): MethodDecorator {
   return markMethod<JobListenerNote>(JOB_FAILED, '@OnJobFailed', (site) => {
-    refuseUnknown(`option of @OnJobFailed on ${site}`, options, OPTIONS);
+    assertKnownKeys(`option of @OnJobFailed on ${site}`, options, OPTIONS);
     if (job !== undefined && (typeof job !== 'string' || job === ''))
       throw new LockConfigurationError(
         `The job of @OnJobFailed on ${site} is ${show(job)}; expected a name such as 'Reports.nightly', or no argument for all jobs.`,

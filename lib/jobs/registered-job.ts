@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { invoke } from '../nest/invocation/invoke.js';
 import type { Method } from '../nest/invocation/method-wrapper.js';
 import { LockConfigurationError, show } from '../common/errors.js';
@@ -27,7 +27,7 @@ export function registeredJob(
   if (typeof name !== 'string' || name === '')
     throw new LockConfigurationError(`The job name is ${show(name)}; expected a string such as 'sync:42'.`);
   checkSchedule(name, options);
-  refuseUnknown(`option of the job ${name}`, options, OPTIONS);
+  assertKnownKeys(`option of the job ${name}`, options, OPTIONS);
   if (typeof handler !== 'function')
     throw new LockConfigurationError(`The handler of ${name} is ${show(handler)}; expected a function.`);
   const { cron, timeZone, ...policy } = options;

@@ -1,6 +1,6 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { checkGroup } from '../leadership/leadership-settings.js';
 
 /** The options of a shard group. */
@@ -32,7 +32,7 @@ const MOST_SHARDS = 1_024;
 
 /** @throws LockConfigurationError if an option is invalid */
 export function shardSettings(options: ShardOptions): ShardSettings {
-  refuseUnknown('option of shards', options, NAMES);
+  assertKnownKeys('option of shards', options, NAMES);
   const { shards, ttl = '10s' } = options;
   const group = checkGroup(options.group);
   if (!Number.isInteger(shards) || shards < 1 || shards > MOST_SHARDS) {

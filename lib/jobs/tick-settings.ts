@@ -1,6 +1,6 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { AT_MOST } from '../nest/invocation/at-most.js';
 import { JOB_PLACES, type JobPlace, type JobPolicy } from './known-job.js';
 
@@ -96,7 +96,7 @@ const TTL = { minMs: 100, maxMs: 3_600_000 };
 
 /** @throws LockConfigurationError that names the site */
 export function tickSettings(options: OncePerTickOptions, site: string): TickSettings {
-  refuseUnknown(`option of @OncePerTick on ${site}`, options, NAMES);
+  assertKnownKeys(`option of @OncePerTick on ${site}`, options, NAMES);
   const { job = site, keep = '10m', onCrash = 'skip', ttl = '10s', atMost } = options;
   if (typeof job !== 'string' || job === '' || job.length > 150) {
     throw new LockConfigurationError(
@@ -166,7 +166,7 @@ function retryOf(retry: JobRetry, site: string): NonNullable<JobPolicy['retry']>
       `retry of ${site} is ${show(retry)}; expected an object such as { times: 3, backoff: '10s' }.`,
     );
   }
-  refuseUnknown(`option of retry on ${site}`, retry, RETRY_NAMES);
+  assertKnownKeys(`option of retry on ${site}`, retry, RETRY_NAMES);
   const { times, backoff = '10s' } = retry;
   if (!Number.isInteger(times) || times < 1 || times > MOST_RETRIES) {
     throw new LockConfigurationError(

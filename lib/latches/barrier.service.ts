@@ -4,7 +4,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -84,7 +84,7 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
    * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: BarrierOptions): Promise<BarrierRound> {
-    refuseUnknown('option of wait', options, OPTIONS);
+    assertKnownKeys('option of wait', options, OPTIONS);
     const { desk } = this;
     const key = desk.keyOf('barrier', name);
     const patience = desk.patienceOf(options);

@@ -1,7 +1,7 @@
-import type { Mail } from '../spi/server-link.js';
+import type { MessageListener } from '../spi/server-link.js';
 
 /** Who in this process waits to be told of what. */
-export class Bells implements Mail {
+export class Bells implements MessageListener {
   private readonly listeners = new Map<string, Set<() => void>>();
 
   /** Calls `listener` whenever there may be news; returns how to end that. */

@@ -1,7 +1,7 @@
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/fence-guard.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
@@ -89,7 +89,7 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    * @throws StaleFenceError if the counter has seen a newer fencing token
    */
   async add(name: string, by: bigint | number = 1, options: AddOptions = {}): Promise<bigint> {
-    refuseUnknown('option of add', options, ADD_OPTIONS);
+    assertKnownKeys('option of add', options, ADD_OPTIONS);
     const { desk } = this;
     const key = desk.keyOf('counter', name);
     const sum = wholeBigint(by);

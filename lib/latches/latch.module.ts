@@ -1,5 +1,5 @@
 import { Module, type DynamicModule } from '@nestjs/common';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { featureModuleOf, type FeatureExtras } from '../locks/feature-module.js';
 import { BarrierService } from './barrier.service.js';
 import { CounterService } from './counter.service.js';
@@ -13,7 +13,7 @@ const EXTRAS: ReadonlySet<string> = new Set(['locks', 'global']);
 export class LatchModule {
   /** @throws LockConfigurationError if an option is invalid */
   static forRoot(extras: FeatureExtras = {}): DynamicModule {
-    refuseUnknown('option of LatchModule', extras, EXTRAS);
+    assertKnownKeys('option of LatchModule', extras, EXTRAS);
     const services = [
       { token: latchServiceToken, create: (locks) => new LatchService(locks) },
       { token: barrierServiceToken, create: (locks) => new BarrierService(locks) },

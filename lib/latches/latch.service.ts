@@ -4,7 +4,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
@@ -80,7 +80,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    * @throws LockConfigurationError if the existing latch has a different count
    */
   async open(name: string, options: LatchOptions): Promise<boolean> {
-    refuseUnknown('option of open', options, OPEN_OPTIONS);
+    assertKnownKeys('option of open', options, OPEN_OPTIONS);
     const key = this.desk.keyOf('latch', name);
     const { mostParts } = await this.desk.start();
     const count = wholeNumber('count', options.count, 0, Math.min(MOST, mostParts));
@@ -101,7 +101,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    * @throws LatchNotOpenError if the latch was never opened or has expired
    */
   async countDown(name: string, options: CountDownOptions = {}): Promise<number> {
-    refuseUnknown('option of countDown', options, COUNT_DOWN_OPTIONS);
+    assertKnownKeys('option of countDown', options, COUNT_DOWN_OPTIONS);
     const key = this.desk.keyOf('latch', name);
     const part = options.id === undefined ? '' : partOf(options.id);
     const id = this.desk.nextId();
@@ -120,7 +120,7 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    * @throws the reason of `signal` if it aborts first
    */
   async wait(name: string, options: WaitOptions = {}): Promise<void> {
-    refuseUnknown('option of wait', options, WAIT_OPTIONS);
+    assertKnownKeys('option of wait', options, WAIT_OPTIONS);
     const { desk } = this;
     const key = desk.keyOf('latch', name);
     const patience = desk.patienceOf(options);

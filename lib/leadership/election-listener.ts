@@ -1,6 +1,6 @@
 /** The shared implementation of `@OnElected` and `@OnDeposed`. */
 import { LockConfigurationError, show } from '../common/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { checkGroup } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';
@@ -24,7 +24,7 @@ export function electionListener(
 ): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
     const site = methodLabel(target, property);
-    refuseUnknown(`option of ${decorator} on ${site}`, options, OPTIONS);
+    assertKnownKeys(`option of ${decorator} on ${site}`, options, OPTIONS);
     const { locks } = options;
     if (typeof descriptor.value !== 'function' || typeof target === 'function') {
       throw new LockConfigurationError(

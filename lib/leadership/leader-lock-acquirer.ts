@@ -1,7 +1,7 @@
 /** Acquires a group's leader lock while limiting how many candidates queue on the server. */
 import type { Clock } from '../common/clock.js';
 import type { LockSnapshot } from '../spi/lock-backend.js';
-import { EitherSignal } from '../common/abort.js';
+import { CombinedSignal } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { LockOptions } from '../core/options.js';
@@ -60,7 +60,7 @@ export class LeaderLockAcquirer {
   private async waitInQueue(end: AbortSignal): Promise<HeldLease | undefined> {
     const leaving = new AbortController();
     const { ttlMs, retryMs } = this.election;
-    const either = new EitherSignal([end, leaving.signal]);
+    const either = new CombinedSignal([end, leaving.signal]);
     void this.leaveWhenQueueFull(leaving);
     try {
       const options = { ttl: ttlMs, wait: Infinity, signal: either.signal, pattern: this.key };

@@ -1,6 +1,6 @@
 /** `@LeaderOnly`: runs a method only on a group's leader. */
 import { defer, isObservable, type Observable } from 'rxjs';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { isHandlerMethod } from '../nest/internals/handler-metadata.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
@@ -53,7 +53,7 @@ export function LeaderOnly(group: string = DEFAULT_GROUP, options: LeaderOnlyOpt
   return (target, property, descriptor: PropertyDescriptor) => {
     const site = methodLabel(target, property);
     const method = guardedMethod(DECORATOR, target, descriptor, site);
-    refuseUnknown(`option of @LeaderOnly on ${site}`, options, OPTIONS);
+    assertKnownKeys(`option of @LeaderOnly on ${site}`, options, OPTIONS);
     const { locks, onFollower } = options;
     if (onFollower !== undefined) checkOnFollower(onFollower, site);
     checkGroup(group);

@@ -8,7 +8,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { LockConfigurationError } from '../common/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { checkGroup, DEFAULT_GROUP } from './leadership-settings.js';
 import { LeaderService } from './leader.service.js';
 import { leaderServiceToken } from './leader.tokens.js';
@@ -38,7 +38,7 @@ export class LeaderGuard implements CanActivate {
   /** @throws LockConfigurationError immediately if the group name is invalid */
   static of(group: string, options: { readonly locks?: string } = {}): Type<LeaderGuard> {
     checkGroup(group);
-    refuseUnknown('option of LeaderGuard', options, OPTIONS);
+    assertKnownKeys('option of LeaderGuard', options, OPTIONS);
 
     @Injectable()
     class GroupLeaderGuard extends LeaderGuard {

@@ -1,7 +1,7 @@
 /** The public API of leader election. */
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { defer, EMPTY, type Observable } from 'rxjs';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { safeStream } from '../common/safe-stream.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
@@ -92,7 +92,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws the reason of `signal` if it aborts first
    */
   async waitForLeadership(options: LeadershipWait = {}): Promise<Leadership> {
-    refuseUnknown('option of waitForLeadership', options, WAIT_OPTIONS);
+    assertKnownKeys('option of waitForLeadership', options, WAIT_OPTIONS);
     const { group = DEFAULT_GROUP, signal } = options;
     const { closed } = this.elections;
     const signals = signal ? [signal, closed] : [closed];
@@ -149,7 +149,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
     options: LeaderWrapOptions = {},
   ): (...args: A) => Promise<T | undefined> {
     if (typeof fn !== 'function') throw new LockConfigurationError('wrap has no function to wrap.');
-    refuseUnknown('option of LeaderService.wrap', options, WRAP_OPTIONS);
+    assertKnownKeys('option of LeaderService.wrap', options, WRAP_OPTIONS);
     const onFollower = checkOnFollower(options.onFollower ?? 'skip', 'wrap');
     const site = fn.name || 'a wrapped function';
     this.join(group);

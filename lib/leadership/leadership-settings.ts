@@ -1,8 +1,8 @@
 /** Election settings with their defaults and validation, and the format of leader keys and owner ids. */
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { deadlineOf } from '../core/lease/hold.js';
-import { refuseUnknown, flag } from '../core/options.js';
+import { deadlineOf } from '../core/lease/held-lock.js';
+import { assertKnownKeys, flag } from '../core/options.js';
 
 /** Election settings of one group. Requires `ttl > renewDeadline > retry × 1.2`. */
 export interface ElectionSettings {
@@ -72,7 +72,7 @@ export class ElectionConfig {
 
   /** @throws LockConfigurationError if a setting is invalid */
   constructor(settings: LeadershipSettings, identity: string) {
-    refuseUnknown('leadership setting', settings, NAMES);
+    assertKnownKeys('leadership setting', settings, NAMES);
     const { address, groups = {}, ...defaults } = settings;
     this.candidateName = candidateName(identity, address);
     this.defaults = defaults;
@@ -116,7 +116,7 @@ function checkGroups(groups: unknown): Readonly<Record<string, ElectionSettings>
       `groups of leadership is ${show(groups)}; expected an object such as { reports: { ttl: '5s' } }.`,
     );
   }
-  for (const settings of Object.values(groups)) refuseUnknown('setting of a group', settings, GROUP_NAMES);
+  for (const settings of Object.values(groups)) assertKnownKeys('setting of a group', settings, GROUP_NAMES);
   return groups as Readonly<Record<string, ElectionSettings>>;
 }
 

@@ -15,8 +15,8 @@ import { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/index.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { flag, refuseUnknown } from '../core/options.js';
-import { SETTING_NAMES, settingsOf, type LockSettings } from '../core/settings.js';
+import { flag, assertKnownKeys } from '../core/options.js';
+import { SETTING_NAMES, resolveSettings, type LockSettings } from '../core/settings.js';
 import { removePropertyInjections } from '../nest/internals/property-injection.js';
 import { DrainModule } from './drain.module.js';
 import { ElectionConfig, type LeadershipSettings } from '../leadership/leadership-settings.js';
@@ -156,7 +156,7 @@ export class LockModule {
   /** @throws LockConfigurationError immediately if an option is invalid */
   static forRoot(options: LockModuleOptions & LockModuleExtras = {}): DynamicModule {
     checkObject(options);
-    refuseUnknown('setting', options, ROOT_SETTINGS);
+    assertKnownKeys('setting', options, ROOT_SETTINGS);
     const { name, global, ...rest } = options;
     checkExtras(name, global);
     checkOptions(rest);
@@ -274,7 +274,7 @@ function checkOptions(options: LockModuleOptions): LockSettings {
       `${misplaced} must be known before the factory runs; pass it directly to LockModule.forRootAsync.`,
     );
   }
-  refuseUnknown('setting', options, SETTINGS);
+  assertKnownKeys('setting', options, SETTINGS);
   const { backend, leadership, records, version, requestScope, ...settings } = options;
   flag('requestScope', requestScope, true);
   flag('records', records, true);
@@ -283,7 +283,7 @@ function checkOptions(options: LockModuleOptions): LockSettings {
     throw new LockConfigurationError(
       `version is ${show(version)}; expected your application's version, such as '2.3.1'.`,
     );
-  const { identity } = settingsOf(settings);
+  const { identity } = resolveSettings(settings);
   if (leadership !== undefined) new ElectionConfig(leadership, identity);
   if (backend === undefined) return settings;
   const isBackend = typeof backend === 'object' && backend !== null;

@@ -2,7 +2,7 @@
 import { metrics, trace, type MeterProvider, type TracerProvider } from '@opentelemetry/api';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { VERSION } from '../common/version.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import type { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import { labelsOf, LockMetrics } from './lock-metrics.js';
@@ -34,7 +34,7 @@ const NAMES: ReadonlySet<string> = new Set(['meterProvider', 'tracerProvider', .
 
 /** @throws LockConfigurationError if an option is invalid */
 export function checkTelemetryOptions(options: LockTelemetryOptions): LockTelemetryOptions {
-  refuseUnknown('option of telemetry', options, NAMES);
+  assertKnownKeys('option of telemetry', options, NAMES);
   for (const name of FLAGS) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === 'boolean') continue;

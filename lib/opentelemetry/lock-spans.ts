@@ -13,8 +13,8 @@ import type { LockEvent } from '../core/events.js';
 import type { BackendError } from '../spi/backend-error.js';
 import type { NamedKey } from '../common/key.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
-import type { Terms } from '../core/options.js';
-import type { Refusal } from '../core/acquire/refusal.js';
+import type { ResolvedLockOptions } from '../core/options.js';
+import type { AcquireFailure } from '../core/acquire/acquire-failure.js';
 import type { LockTracer } from '../core/tracer.js';
 import { serverAttributes } from './server-attributes.js';
 
@@ -38,10 +38,10 @@ export class LockSpans implements LockTracer {
 
   async acquiring(
     wanted: readonly NamedKey[],
-    terms: Terms,
-    acquire: () => Promise<HeldLease | Refusal>,
+    terms: ResolvedLockOptions,
+    acquire: () => Promise<HeldLease | AcquireFailure>,
     server: unknown,
-  ): Promise<HeldLease | Refusal> {
+  ): Promise<HeldLease | AcquireFailure> {
     const caller = context.active();
     const attributes = { ...this.attributesOf(wanted, terms), ...serverAttributes(server) };
     const span = this.tracer.startSpan(nameOf('acquire', terms), { attributes }, caller);
@@ -87,7 +87,7 @@ export class LockSpans implements LockTracer {
     this.holds.clear();
   }
 
-  private hold(lease: HeldLease, terms: Terms, attributes: Attributes, caller: Context): void {
+  private hold(lease: HeldLease, terms: ResolvedLockOptions, attributes: Attributes, caller: Context): void {
     const ids = [...lease.fences].map(([key, fence]) => idOf(key, fence));
     // reentered keys already have a span
     const open = new Set(ids.filter((id) => !this.holds.has(id)));
@@ -106,7 +106,7 @@ export class LockSpans implements LockTracer {
     span.setStatus({ code: SpanStatusCode.ERROR, message });
   }
 
-  private attributesOf(wanted: readonly NamedKey[], { mode, pattern }: Terms): Attributes {
+  private attributesOf(wanted: readonly NamedKey[], { mode, pattern }: ResolvedLockOptions): Attributes {
     return {
       ...this.base,
       'interlock.mode': mode,
@@ -116,7 +116,7 @@ export class LockSpans implements LockTracer {
   }
 }
 
-function outcomeOf(verdict: Refusal['verdict']): string {
+function outcomeOf(verdict: AcquireFailure['verdict']): string {
   return verdict.kind === 'busy' && verdict.unsent ? 'unsent' : verdict.kind;
 }
 
@@ -127,7 +127,7 @@ function serverMessagesOf(error: unknown): string[] {
   return [...(said ? [said] : []), ...serverMessagesOf(cause)];
 }
 
-function nameOf(what: 'acquire' | 'hold', { pattern }: Terms): string {
+function nameOf(what: 'acquire' | 'hold', { pattern }: ResolvedLockOptions): string {
   return pattern === undefined ? `lock ${what}` : `lock ${what} ${pattern}`;
 }
 

@@ -1,4 +1,4 @@
-import { EitherSignal, onceAborted } from '../common/abort.js';
+import { CombinedSignal, onceAborted } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
@@ -52,7 +52,7 @@ export class Consumers {
     const all = [...markedMethods<Consumer>(CONSUMERS, this.providers)];
     const methods = all.filter(({ note }) => note.locks === this.name);
     if (methods.length === 0) return;
-    const stopped = new EitherSignal([work.closing, this.closed]).signal;
+    const stopped = new CombinedSignal([work.closing, this.closed]).signal;
     onceAborted(work.over, () => this.handlers.interrupt());
     features.afterBootstrap(() => {
       for (const method of methods) this.startSlots(method, stopped);
@@ -74,11 +74,11 @@ export class Consumers {
   /** Consumes whenever this instance is eligible and no attempt is isolated. */
   private async runSlot(method: MarkedMethod<Consumer>, stopped: AbortSignal): Promise<void> {
     while (!stopped.aborted) {
-      let suspended: EitherSignal | undefined;
+      let suspended: CombinedSignal | undefined;
       try {
         const terms = await Promise.all(method.eligibility().map((guard) => guard.wait(stopped)));
         await this.isolation.ended;
-        suspended = new EitherSignal([stopped, this.isolation.signal, ...terms]);
+        suspended = new CombinedSignal([stopped, this.isolation.signal, ...terms]);
         await this.consume(method, suspended.signal, [stopped, ...terms]);
       } catch (error) {
         if (stopped.aborted || error === suspended?.signal.reason) continue;
@@ -116,7 +116,7 @@ export class Consumers {
     limits: readonly AbortSignal[],
   ): Promise<void> {
     const { handlers, queues } = this;
-    const limit = new EitherSignal(limits);
+    const limit = new CombinedSignal(limits);
     const { signal } = limit;
     // A running handler could crash during the wait. The message keeps its position, so it is normally next.
     if (!handlers.isIdle) suspect.handBack();

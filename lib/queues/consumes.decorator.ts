@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
@@ -52,7 +52,7 @@ const MODULE = { decorator: '@Consumes', module: 'QueueModule', token: queueServ
  */
 export function Consumes(queue: string, options: ConsumesOptions = {}): MethodDecorator {
   const mark = markMethod<Consumer>(CONSUMERS, '@Consumes', (site) => {
-    refuseUnknown(`option of @Consumes on ${site}`, options, OPTIONS);
+    assertKnownKeys(`option of @Consumes on ${site}`, options, OPTIONS);
     const { concurrency = 1, visibility, timeout, locks } = options;
     if (visibility !== undefined) durationMs('visibility', visibility, VISIBILITY);
     if (locks !== undefined) checkName(locks);

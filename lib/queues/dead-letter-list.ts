@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { keyOf } from './push-options.js';
 import { countOf, MAX_RESPONSE_BYTES } from './queue-settings.js';
@@ -43,7 +43,7 @@ const MAX_LIMIT = 100;
 
 /** @throws LockConfigurationError if an option is invalid */
 export function queryOf(options: ListDeadOptions): DeadLetterQuery {
-  refuseUnknown('option of listDead', options, OPTIONS);
+  assertKnownKeys('option of listDead', options, OPTIONS);
   const { limit = DEFAULT_LIMIT, cursor } = options;
   const query = { limit: countOf('limit', limit, MAX_LIMIT), maxBytes: MAX_RESPONSE_BYTES };
   if (cursor === undefined) return query;

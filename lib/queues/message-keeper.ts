@@ -1,6 +1,6 @@
 import type { LockEvent } from '../core/events.js';
-import { Hold } from '../core/lease/hold.js';
-import { Keeper } from '../core/lease/keeper.js';
+import { HeldLock } from '../core/lease/held-lock.js';
+import { LeaseRenewer } from '../core/lease/lease-renewer.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { BackendError } from '../spi/backend-error.js';
 import { LockLostError, type LossReason } from '../common/errors.js';
@@ -16,7 +16,7 @@ const LOST: Readonly<Record<LossReason, string>> = {
 };
 
 /** A message in the hands of this process: a lease, as that of a lock. */
-export class MessageHold extends Hold {
+export class MessageHold extends HeldLock {
   /** The `@Consumes` method that handles it. */
   site: string | undefined;
   private interruption: AbortController | undefined;
@@ -49,7 +49,7 @@ export class MessageHold extends Hold {
 
 /** Keeps the messages that this process works on from others, by the keeper of leases: one call for all of them at a time. */
 export class MessageKeeper {
-  private readonly keeper: Keeper;
+  private readonly keeper: LeaseRenewer;
 
   constructor(
     private readonly office: Office,
@@ -68,7 +68,7 @@ export class MessageKeeper {
       inspect: (): Promise<never> =>
         Promise.reject(new BackendError('Messages cannot be inspected.', 'denied')),
     };
-    this.keeper = new Keeper(
+    this.keeper = new LeaseRenewer(
       clock,
       backend,
       calls,
@@ -109,7 +109,7 @@ export class MessageKeeper {
 
   /** A connection was lost and found again: the server says which of them are still ours. */
   doubt(): void {
-    this.keeper.doubt((hold) => hold.renews);
+    this.keeper.revalidate((hold) => hold.renews);
   }
 
   /** Aborts the signals of all unsettled messages, and passes each to `handBack` first. */

@@ -1,6 +1,6 @@
 import { durationMs, type Duration } from '../common/duration.js';
 import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import type { Desk, Handed } from './desk.js';
 import type { MessageHold, MessageKeeper } from './message-keeper.js';
 import { keyOf } from './push-options.js';
@@ -106,7 +106,7 @@ export class Message<T = unknown> implements AsyncDisposable {
    *   timeout at the latest
    */
   async nack(options: { readonly delay?: Duration; readonly error?: unknown } = {}): Promise<boolean> {
-    refuseUnknown('option of nack', options, NACK);
+    assertKnownKeys('option of nack', options, NACK);
     return this.finish('nack', durationMs('delay', options.delay ?? 0, DELAY), '', options.error);
   }
 

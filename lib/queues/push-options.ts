@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
@@ -87,7 +87,7 @@ export function arrivalOf(
 ): Arrival {
   const json = jsonOf(data);
   if (options === undefined) return { id, data: json, key: '', priority: 0, delayMs: 0, ttlMs: Infinity };
-  refuseUnknown('option of push', options, OPTIONS);
+  assertKnownKeys('option of push', options, OPTIONS);
   const { key, delay = 0, priority = 'normal', ttl, dedupe } = options;
   const rank = PRIORITIES.get(priority);
   if (rank === undefined)
@@ -108,7 +108,7 @@ export function arrivalOf(
 }
 
 function markOf(dedupe: unknown): { readonly id: string; readonly ttlMs: number } {
-  refuseUnknown('option of dedupe', dedupe, DEDUPE);
+  assertKnownKeys('option of dedupe', dedupe, DEDUPE);
   const { id, ttl = '5m' } = dedupe as { readonly id: unknown; readonly ttl?: Duration };
   return { id: textOf('dedupe.id', id), ttlMs: durationMs('dedupe.ttl', ttl, TTL) };
 }

@@ -1,4 +1,4 @@
-import { flag, refuseUnknown } from '../core/options.js';
+import { flag, assertKnownKeys } from '../core/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import { checkQueue, isDead } from './queue-name.js';
@@ -72,7 +72,7 @@ export class QueuePlan {
 
   /** @throws LockConfigurationError when one of them is wrong */
   constructor(settings: QueueSettings = {}) {
-    refuseUnknown('option of queues', settings, SETTINGS);
+    assertKnownKeys('option of queues', settings, SETTINGS);
     const { queues = {}, ...usual } = settings;
     if (typeof queues !== 'object' || queues === null)
       throw new LockConfigurationError(
@@ -82,7 +82,7 @@ export class QueuePlan {
     this.special = new Map(Object.entries(queues));
     resolve('any', usual);
     for (const [name, options] of this.special) {
-      refuseUnknown(`option of the queue ${name}`, options, OPTIONS);
+      assertKnownKeys(`option of the queue ${name}`, options, OPTIONS);
       this.of(name);
     }
   }

@@ -7,8 +7,8 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
-import { Calls } from '../core/outcome.js';
-import { refuseUnknown } from '../core/options.js';
+import { CallRunner } from '../core/outcome.js';
+import { assertKnownKeys } from '../core/options.js';
 import { RootClock } from '../common/root-clock.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
@@ -109,7 +109,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     const { clock, callTimeoutMs } = this.runner.server.settings;
     const rootClock = new RootClock(clock);
     const root = new AsyncResource('nestjs-interlock.queues');
-    const calls = new Calls(rootClock, callTimeoutMs);
+    const calls = new CallRunner(rootClock, callTimeoutMs);
     this.office = { clock: rootClock, calls, closed: this.closed.signal, root };
     this.consumers = new Consumers(this, this.runner, this.closing.signal, providers, name);
   }
@@ -141,7 +141,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     options: PushAllOptions = {},
   ): Promise<readonly Pushed[]> {
     const rules = this.plan.of(queue);
-    refuseUnknown('option of pushAll', options, PUSH_ALL);
+    assertKnownKeys('option of pushAll', options, PUSH_ALL);
     const arrivals = listOf(messages).map(({ data, ...rest }) => this.prepare(rules, data, rest));
     if (arrivals.length === 0) return [];
     if (rules.maxLength < Infinity)
@@ -157,7 +157,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * @throws the reason of `signal` if it aborts
    */
   async take<T = unknown>(queue: string, options: TakeOptions = {}): Promise<Message<T> | null> {
-    refuseUnknown('option of take', options, TAKE);
+    assertKnownKeys('option of take', options, TAKE);
     const [message = null] = await this.takeSome<T>(queue, 1, options);
     return message;
   }
@@ -172,7 +172,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     queue: string,
     options: TakeOptions & { readonly max: number },
   ): Promise<readonly Message<T>[]> {
-    refuseUnknown('option of takeMany', options, TAKE_MANY);
+    assertKnownKeys('option of takeMany', options, TAKE_MANY);
     return this.takeSome<T>(queue, countOf('max', options.max, MOST_TAKEN), options);
   }
 
@@ -188,7 +188,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     queue: string,
     options: PopOptions = {},
   ): Promise<Pick<Message<T>, 'id' | 'data' | 'key'> | null> {
-    refuseUnknown('option of pop', options, POP);
+    assertKnownKeys('option of pop', options, POP);
     for (;;) {
       const [message] = await this.takeSome<T>(queue, 1, options);
       if (!message) return null;
@@ -233,7 +233,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * @returns the number of messages moved
    */
   async redrive(queue: string, options: RedriveOptions = {}): Promise<number> {
-    refuseUnknown('option of redrive', options, REDRIVE);
+    assertKnownKeys('option of redrive', options, REDRIVE);
     const rules = this.sourceQueue(queue, 'redrive');
     const { dead } = await this.inspect(queue);
     return this.inSlices(Math.min(countOf('max', options.max), dead), (most) =>

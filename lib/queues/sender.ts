@@ -1,6 +1,6 @@
 import type { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/timeouts.js';
-import type { Calls, Outcome } from '../core/outcome.js';
+import type { CallRunner, Outcome } from '../core/outcome.js';
 import type { Clock } from '../common/clock.js';
 import type { StepMark } from './queue-store.js';
 
@@ -10,7 +10,7 @@ const LONGEST_PAUSE_MS = 250;
 /** What the queues of one service have in common. */
 export interface Office {
   readonly clock: Clock;
-  readonly calls: Calls;
+  readonly calls: CallRunner;
   /** Aborts when the service is closed. */
   readonly closed: AbortSignal;
   /** A step is in nobody's request, whoever asked first. */

@@ -1,5 +1,5 @@
 import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
-import { Pace } from '../core/acquire/pace.js';
+import { RetryBackoff } from '../core/acquire/retry-backoff.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { asError, LockUnavailableError, quote } from '../common/errors.js';
 import type { Crowd, Waiting } from './crowd.js';
@@ -38,7 +38,7 @@ export class Attendance {
   private state: 'idle' | 'busy' | 'closed' = 'idle';
   /** Ends with the visit that is under way. */
   private visiting: Promise<void> = Promise.resolve();
-  private pace = new Pace();
+  private pace = new RetryBackoff();
   private timer: Timer | undefined;
 
   /** @param listener its id, which no other one ever has */
@@ -156,7 +156,7 @@ export class Attendance {
     this.trouble = undefined;
     this.toldAtMs = this.clock.now();
     const isForgotten = this.isListed && !wasKnown;
-    if (!isForgotten) this.pace = new Pace();
+    if (!isForgotten) this.pace = new RetryBackoff();
     this.isListed = visit.leaseMs > 0;
     const lost = visit.looks.filter(({ name }, index) => found[index]?.isNew && this.told.get(name));
     if (isForgotten || lost.length > 0) {

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { pause } from '../common/timeouts.js';
-import { Pace } from '../core/acquire/pace.js';
+import { RetryBackoff } from '../core/acquire/retry-backoff.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { quote } from '../common/errors.js';
 import { isHopeless } from './hopeless.js';
@@ -164,7 +164,7 @@ export class Dispatch {
   private async insist<T>(what: string, step: Step<T>): Promise<T> {
     const { clock } = this;
     const endMs = clock.now() + this.patienceMs;
-    const pace = new Pace();
+    const pace = new RetryBackoff();
     for (;;) {
       try {
         return await this.ask(what, step);

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { RootClock } from '../common/root-clock.js';
 import type { ServerAccess } from '../core/server-access.js';
 import { LockUnavailableError } from '../common/errors.js';
-import type { Mail } from '../spi/server-link.js';
+import type { MessageListener } from '../spi/server-link.js';
 import { Attendance } from './attendance.js';
 import { Crowd, type Waiting } from './crowd.js';
 import { Dispatch, type Outgoing } from './dispatch.js';
@@ -110,7 +110,7 @@ export class Exchange {
   private async connect(): Promise<SignalServer> {
     const { prefix, clock } = this.access.settings;
     const link = await this.access.link('Signals', KINDS);
-    const mail: Mail = {
+    const mail: MessageListener = {
       receive: (text) => {
         const answer = readAnswer(text);
         if (answer) this.dispatch.receive(answer);

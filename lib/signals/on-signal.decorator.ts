@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { parametersOf } from '../locks/parameter-names.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
@@ -35,7 +35,7 @@ export interface OnSignalOptions {
  */
 export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
-    refuseUnknown(`option of @OnSignal on ${methodLabel(target, property)}`, options, OPTIONS);
+    assertKnownKeys(`option of @OnSignal on ${methodLabel(target, property)}`, options, OPTIONS);
     const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) => noteOf(name, options, site, descriptor.value));
     mark(target, property, descriptor);
     requireModule({ ...MODULE, locks: options.locks })(target, property, descriptor);

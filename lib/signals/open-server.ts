@@ -1,5 +1,5 @@
 import type { Clock } from '../common/clock.js';
-import type { Mail, ServerLink } from '../spi/server-link.js';
+import type { MessageListener, ServerLink } from '../spi/server-link.js';
 import { MemorySignals } from './stores/memory/memory-signals.js';
 import { RedisSignals } from './stores/redis/redis-signals.js';
 import type { SignalServer } from './signal-server.js';
@@ -19,7 +19,7 @@ export async function openServer(
   link: Link,
   prefix: string,
   clock: Clock,
-  mail: Mail,
+  mail: MessageListener,
 ): Promise<SignalServer> {
   switch (link.kind) {
     case 'memory': {

@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
-import { refuseUnknown } from '../core/options.js';
+import { assertKnownKeys } from '../core/options.js';
 import { SignalService } from './signal.service.js';
 import { signalServiceToken } from './signal.tokens.js';
 
@@ -20,7 +20,7 @@ export interface SignalModuleOptions extends FeatureExtras {}
 export class SignalModule {
   /** @throws LockConfigurationError if an option is invalid */
   static forRoot(options: SignalModuleOptions = {}): DynamicModule {
-    refuseUnknown('option of SignalModule', options, EXTRAS);
+    assertKnownKeys('option of SignalModule', options, EXTRAS);
     return featureModule(
       {
         module: SignalModule,

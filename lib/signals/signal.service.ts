@@ -5,7 +5,7 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { checkSignal, refuseUnknown } from '../core/options.js';
+import { checkSignal, assertKnownKeys } from '../core/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import { RUNNER, type GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { LockService } from '../locks/lock.service.js';
@@ -124,7 +124,7 @@ export class SignalService
    * @throws LockUnavailableError if the signal may not have been sent
    */
   async broadcast(name: string, data: unknown = null, options: BroadcastOptions = {}): Promise<number> {
-    refuseUnknown('option of broadcast', options, BROADCAST_OPTIONS);
+    assertKnownKeys('option of broadcast', options, BROADCAST_OPTIONS);
     const rememberMs = durationMs('remember', options.remember ?? 0, REMEMBER);
     const checked = checkName(name);
     return this.exchange.toAll({ name: checked, data: this.serialize(checked, data), rememberMs });
@@ -177,7 +177,7 @@ export class SignalService
   }
 
   private terms(options: SignalWaitOptions): WaitTerms {
-    refuseUnknown('option of a wait', options, WAIT_OPTIONS);
+    assertKnownKeys('option of a wait', options, WAIT_OPTIONS);
     const { timeout } = options;
     const { waitMs, callTimeoutMs } = this.guards.server.settings;
     return {

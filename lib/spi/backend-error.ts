@@ -1,3 +1,5 @@
+/** The error of a failed backend call, which states whether the call may have taken effect. */
+
 /**
  * Indicates whether a failed backend call may have changed the server's state.
  *
@@ -45,7 +47,7 @@ export class BackendError extends Error {
       if (options[name] !== undefined) Object.defineProperty(this, name, { value: options[name] });
   }
 
-  /** @internal This package may be loaded twice, as ES module and as CommonJS; so it goes by the name. */
+  /** @internal Matches by name, because the package may be loaded twice, as an ES module and as CommonJS. */
   static override [Symbol.hasInstance](value: unknown): boolean {
     if (!(value instanceof Error) || value.name !== 'BackendError') return false;
     const { certainty } = value as Partial<BackendError>;

@@ -1,3 +1,4 @@
+/** The contract between the core and a lock backend. Start with `LockBackend`. */
 import type { Clock } from '../common/clock.js';
 import type { ServerLink } from './server-link.js';
 

@@ -18,7 +18,7 @@ export interface MemoryLink {
 }
 
 /** Listener for server notifications. */
-export interface Mail {
+export interface MessageListener {
   /**
    * Receives a notification. Notifications may be late, duplicated or lost, and identical ones may be merged,
    * so only a server response is authoritative. Must not throw.
@@ -29,7 +29,7 @@ export interface Mail {
 }
 
 /** A feature's notification subscription in this process. */
-export interface Letterbox {
+export interface ChannelSubscription {
   /** The server channel that this process subscribes to; '' if notifications are unavailable and it must poll. */
   readonly channel: string;
   /** Prefix that routes a message to the feature. */
@@ -65,7 +65,7 @@ export interface ScriptStep {
 export interface RedisLink {
   readonly kind: 'redis';
   /** Subscribes to notifications on the lock backend's channel. */
-  listen(mail: Mail): Letterbox;
+  listen(mail: MessageListener): ChannelSubscription;
   /**
    * True for a cluster, where the keys of an operation must share a slot and any node can publish to a
    * channel.
@@ -99,7 +99,7 @@ export interface SqlStep {
 export interface SqlLink<K extends 'postgres' | 'mysql' = 'postgres' | 'mysql'> {
   readonly kind: K;
   /** Subscribes to notifications on the lock backend's channel, if it has one. */
-  listen(mail: Mail): Letterbox;
+  listen(mail: MessageListener): ChannelSubscription;
   /** Returns the qualified, quoted name of a table or routine in the namespace of the lock tables. */
   nameOf(part: string): string;
   /** True if tables may be created at startup; otherwise a migration must have created them. */

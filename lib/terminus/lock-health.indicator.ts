@@ -5,7 +5,7 @@ import * as terminus from '@nestjs/terminus';
 import type { HealthIndicatorResult } from '@nestjs/terminus';
 import type { NodeHealth } from '../spi/lock-backend.js';
 import { errorMessage } from '../common/errors.js';
-import type { HealthOptions, LockHealth } from '../core/health/health.js';
+import type { HealthOptions, LockHealth } from '../core/health/health-checker.js';
 import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 

@@ -1,5 +1,5 @@
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
-import { settingsOf } from '../core/settings.js';
+import { resolveSettings } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { companionProviders } from '../module/companion-providers.js';
@@ -48,7 +48,7 @@ export class LockTestingModule {
    */
   static driven(options: LockDriverSettings & LockTestingOptions = {}): DynamicModule {
     const { name, leadership: _leadership, ...settings } = options;
-    settingsOf(settings);
+    resolveSettings(settings);
     const driver = lockDriverToken(name);
     return moduleOf(options, [
       // one for each application that is made of this module

@@ -1,5 +1,5 @@
 import { memory, MemoryServer } from '../backends/memory/index.js';
-import type { GuardOptions, Terms } from '../core/options.js';
+import type { GuardOptions, ResolvedLockOptions } from '../core/options.js';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
@@ -39,7 +39,7 @@ class PassThroughService extends LockService {
   }
 
   /** What is wrong in them is refused here as it is elsewhere. */
-  protected override terms(options: GuardOptions | undefined): Terms {
+  protected override terms(options: GuardOptions | undefined): ResolvedLockOptions {
     return { ...super.terms(options), mode: 'shared', take: 1, of: 0, minHoldMs: 0 };
   }
 }

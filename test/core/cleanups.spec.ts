@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { Cleanups } from '../../lib/core/lease/cleanups.js';
+import { CleanupQueue } from '../../lib/core/lease/cleanup-queue.js';
 import { LockEvents, type LockEvent } from '../../lib/core/events.js';
-import { Gates } from '../../lib/core/gates.js';
+import { RequestLimiters } from '../../lib/core/request-limiters.js';
 import { memory } from '../../lib/backends/memory/index.js';
-import { Calls } from '../../lib/core/outcome.js';
+import { CallRunner } from '../../lib/core/outcome.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { changed, count, setUp } from '../support/apps/rig.js';
 
@@ -13,9 +13,9 @@ const CALL_TIMEOUT_MS = 1_000;
 class Bench {
   readonly clock = new ManualClock();
   readonly events = new LockEvents();
-  readonly calls = new Calls(this.clock, CALL_TIMEOUT_MS);
-  readonly gates = new Gates(this.clock, memory(), this.calls, () => undefined);
-  readonly cleanups = new Cleanups(this.clock, this.gates, this.events);
+  readonly calls = new CallRunner(this.clock, CALL_TIMEOUT_MS);
+  readonly gates = new RequestLimiters(this.clock, memory(), this.calls, () => undefined);
+  readonly cleanups = new CleanupQueue(this.clock, this.gates, this.events);
   readonly told: LockEvent[] = [];
   /** When each of them was tried. */
   readonly tries = new Map<string, number[]>();
@@ -33,7 +33,7 @@ class Bench {
   }
 
   owe(key: string, lastsMs = 30_000): void {
-    this.cleanups.owe(key, `server:${key}`, lastsMs, async () => {
+    this.cleanups.schedule(key, `server:${key}`, lastsMs, async () => {
       this.tries.set(key, [...(this.tries.get(key) ?? []), this.clock.now()]);
       this.mostInFlight = Math.max(this.mostInFlight, ++this.inFlight);
       if (this.hanging.has(key)) await new Promise<never>(() => {});

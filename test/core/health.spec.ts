@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { NodeHealth } from '../../lib/spi/lock-backend.js';
-import type { HealthOptions, LockHealth } from '../../lib/core/health/health.js';
+import type { HealthOptions, LockHealth } from '../../lib/core/health/health-checker.js';
 import { Locks } from '../../lib/core/locks.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';

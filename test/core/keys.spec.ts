@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigurationError, LockKeyError } from '../../lib/common/errors.js';
-import { canonicalKey, checkPrefix, KeyNames } from '../../lib/common/key.js';
+import { canonicalKey, checkPrefix, KeyResolver } from '../../lib/common/key.js';
 import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
 import { setUp } from '../support/apps/rig.js';
 
@@ -83,7 +83,7 @@ describe('keys', () => {
     // a hole, as in [, 'a']
     [Object.assign(['a', 'b'], { length: 3 }), 'A lock key must be a string, but is undefined.'],
   ])('[3] the key %p is refused in a sentence', (keys, message) => {
-    expect(() => new KeyNames('app').of(keys)).toThrow(new LockKeyError(message));
+    expect(() => new KeyResolver('app').resolve(keys)).toThrow(new LockKeyError(message));
   });
 
   it('[3] a wrong key is refused before anything is sent', async () => {
@@ -102,9 +102,9 @@ describe('keys', () => {
   });
 
   it('[43] several keys are without duplicates, and in an order that does not depend on the caller', () => {
-    const names = new KeyNames('app');
-    const one = names.of(['b', 'ä', 'a', 'b', 'B']);
-    const two = names.of(['B', 'a', 'b', 'ä']);
+    const names = new KeyResolver('app');
+    const one = names.resolve(['b', 'ä', 'a', 'b', 'B']);
+    const two = names.resolve(['B', 'a', 'b', 'ä']);
     expect(one).toEqual(two);
     expect(one.map(({ name }) => name).sort()).toEqual(['B', 'a', 'b', 'ä']);
   });

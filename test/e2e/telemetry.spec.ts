@@ -18,7 +18,7 @@ import {
   type LockTelemetryOptions,
 } from 'nestjs-interlock/opentelemetry';
 import type { HeldLease } from '../../lib/core/lease/lease.js';
-import type { Terms } from '../../lib/core/options.js';
+import type { ResolvedLockOptions } from '../../lib/core/options.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { LockSpans } from '../../lib/opentelemetry/lock-spans.js';
 import { faulty, ManualClock, type FaultyBackend } from 'nestjs-interlock/testing';
@@ -480,7 +480,7 @@ describe('the module', () => {
   it('recognizes a lease from a copy loaded in another module format', async () => {
     const spans = new LockSpans(tracer, {}, false);
     const lease = { fences: new Map([['k', 1n]]), held: true } as unknown as HeldLease;
-    const terms = { mode: 'exclusive', pattern: undefined } as unknown as Terms;
+    const terms = { mode: 'exclusive', pattern: undefined } as unknown as ResolvedLockOptions;
     expect(await spans.acquiring([{ key: 'p:k', name: 'k' }], terms, async () => lease, undefined)).toBe(
       lease,
     );

@@ -1,5 +1,5 @@
 import type { Claim } from '../../spi/lock-backend.js';
-import { Recent } from '../../common/expiring-set.js';
+import { ExpiringSet } from '../../common/expiring-set.js';
 
 /** A claim that took longer than that on its way cannot be in flight any more. */
 const MARK_MS = 60_000;
@@ -8,8 +8,8 @@ const MOST_RELEASED = 1_000;
 
 /** The owners who gave up or gave back a key of late: what to answer, should something of theirs arrive once more. */
 export class Departed {
-  private readonly abandoned = new Recent(MARK_MS, MOST_ABANDONED);
-  private readonly released = new Recent(MARK_MS, MOST_RELEASED);
+  private readonly abandoned = new ExpiringSet(MARK_MS, MOST_ABANDONED);
+  private readonly released = new ExpiringSet(MARK_MS, MOST_RELEASED);
 
   get size(): number {
     return this.abandoned.size + this.released.size;

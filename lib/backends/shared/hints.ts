@@ -1,5 +1,5 @@
 import type { BackendContext } from '../../spi/lock-backend.js';
-import type { Letterbox, Mail } from '../../spi/server-link.js';
+import type { ChannelSubscription, MessageListener } from '../../spi/server-link.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
 
 /** Hints for owners that nobody listens for yet; beyond this many the oldest is dropped, and polling covers for it. */
@@ -35,13 +35,13 @@ export class Hints {
   /** A hint may overtake the reply that it belongs to, when that comes over another connection. */
   private readonly early = new Set<string>();
   /** Of features beside the locks, by what stands before their messages. */
-  private readonly mail = new Map<string, Mail>();
+  private readonly mail = new Map<string, MessageListener>();
   private boxes = 0;
 
   constructor(protected readonly context: BackendContext) {}
 
   /** @param channel the one that this process listens to */
-  openMail(channel: string, mail: Mail): Letterbox {
+  openMail(channel: string, mail: MessageListener): ChannelSubscription {
     const mark = `@${++this.boxes}:`;
     this.mail.set(mark, mail);
     return { channel, mark, close: () => void this.mail.delete(mark) };

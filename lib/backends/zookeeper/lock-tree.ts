@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
-import { Recent } from '../../common/expiring-set.js';
+import { ExpiringSet } from '../../common/expiring-set.js';
 import type { Session, WatchListener } from './client/session.js';
 import {
   check,
@@ -61,7 +61,7 @@ export interface Joined {
 /** The nodes of the locks, as one session works on them: `<folder>/<key>/<who holds or waits>`. */
 export class LockTree {
   readonly sessionId: string;
-  private readonly keys = new Recent(KEY_LASTS_MS, MOST_KEYS);
+  private readonly keys = new ExpiringSet(KEY_LASTS_MS, MOST_KEYS);
   private isShowingLife = false;
 
   constructor(

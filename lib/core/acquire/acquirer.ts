@@ -1,43 +1,47 @@
+/** Acquires one or more keys, all or nothing. */
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
 import type { NamedKey } from '../../common/key.js';
 import { censusOf, type Census } from '../census.js';
 import type { LockEvents } from '../events.js';
 import { FenceMonitor } from '../health/fence-monitor.js';
-import { Gates } from '../gates.js';
+import { RequestLimiters } from '../request-limiters.js';
 import type { HandlePart } from '../lease/handle.js';
-import { HeldLocks } from '../lease/held-locks.js';
-import { deadlineOf, Hold } from '../lease/hold.js';
+import { HeldLockRegistry } from '../lease/held-lock-registry.js';
+import { deadlineOf, HeldLock } from '../lease/held-lock.js';
 import { HeldLease } from '../lease/lease.js';
 import { LinkedList } from '../../common/linked-list.js';
-import type { Terms } from '../options.js';
-import { Calls } from '../outcome.js';
+import type { ResolvedLockOptions } from '../options.js';
+import { CallRunner } from '../outcome.js';
 import { OwnerIds } from '../owner.js';
-import { eventOf, replyOf, type Refusal, type Reply } from './refusal.js';
+import { eventOf, replyOf, type AcquireFailure, type AcquireReply } from './acquire-failure.js';
 import { RequestMonitor } from '../health/request-monitor.js';
 import { RootClock } from '../../common/root-clock.js';
 import type { ResolvedSettings } from '../settings.js';
-import type { Arena, Asker, Entrant } from './arena.js';
-import { Contender } from './contender.js';
+import type { AcquireContext, AcquireListener, AcquireRequest } from './acquire-context.js';
+import { PendingAcquire } from './pending-acquire.js';
 import { Heartbeat } from './heartbeat.js';
-import { Lines } from './line.js';
-import type { Granted, Verdict } from './verdict.js';
+import { LocalWaitQueues } from './local-wait-queue.js';
+import type { Granted, AcquireResult } from './acquire-result.js';
 
-/** A refused caller waits no longer than this for the keys that it got first to be given back. */
+/** The longest that a failed multi-key acquisition waits for the release of its earlier keys. */
 const ROLLBACK_MS = 40;
 
-/** Turns requests into leases, or into refusals. */
+/**
+ * Turns each acquisition into a lease or an `AcquireFailure`, and rolls back partial results.
+ *
+ * States: `new`, `open` once the backend has started, and `closed`, which is final.
+ */
 export class Acquirer {
-  /** What came of it. */
-  readonly held: HeldLocks;
+  readonly held: HeldLockRegistry;
   readonly requests: RequestMonitor;
-  private readonly lines: Lines;
+  private readonly waitQueues: LocalWaitQueues;
   private readonly owners: OwnerIds;
-  private readonly calls: Calls;
-  private readonly gates: Gates;
-  private readonly arena: Arena;
+  private readonly calls: CallRunner;
+  private readonly limiters: RequestLimiters;
+  private readonly context: AcquireContext;
   private state: 'new' | 'open' | 'closed' = 'new';
 
-  /** @param service whose scopes these leases open, for re-entry */
+  /** @param service identifies the scopes in which these leases are reentrant */
   constructor(
     backend: LockBackend,
     private readonly settings: ResolvedSettings,
@@ -45,38 +49,46 @@ export class Acquirer {
     service: object,
   ) {
     const { clock, callTimeoutMs, identity, prefix } = settings;
-    this.lines = new Lines((key, waiting) =>
+    this.waitQueues = new LocalWaitQueues((key, waiting) =>
       events.alert({ type: 'crowded', key: key.slice(prefix.length + 1), waiting }),
     );
     this.owners = new OwnerIds(identity);
-    this.calls = new Calls(clock, callTimeoutMs);
-    this.gates = new Gates(clock, backend, this.calls, (waiting, room) =>
+    this.calls = new CallRunner(clock, callTimeoutMs);
+    this.limiters = new RequestLimiters(clock, backend, this.calls, (waiting, room) =>
       events.alert({ type: 'congested', waiting, room }),
     );
     this.requests = new RequestMonitor(clock, `health:${identity}`);
-    this.held = new HeldLocks(backend, settings, events, this.calls, this.gates, service, this.requests);
+    this.held = new HeldLockRegistry(
+      backend,
+      settings,
+      events,
+      this.calls,
+      this.limiters,
+      service,
+      this.requests,
+    );
     const { cleanups } = this.held;
-    this.arena = {
+    this.context = {
       clock,
       backend,
       calls: this.calls,
-      gates: this.gates,
+      limiters: this.limiters,
       callTimeoutMs,
-      contenders: new LinkedList(),
+      pending: new LinkedList(),
       heartbeat: new Heartbeat(new RootClock(clock), backend, this.calls),
       requests: this.requests,
       fences:
         backend.traits.fence === 'none'
           ? undefined
           : new FenceMonitor((error) => events.alert({ type: 'backend-error', error })),
-      claimOf: (key, terms, queue, sinceMs) =>
-        claimOf(key, this.owners.next(terms.identity), terms, queue, sinceMs),
-      abandon: (name, claim) => cleanups.owe(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
-      waits: ({ name: key, mode, pattern, terms }) => {
-        terms.onQueued?.();
+      claimOf: (key, options, queue, sinceMs) =>
+        claimOf(key, this.owners.next(options.identity), options, queue, sinceMs),
+      abandon: (name, claim) => cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
+      onWaiting: ({ name: key, mode, pattern, options }) => {
+        options.onQueued?.();
         if (events.observed) events.emit({ type: 'waiting', key, mode, pattern });
       },
-      decided: (entrant, verdict) => this.decide(entrant, verdict),
+      onSettled: (request, verdict) => this.onSettled(request, verdict),
     };
   }
 
@@ -85,131 +97,140 @@ export class Acquirer {
   }
 
   get gauges(): { readonly held: number; readonly waiting: number; readonly owed: number } {
-    const { held, arena } = this;
-    return { held: held.size, waiting: arena.contenders.size, owed: held.owed };
+    const { held, context } = this;
+    return { held: held.size, waiting: context.pending.size, owed: held.pendingCleanups };
   }
 
   get unsent(): number {
-    return this.gates.waiting;
+    return this.limiters.waiting;
   }
 
-  /** What the gauges count, by mode and pattern. */
+  /** The gauges by mode and pattern. */
   get census(): readonly Census[] {
-    return censusOf(this.held.all, this.arena.contenders.toArray());
+    return censusOf(this.held.all, this.context.pending.toArray());
   }
 
   open(): void {
     if (this.state === 'new') this.state = 'open';
   }
 
-  /** Rejects the waiters, gives back what is held, and pays what is owed; bounded. */
+  /** Rejects waiters, releases held locks and drains pending cleanups, in bounded time. */
   async close(): Promise<void> {
     const { clock, shutdownTimeoutMs } = this.settings;
     const endMs = clock.now() + shutdownTimeoutMs;
     this.state = 'closed';
-    // from the back, else each would send a claim as it moves up
-    for (const contender of this.arena.contenders.toArray().reverse()) contender.close();
-    this.arena.heartbeat.stop();
+    // In reverse, or each waiter would send a claim as it becomes the head.
+    for (const pending of this.context.pending.toArray().reverse()) pending.close();
+    this.context.heartbeat.stop();
     await this.held.close(endMs);
-    this.gates.close();
+    this.limiters.close();
     this.calls.stop();
   }
 
   /** Acquires all keys in their order, or none. */
-  obtain(wanted: readonly [NamedKey, ...NamedKey[]], terms: Terms): Promise<Reply> {
-    if (wanted.length > 1) return this.obtainAll(wanted, terms).then(replyOf);
+  obtain(wanted: readonly [NamedKey, ...NamedKey[]], options: ResolvedLockOptions): Promise<AcquireReply> {
+    if (wanted.length > 1) return this.obtainAll(wanted, options).then(replyOf);
     return new Promise((resolve) => {
-      this.take(wanted[0], terms, this.settings.clock.now(), new OneKey(this, resolve));
+      this.acquireKey(wanted[0], options, this.settings.clock.now(), new SingleKeyListener(this, resolve));
     });
   }
 
   /**
-   * A lease on locks that were renewed, by a request sent at `sentAtMs`, for the owners of a handle. Undefined when
-   * the answer came too late: nobody would look after it, or not in time.
+   * Creates a lease on the locks of a handle, which a request sent at `sentAtMs` has renewed. Returns undefined if they
+   * have expired or the service has closed since.
    */
   adopt(
     parts: readonly [HandlePart, ...HandlePart[]],
     sentAtMs: number,
-    terms: Terms,
+    options: ResolvedLockOptions,
   ): HeldLease | undefined {
     const nowMs = this.settings.clock.now();
-    const isOver = parts.some(({ grant }) => nowMs >= deadlineOf(sentAtMs, grant.claim.ttlMs));
-    if (isOver || this.state === 'closed') return undefined;
+    const isExpired = parts.some(({ grant }) => nowMs >= deadlineOf(sentAtMs, grant.claim.ttlMs));
+    if (isExpired || this.state === 'closed') return undefined;
     const holds = parts.map(({ name, grant, lingerMs, wasPassedOn }) => {
-      const line = this.lines.of(grant.claim.key);
-      line.granted(grant.claim);
-      // the handle does not tell whether a claim of that owner is still on its way
+      const waitQueue = this.waitQueues.of(grant.claim.key);
+      waitQueue.granted(grant.claim);
+      // The handle does not record whether a claim of that owner is still in flight.
       const granted: Granted = { kind: 'granted', grant: { ...grant, sentAtMs }, uncertain: true };
-      const hold = this.held.add(name, line, granted, { ...terms, minHoldMs: lingerMs }, sentAtMs);
+      const hold = this.held.add(name, waitQueue, granted, { ...options, minHoldMs: lingerMs }, sentAtMs);
       hold.wasPassedOn = wasPassedOn;
       return hold;
     });
-    return new HeldLease(this.held, holds as [Hold, ...Hold[]]);
+    return new HeldLease(this.held, holds as [HeldLock, ...HeldLock[]]);
   }
 
   private async obtainAll(
     wanted: readonly [NamedKey, ...NamedKey[]],
-    terms: Terms,
-  ): Promise<HeldLease | Refusal> {
+    options: ResolvedLockOptions,
+  ): Promise<HeldLease | AcquireFailure> {
     const { clock } = this.settings;
     const startMs = clock.now();
-    const holds: Hold[] = [];
+    const holds: HeldLock[] = [];
     try {
       for (const one of wanted) {
-        const result = await new Promise<Hold | Refusal>((onResult) => {
-          this.take(one, terms, clock.now(), { sinceMs: startMs, onResult });
+        const result = await new Promise<HeldLock | AcquireFailure>((onResult) => {
+          this.acquireKey(one, options, clock.now(), { sinceMs: startMs, onResult });
         });
-        if (!(result instanceof Hold)) return await this.refuse(holds, result, terms);
+        if (!(result instanceof HeldLock)) return await this.fail(holds, result, options);
         holds.push(result);
       }
-      // else they were granted while the service closed
+      // The keys may have been granted during shutdown.
       if (this.state === 'closed') {
         const [{ name }] = wanted;
-        return await this.refuse(holds, { name, waitedMs: 0, verdict: { kind: 'closed' } }, terms);
+        return await this.fail(holds, { name, waitedMs: 0, verdict: { kind: 'closed' } }, options);
       }
-      const lost = this.lostOf(holds);
-      if (lost) return await this.refuse(holds, { ...lost, waitedMs: clock.now() - startMs }, terms);
+      const lost = this.findLost(holds);
+      if (lost) return await this.fail(holds, { ...lost, waitedMs: clock.now() - startMs }, options);
     } catch (error) {
       await this.rollBack(holds);
       throw error;
     }
-    return this.held.leaseOn(holds as [Hold, ...Hold[]], terms);
+    return this.held.leaseOn(holds as [HeldLock, ...HeldLock[]], options);
   }
 
   /**
-   * One key: a share of the hold around the caller, or a new hold, or why there is none.
+   * Acquires one key, by sharing the enclosing scope's lock or from the server.
    *
-   * @throws LockLostError, LockError when the hold around the caller cannot be shared
+   * @throws LockLostError, LockError if the enclosing lock cannot be shared
    */
-  private take({ key, name }: NamedKey, terms: Terms, nowMs: number, asker: Asker): void {
-    const shared = this.held.share(key, terms);
-    if (shared) return asker.onResult(shared, terms);
-    const { sinceMs = nowMs } = asker;
-    const obstacle = this.obstacle(terms);
-    if (obstacle) return asker.onResult({ name, waitedMs: nowMs - sinceMs, verdict: obstacle }, terms);
-    // never 0 for a wait that is used up: that would be a single try, which may take as long as any call
-    const waitMs = terms.waitMs === 0 ? 0 : sinceMs + terms.waitMs - nowMs || -1;
-    new Contender(this.arena, this.lines.of(key), name, terms, nowMs, waitMs, asker).start();
+  private acquireKey(
+    { key, name }: NamedKey,
+    options: ResolvedLockOptions,
+    nowMs: number,
+    listener: AcquireListener,
+  ): void {
+    const shared = this.held.share(key, options);
+    if (shared) return listener.onResult(shared, options);
+    const { sinceMs = nowMs } = listener;
+    const earlyFailure = this.earlyFailure(options);
+    if (earlyFailure)
+      return listener.onResult({ name, waitedMs: nowMs - sinceMs, verdict: earlyFailure }, options);
+    // An exhausted wait must not become 0, which means one attempt with the full call timeout.
+    const waitMs = options.waitMs === 0 ? 0 : sinceMs + options.waitMs - nowMs || -1;
+    new PendingAcquire(this.context, this.waitQueues.of(key), name, options, nowMs, waitMs, listener).start();
   }
 
-  private decide({ asker, startMs, name, line, terms }: Entrant, verdict: Verdict): void {
-    const { sinceMs = startMs } = asker;
+  private onSettled(
+    { listener, startMs, name, waitQueue, options }: AcquireRequest,
+    verdict: AcquireResult,
+  ): void {
+    const { sinceMs = startMs } = listener;
     if (verdict.kind !== 'granted')
-      return asker.onResult({ name, waitedMs: this.settings.clock.now() - sinceMs, verdict }, terms);
-    const hold = this.held.add(name, line, verdict, terms, sinceMs);
-    // an earlier claim that arrives yet sets the server's lease back to its own ttl
-    if (verdict.uncertain) hold.stragglerTtlMs = terms.ttlMs;
-    asker.onResult(hold, terms);
+      return listener.onResult({ name, waitedMs: this.settings.clock.now() - sinceMs, verdict }, options);
+    const hold = this.held.add(name, waitQueue, verdict, options, sinceMs);
+    // A delayed earlier claim would reset the server's lease to its own TTL.
+    if (verdict.uncertain) hold.stragglerTtlMs = options.ttlMs;
+    listener.onResult(hold, options);
   }
 
-  /** Why nothing is even asked for. */
-  private obstacle({ signal }: Terms): Refusal['verdict'] | undefined {
+  /** Returns the reason to fail without contacting the server, if any. */
+  private earlyFailure({ signal }: ResolvedLockOptions): AcquireFailure['verdict'] | undefined {
     if (this.state !== 'open') return { kind: 'closed' };
     return signal?.aborted ? { kind: 'aborted', reason: signal.reason as unknown } : undefined;
   }
 
-  /** The first that was lost while the others were waited for. */
-  private lostOf(holds: readonly Hold[]): Pick<Refusal, 'name' | 'verdict'> | undefined {
+  /** Finds the first lock that was lost while later keys were awaited. */
+  private findLost(holds: readonly HeldLock[]): Pick<AcquireFailure, 'name' | 'verdict'> | undefined {
     for (const hold of holds) {
       if (hold.state === 'held' && hold.expired) this.held.overdue(hold);
       const { name, loss } = hold;
@@ -218,40 +239,63 @@ export class Acquirer {
     return undefined;
   }
 
-  /** Never at once: whoever listens may lock again, and must not do so in the middle of a line that moves up. */
-  async refuse(holds: readonly Hold[], refusal: Refusal, terms: Terms): Promise<Refusal> {
+  /**
+   * Rolls back and reports a failure. Always asynchronous: a listener may acquire again, which must not happen while a
+   * wait queue advances.
+   */
+  async fail(
+    holds: readonly HeldLock[],
+    failure: AcquireFailure,
+    options: ResolvedLockOptions,
+  ): Promise<AcquireFailure> {
     await this.rollBack(holds);
-    if (this.events.observed) this.events.emit(eventOf(refusal, terms));
-    const { verdict } = refusal;
+    if (this.events.observed) this.events.emit(eventOf(failure, options));
+    const { verdict } = failure;
     const heldLocally = verdict.kind === 'busy' && this.owners.isOwn(verdict.busy.holder);
-    return heldLocally ? { ...refusal, heldLocally } : refusal;
+    return heldLocally ? { ...failure, heldLocally } : failure;
   }
 
-  private async rollBack(holds: readonly Hold[]): Promise<void> {
+  private async rollBack(holds: readonly HeldLock[]): Promise<void> {
     if (holds.length === 0) return;
     await this.calls.outcome(() => this.held.releaseAll(holds), ROLLBACK_MS);
   }
 }
 
-/** Who wants nothing else. */
-class OneKey implements Asker {
+/** Receives the result of a single-key acquisition. */
+class SingleKeyListener implements AcquireListener {
   constructor(
     private readonly acquirer: Acquirer,
-    private readonly resolve: (answer: Reply | Promise<Reply>) => void,
+    private readonly resolve: (reply: AcquireReply | Promise<AcquireReply>) => void,
   ) {}
 
-  onResult(result: Hold | Refusal, terms: Terms): void {
+  onResult(result: HeldLock | AcquireFailure, options: ResolvedLockOptions): void {
     const { acquirer } = this;
     this.resolve(
-      result instanceof Hold
-        ? replyOf(acquirer.held.leaseOn([result], terms))
-        : acquirer.refuse([], result, terms).then(replyOf),
+      result instanceof HeldLock
+        ? replyOf(acquirer.held.leaseOn([result], options))
+        : acquirer.fail([], result, options).then(replyOf),
     );
   }
 }
 
-function claimOf(key: string, owner: string, terms: Terms, queue: boolean, sinceMs: number): Claim {
-  const { mode, take, of, ttlMs, renew, lasting, keyAgeMs } = terms;
-  const claim = { key, owner, mode, take, of, ttlMs, queue, firm: !renew || lasting === true, sinceMs };
+function claimOf(
+  key: string,
+  owner: string,
+  options: ResolvedLockOptions,
+  queue: boolean,
+  sinceMs: number,
+): Claim {
+  const { mode, take: acquireKey, of, ttlMs, renew, lasting, keyAgeMs } = options;
+  const claim = {
+    key,
+    owner,
+    mode,
+    take: acquireKey,
+    of,
+    ttlMs,
+    queue,
+    firm: !renew || lasting === true,
+    sinceMs,
+  };
   return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
 }

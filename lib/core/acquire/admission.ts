@@ -1,26 +1,29 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { LockConfigurationError, LockError } from '../../common/errors.js';
-import { KeyNames, type Keys, type NamedKey } from '../../common/key.js';
-import { EitherSignal, unlessAborted } from '../../common/abort.js';
+import { KeyResolver, type Keys, type NamedKey } from '../../common/key.js';
+import { CombinedSignal, unlessAborted } from '../../common/abort.js';
 import { currentScope, limitedLeases } from '../context.js';
 import { HeldLease } from '../lease/lease.js';
-import type { Terms } from '../options.js';
+import type { ResolvedLockOptions } from '../options.js';
 import { outcomeOf } from '../outcome.js';
-import { replyOf, type Refusal, type Reply } from './refusal.js';
+import { replyOf, type AcquireFailure, type AcquireReply } from './acquire-failure.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { LockTracer } from '../tracer.js';
 import type { Acquirer } from './acquirer.js';
 import { findRequestScope } from '../request-scope.js';
 import type { NestedEntries } from './nested-entries.js';
 
-type Wanted = readonly [NamedKey, ...NamedKey[]];
+type KeyList = readonly [NamedKey, ...NamedKey[]];
 
-/** What each request goes through before anything is asked for: its keys, its mode, the work around it, and the start. */
+/**
+ * Prepares every acquisition: validates its keys and mode, ties it to enclosing leases, traces it and waits for the
+ * backend to start.
+ */
 export class Admission {
   tracer: LockTracer | undefined;
-  private readonly keyNames: KeyNames;
+  private readonly keyResolver: KeyResolver;
 
-  /** @param start resolves when the backend serves */
+  /** @param start resolves when the backend is ready */
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
@@ -28,60 +31,63 @@ export class Admission {
     private readonly start: () => Promise<void>,
     private readonly nested: NestedEntries,
   ) {
-    this.keyNames = new KeyNames(settings.prefix);
+    this.keyResolver = new KeyResolver(settings.prefix);
   }
 
   /** Acquires all keys in their global order, or none. Throws for invalid arguments, never for a busy key. */
-  obtain(keys: Keys, terms: Terms): Promise<Reply> {
-    const wanted = this.keyNames.of(keys);
-    refuseMode(this.backend, terms);
-    refuseTurns(this.backend, terms.turnsMs);
-    const around = limitedLeases();
-    if (around.length === 0) return this.obtainTraced(wanted, terms);
-    return this.obtainWithin(around, wanted, terms);
+  obtain(keys: Keys, options: ResolvedLockOptions): Promise<AcquireReply> {
+    const wanted = this.keyResolver.resolve(keys);
+    assertModeSupported(this.backend, options);
+    assertHandoffSupported(this.backend, options.turnsMs);
+    const enclosing = limitedLeases();
+    if (enclosing.length === 0) return this.obtainTraced(wanted, options);
+    return this.obtainWithin(enclosing, wanted, options);
   }
 
-  /** As a part of work that has to end when a leadership or an `atMost` is over: so has the wait, and what follows it. */
-  private async obtainWithin(around: readonly HeldLease[], wanted: Wanted, terms: Terms): Promise<Reply> {
-    const signals = around.map(({ signal }) => signal);
-    // whoever locks though it is over knows that, and may have something to clean up
+  /** Inside a leadership term or an `atMost` limit, both the wait and the new lease abort when that ends. */
+  private async obtainWithin(
+    enclosing: readonly HeldLease[],
+    wanted: KeyList,
+    options: ResolvedLockOptions,
+  ): Promise<AcquireReply> {
+    const signals = enclosing.map(({ signal }) => signal);
+    // Limits that have already ended are ignored, so that cleanup code can still lock.
     const ends = signals.filter(({ aborted }) => !aborted);
-    const either = new EitherSignal(terms.signal ? [terms.signal, ...ends] : ends);
+    const combined = new CombinedSignal(options.signal ? [options.signal, ...ends] : ends);
     try {
-      const answer = await this.obtainTraced(wanted, { ...terms, signal: either.signal });
-      const result = answer.take();
-      if (result instanceof HeldLease) result.endWith(around);
+      const reply = await this.obtainTraced(wanted, { ...options, signal: combined.signal });
+      const result = reply.take();
+      if (result instanceof HeldLease) result.endWith(enclosing);
       return replyOf(result);
     } finally {
-      either.end();
+      combined.end();
     }
   }
 
-  private obtainTraced(wanted: Wanted, terms: Terms): Promise<Reply> {
+  private obtainTraced(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
     const { tracer, backend } = this;
-    if (!tracer) return this.obtainUntraced(wanted, terms);
+    if (!tracer) return this.obtainUntraced(wanted, options);
     const [server, ...others] = new Set(wanted.map(({ key }) => backend.serverOf?.(key)));
-    const acquire = (): Promise<HeldLease | Refusal> =>
-      this.obtainUntraced(wanted, terms).then((answer) => answer.take());
-    return tracer.acquiring(wanted, terms, acquire, others.length === 0 ? server : undefined).then(replyOf);
+    const acquire = (): Promise<HeldLease | AcquireFailure> =>
+      this.obtainUntraced(wanted, options).then((reply) => reply.take());
+    return tracer.acquiring(wanted, options, acquire, others.length === 0 ? server : undefined).then(replyOf);
   }
 
-  private obtainUntraced(wanted: Wanted, terms: Terms): Promise<Reply> {
-    if (this.acquirer.isOpen && !terms.signal?.aborted) return this.dispatch(wanted, terms);
-    return this.obtainWhenStarted(wanted, terms);
+  private obtainUntraced(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+    if (this.acquirer.isOpen && !options.signal?.aborted) return this.dispatch(wanted, options);
+    return this.obtainWhenStarted(wanted, options);
   }
 
-  private dispatch(wanted: Wanted, terms: Terms): Promise<Reply> {
-    const isNested = terms.holdUntil === 'request' || (currentScope() ?? findRequestScope()) !== undefined;
-    return (isNested ? this.nested : this.acquirer).obtain(wanted, terms);
+  private dispatch(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+    const isNested = options.holdUntil === 'request' || (currentScope() ?? findRequestScope()) !== undefined;
+    return (isNested ? this.nested : this.acquirer).obtain(wanted, options);
   }
 
-  /** What the start takes is part of the wait. */
-  private async obtainWhenStarted(wanted: Wanted, terms: Terms): Promise<Reply> {
+  /** Startup time counts towards `wait`. */
+  private async obtainWhenStarted(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
     const { clock, callTimeoutMs } = this.settings;
-    const { signal, waitMs } = terms;
+    const { signal, waitMs } = options;
     const [{ name }] = wanted;
-    // nobody waits at all
     if (signal?.aborted)
       return replyOf({
         name,
@@ -90,33 +96,33 @@ export class Admission {
       });
     const startMs = clock.now();
     const limitMs = waitMs === 0 ? callTimeoutMs : waitMs;
-    const refuse = (verdict: Refusal['verdict']): Promise<Reply> =>
-      this.acquirer.refuse([], { name, waitedMs: clock.now() - startMs, verdict }, terms).then(replyOf);
+    const fail = (verdict: AcquireFailure['verdict']): Promise<AcquireReply> =>
+      this.acquirer.fail([], { name, waitedMs: clock.now() - startMs, verdict }, options).then(replyOf);
     const outcome = await unlessAborted(signal, outcomeOf(clock, limitMs, this.start));
-    if (outcome === undefined) return refuse({ kind: 'aborted', reason: signal?.reason as unknown });
+    if (outcome === undefined) return fail({ kind: 'aborted', reason: signal?.reason as unknown });
     if (outcome.ok) {
       const leftMs = waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - clock.now());
-      return this.dispatch(wanted, { ...terms, waitMs: leftMs });
+      return this.dispatch(wanted, { ...options, waitMs: leftMs });
     }
     const isExplained = outcome.error instanceof LockError;
     const error = isExplained
       ? outcome.error
       : new Error(`the lock service has not started within ${limitMs} ms`);
-    const refusal = await refuse({ kind: 'unavailable', certainty: 'denied', error });
+    const failure = await fail({ kind: 'unavailable', certainty: 'denied', error });
     if (isExplained) throw error;
-    return refusal;
+    return failure;
   }
 }
 
-/** @throws LockConfigurationError when the backend keeps no fences for them */
-export function refuseTurns({ reserve, traits: { name } }: LockBackend, turnsMs: number): void {
+/** @throws LockConfigurationError if `turns` is set but the backend cannot reserve fencing tokens */
+export function assertHandoffSupported({ reserve, traits: { name } }: LockBackend, turnsMs: number): void {
   if (turnsMs === 0 || reserve) return;
   throw new LockConfigurationError(
     `The backend "${name}" cannot reserve fencing tokens, so it does not support turns (${turnsMs} ms); remove the option.`,
   );
 }
 
-function refuseMode(backend: LockBackend, { mode }: Terms): void {
+function assertModeSupported(backend: LockBackend, { mode }: ResolvedLockOptions): void {
   const { modes, name, whyNoOthers = '' } = backend.traits;
   if (modes.includes(mode)) return;
   throw new LockConfigurationError(

@@ -1,48 +1,49 @@
+/** Keeps the entries in the server's wait queues alive with batched heartbeats. */
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
-import { byServer } from '../by-server.js';
+import { groupByServer } from '../group-by-server.js';
 import type { Clock, Timer } from '../../common/clock.js';
-import type { Calls } from '../outcome.js';
+import type { CallRunner } from '../outcome.js';
 
-/** So many places show life as often as any; the more there are, the less often each of them does. */
-const CROWD = 1_000;
+/** Above this many waiters, the heartbeat interval grows proportionally. */
+const SLOWDOWN_THRESHOLD = 1_000;
 
-/** One who stands in the server's line. */
+/** A waiter with an entry in the server's wait queue. */
 export interface Waiter {
   readonly claim: Claim;
-  /** When the server last heard of it; undefined while it is asking, is going to after a failure, or is done. */
-  readonly heardOfMs: number | undefined;
-  /** The server knows of it still. */
-  seen(atMs: number): void;
-  /** Asks again by itself. */
+  /** The time of its last heartbeat; undefined while a request is in flight, during backoff and once settled. */
+  readonly lastHeartbeatMs: number | undefined;
+  /** Records that the server still has its entry. */
+  recordHeartbeat(atMs: number): void;
+  /** Retries its claim. */
   attempt(): void;
 }
 
 /**
- * Shows life for all who wait on the servers of one service: one timer and, every poll interval, one call to each server,
- * however many keys are waited for. Whoever may have a chance, or was not answered for, asks by itself. If all did, 5,000
- * keys would be 17,000 claims a second.
+ * Sends the heartbeats of all waiters of a service with one timer and one call per server and poll interval. Only
+ * waiters that may succeed, or got no response, retry individually. Without batching, 5,000 keys would cost 17,000
+ * claims per second.
  */
 export class Heartbeat {
   private readonly waiting = new Set<Waiter>();
   private timer: Timer | undefined;
-  /** Servers that have not answered yet. */
-  private readonly calling = new Set<unknown>();
+  /** Servers with a heartbeat in flight. */
+  private readonly inFlight = new Set<unknown>();
 
   constructor(
     private readonly clock: Clock,
     private readonly backend: LockBackend,
-    private readonly calls: Calls,
+    private readonly calls: CallRunner,
   ) {}
 
-  /** Whether the backend can do that; else everybody polls. */
+  /** If false, each waiter polls. */
   get isSupported(): boolean {
     return this.backend.stay !== undefined;
   }
 
-  /** How long each place may go without a sign of life. */
-  get pauseMs(): number {
+  /** The interval between the heartbeats of one entry. */
+  get intervalMs(): number {
     const { pollMs, longestPollMs = pollMs } = this.backend.traits;
-    return Math.min(longestPollMs, pollMs * Math.max(1, this.waiting.size / CROWD));
+    return Math.min(longestPollMs, pollMs * Math.max(1, this.waiting.size / SLOWDOWN_THRESHOLD));
   }
 
   add(waiter: Waiter): void {
@@ -64,27 +65,27 @@ export class Heartbeat {
     if (this.waiting.size === 0) return;
     const { pollMs } = this.backend.traits;
     this.timer = this.clock.setTimer(this.tick, pollMs);
-    const heardOfByMs = this.clock.now() - pollMs / 2;
-    const silent: Waiter[] = [];
-    for (const waiter of this.waiting) if ((waiter.heardOfMs ?? Infinity) <= heardOfByMs) silent.push(waiter);
-    for (const [server, part] of byServer(this.backend, silent, ({ claim }) => claim.key))
-      if (!this.calling.has(server)) void this.call(server, part);
+    const cutoffMs = this.clock.now() - pollMs / 2;
+    const due: Waiter[] = [];
+    for (const waiter of this.waiting) if ((waiter.lastHeartbeatMs ?? Infinity) <= cutoffMs) due.push(waiter);
+    for (const [server, part] of groupByServer(this.backend, due, ({ claim }) => claim.key))
+      if (!this.inFlight.has(server)) void this.call(server, part);
   };
 
-  private async call(server: unknown, silent: readonly Waiter[]): Promise<void> {
-    const { backend, pauseMs } = this;
+  private async call(server: unknown, due: readonly Waiter[]): Promise<void> {
+    const { backend, intervalMs } = this;
     const { pollMs } = backend.traits;
     const sentAtMs = this.clock.now();
-    const claims = silent.map(({ claim }) => claim);
-    this.calling.add(server);
-    const outcome = await this.calls.outcome(async () => backend.stay?.(claims, pauseMs));
-    this.calling.delete(server);
-    const answers: readonly unknown[] = outcome.ok && Array.isArray(outcome.value) ? outcome.value : [];
-    silent.forEach((waiter, index) => {
-      // who has asked meanwhile knows better
-      if ((waiter.heardOfMs ?? Infinity) > sentAtMs) return;
-      // as if it had been later: it is due a poll after that
-      if (answers[index] === false) waiter.seen(sentAtMs + pauseMs - pollMs);
+    const claims = due.map(({ claim }) => claim);
+    this.inFlight.add(server);
+    const outcome = await this.calls.outcome(async () => backend.stay?.(claims, intervalMs));
+    this.inFlight.delete(server);
+    const shouldRetry: readonly unknown[] = outcome.ok && Array.isArray(outcome.value) ? outcome.value : [];
+    due.forEach((waiter, index) => {
+      // A waiter that has retried since has newer information.
+      if ((waiter.lastHeartbeatMs ?? Infinity) > sentAtMs) return;
+      // Postdated, because the next heartbeat is due one poll after this timestamp.
+      if (shouldRetry[index] === false) waiter.recordHeartbeat(sentAtMs + intervalMs - pollMs);
       else waiter.attempt();
     });
   }

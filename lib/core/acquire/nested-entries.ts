@@ -1,3 +1,4 @@
+/** Mutual exclusion between reentrant calls that share a lease. */
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
 import type { NamedKey } from '../../common/key.js';
@@ -5,13 +6,13 @@ import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { callSite, type UsageWarnings } from '../usage-warnings.js';
 import { keysHeldByCaller, scopesHolding } from '../context.js';
 import { HeldLease } from '../lease/lease.js';
-import type { Terms } from '../options.js';
-import { replyOf, type Refusal, type Reply } from './refusal.js';
+import type { ResolvedLockOptions } from '../options.js';
+import { replyOf, type AcquireFailure, type AcquireReply } from './acquire-failure.js';
 import { findRequestScope, openRequestScopes, type RequestScope } from '../request-scope.js';
 import type { Acquirer } from './acquirer.js';
 import { EntryQueue } from './entry-queue.js';
 
-type Wanted = readonly [NamedKey, ...NamedKey[]];
+type KeyList = readonly [NamedKey, ...NamedKey[]];
 
 /** A queue that a call has to pass for one key. */
 interface Level {
@@ -49,12 +50,12 @@ export class NestedEntries {
     private readonly warnings: UsageWarnings,
   ) {}
 
-  async obtain(wanted: Wanted, terms: Terms): Promise<Reply> {
-    const request = terms.holdUntil === 'request' ? requireRequestScope(wanted[0].name) : undefined;
-    const scopes = terms.lasting ? [] : openRequestScopes();
-    if (scopes.length === 0) return replyOf(await this.enter(wanted, terms, request));
+  async obtain(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
+    const request = options.holdUntil === 'request' ? requireRequestScope(wanted[0].name) : undefined;
+    const scopes = options.lasting ? [] : openRequestScopes();
+    if (scopes.length === 0) return replyOf(await this.enter(wanted, options, request));
     const startMs = this.clock.now();
-    const { signal } = terms;
+    const { signal } = options;
     const controller = new AbortController();
     const unheld = wanted.filter(({ key }) => !this.isLockedWithin(scopes[0], key));
     const attempt: Attempt = { wanted: unheld, controller };
@@ -63,9 +64,9 @@ export class NestedEntries {
     else if (signal) onceAborted(signal, abort);
     for (const scope of scopes)
       this.attempts.set(scope, (this.attempts.get(scope) ?? new Set()).add(attempt));
-    let result: HeldLease | Refusal;
+    let result: HeldLease | AcquireFailure;
     try {
-      result = await this.enter(wanted, { ...terms, signal: controller.signal }, request, attempt);
+      result = await this.enter(wanted, { ...options, signal: controller.signal }, request, attempt);
     } finally {
       if (signal) forgetAbort(signal, abort);
       for (const scope of scopes) this.attempts.get(scope)?.delete(attempt);
@@ -73,7 +74,7 @@ export class NestedEntries {
     if (controller.signal.reason === RESTART) {
       if (result instanceof HeldLease) await result[Symbol.asyncDispose]();
       if (request && !request.isOpen) throw noRequestScope(wanted[0].name);
-      return this.obtain(wanted, { ...terms, waitMs: this.remainingMs(startMs, terms) });
+      return this.obtain(wanted, { ...options, waitMs: this.remainingMs(startMs, options) });
     }
     if (request && result instanceof HeldLease) await this.retain(request, result);
     return replyOf(result);
@@ -81,37 +82,37 @@ export class NestedEntries {
 
   /** Passes the queues of all keys, then acquires the keys. */
   private async enter(
-    wanted: Wanted,
-    terms: Terms,
+    wanted: KeyList,
+    options: ResolvedLockOptions,
     request: RequestScope | undefined,
     attempt: Pick<Attempt, 'waitingIn'> = {},
-  ): Promise<HeldLease | Refusal> {
+  ): Promise<HeldLease | AcquireFailure> {
     const { clock } = this;
     const entered: Level[] = [];
     const leave = (): void => entered.splice(0).forEach((level) => this.leave(level));
     const startMs = clock.now();
-    let { waitMs } = terms;
+    let { waitMs } = options;
     try {
       for (const { key, name } of wanted) {
-        for (const level of this.levelsOf(key, terms, request)) {
+        for (const level of this.levelsOf(key, options, request)) {
           const { queue, serial } = level;
           if (queue.isBusy && serial) {
             attempt.waitingIn = queue;
-            const isAdmitted = await queue.wait(clock, waitMs, terms.signal);
+            const isAdmitted = await queue.wait(clock, waitMs, options.signal);
             attempt.waitingIn = undefined;
             if (!isAdmitted) {
               leave();
-              return await this.refuse(name, clock.now() - startMs, terms);
+              return await this.fail(name, clock.now() - startMs, options);
             }
-            waitMs = this.remainingMs(startMs, terms);
+            waitMs = this.remainingMs(startMs, options);
           } else {
-            if (queue.isBusy) this.warnOfOverlap(name, terms);
+            if (queue.isBusy) this.warnOfOverlap(name, options);
             queue.enter();
           }
           entered.push(level);
         }
       }
-      const result = (await this.acquirer.obtain(wanted, { ...terms, waitMs })).take();
+      const result = (await this.acquirer.obtain(wanted, { ...options, waitMs })).take();
       if (!(result instanceof HeldLease)) {
         leave();
         return { ...result, callerHolds: keysHeldByCaller(this.service) };
@@ -125,10 +126,14 @@ export class NestedEntries {
   }
 
   /** The queues from the caller outwards to the holder of the key. Lazy, because the holder can change during a wait. */
-  private *levelsOf(key: string, terms: Terms, request: RequestScope | undefined): Iterable<Level> {
-    if (terms.lasting) return;
+  private *levelsOf(
+    key: string,
+    options: ResolvedLockOptions,
+    request: RequestScope | undefined,
+  ): Iterable<Level> {
+    if (options.lasting) return;
     const [lock] = scopesHolding(this.service, key);
-    if (lock && (!terms.reentrant || lock.holds?.get(key)?.mode !== 'exclusive')) return;
+    if (lock && (!options.reentrant || lock.holds?.get(key)?.mode !== 'exclusive')) return;
     const inner: RequestScope[] = [];
     for (const scope of openRequestScopes()) {
       if (scope.encloses(lock?.request)) break;
@@ -139,15 +144,15 @@ export class NestedEntries {
       inner.push(scope);
     }
     if (!lock) return;
-    const serial = terms.reentrant === 'serial' || (request !== undefined && inner.includes(request));
-    if (serial || terms.mode === 'exclusive')
+    const serial = options.reentrant === 'serial' || (request !== undefined && inner.includes(request));
+    if (serial || options.mode === 'exclusive')
       yield { key, queue: this.queueOf(lock.lease, key), serial: serial || lock.serial === true, inner };
   }
 
   /** An inner scope that retains the key keeps the entry, so that its siblings wait for its commit. */
   private leave(level: Level): void {
-    const keeper = level.inner.find((scope) => this.retains(scope, level.key));
-    if (keeper) keeper.onRelease(() => this.leave(level));
+    const retainer = level.inner.find((scope) => this.retains(scope, level.key));
+    if (retainer) retainer.onRelease(() => this.leave(level));
     else level.queue.leave();
   }
 
@@ -159,7 +164,7 @@ export class NestedEntries {
     return scope.holdsOf(this.service)?.has(key) === true;
   }
 
-  private remainingMs(startMs: number, { waitMs }: Terms): number {
+  private remainingMs(startMs: number, { waitMs }: ResolvedLockOptions): number {
     return waitMs === 0 ? 0 : Math.max(1, startMs + waitMs - this.clock.now());
   }
 
@@ -194,14 +199,14 @@ export class NestedEntries {
     return queue;
   }
 
-  private refuse(name: string, waitedMs: number, terms: Terms): Promise<Refusal> {
-    const verdict: Refusal['verdict'] = terms.signal?.aborted
-      ? { kind: 'aborted', reason: terms.signal.reason as unknown }
+  private fail(name: string, waitedMs: number, options: ResolvedLockOptions): Promise<AcquireFailure> {
+    const verdict: AcquireFailure['verdict'] = options.signal?.aborted
+      ? { kind: 'aborted', reason: options.signal.reason as unknown }
       : { kind: 'busy', busy: {} };
-    return this.acquirer.refuse([], { name, waitedMs, verdict, heldLocally: true }, terms);
+    return this.acquirer.fail([], { name, waitedMs, verdict, heldLocally: true }, options);
   }
 
-  private warnOfOverlap(name: string, { site = callSite(this.service) }: Terms): void {
+  private warnOfOverlap(name: string, { site = callSite(this.service) }: ResolvedLockOptions): void {
     this.warnings.once(
       `overlap ${site}`,
       `Two reentrant calls are inside the exclusive lock ${quote(name)} at the same time (${site}). Set reentrant: 'serial' on them or on LockModule to run them one at a time.`,

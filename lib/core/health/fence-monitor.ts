@@ -1,3 +1,4 @@
+/** Reports fencing tokens that go backwards, a sign of data loss on the server. */
 import { BackendError } from '../../spi/backend-error.js';
 import { quote } from '../../common/errors.js';
 import type { Grant } from '../../spi/lock-backend.js';
@@ -11,7 +12,7 @@ interface Highest {
   receivedAtMs: number;
 }
 
-/** Detects fencing tokens that went backwards. Compares per key, because backends guarantee no order across keys. */
+/** Compares tokens per key, because backends guarantee no order across keys. */
 export class FenceMonitor {
   private recent = new Map<string, Highest>();
   private older = new Map<string, Highest>();

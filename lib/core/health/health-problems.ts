@@ -1,3 +1,5 @@
+/** Collects the problems that features report to the health check. */
+
 /** Keeps the health response short when many consumers fail for one cause. */
 const MAX_DESCRIBED = 5;
 

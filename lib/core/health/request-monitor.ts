@@ -1,3 +1,4 @@
+/** Derives health from persistent failures of acquisitions and renewals. */
 import type { Clock } from '../../common/clock.js';
 
 /** A smaller or shorter series of failures is transient and does not affect health. */

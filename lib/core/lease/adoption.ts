@@ -7,23 +7,23 @@ import {
   quote,
 } from '../../common/errors.js';
 import { canonicalKey } from '../../common/key.js';
-import type { BackendLife } from '../backend-life.js';
-import type { Terms } from '../options.js';
+import type { BackendLifecycle } from '../backend-lifecycle.js';
+import type { ResolvedLockOptions } from '../options.js';
 import type { ResolvedSettings } from '../settings.js';
 import type { Acquirer } from '../acquire/acquirer.js';
 import { unpackHandle, type HandlePart } from './handle.js';
-import { answersOf } from './keeper.js';
+import { renewOutcomesOf } from './lease-renewer.js';
 import { HeldLease } from './lease.js';
 import { createHash } from 'node:crypto';
 import { onceAborted } from '../../common/abort.js';
-import { errorOf } from '../acquire/refusal.js';
+import { errorOf } from '../acquire/acquire-failure.js';
 
-/** Goes on with leases that somebody else began, by their handles. */
+/** Takes over leases from their handles. A lease is adopted only after the server has renewed all of its locks. */
 export class Adoption {
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
-    private readonly life: BackendLife,
+    private readonly lifecycle: BackendLifecycle,
     private readonly acquirer: Acquirer,
   ) {}
 
@@ -31,14 +31,14 @@ export class Adoption {
    * Picks one adopter with a second lock, named after the grant. The marker is held as long as the lease and lingers for
    * one more TTL, so it also outlasts a release that the server never received.
    */
-  async adoptOnce(handle: string, terms: Terms): Promise<HeldLease> {
+  async adoptOnce(handle: string, options: ResolvedLockOptions): Promise<HeldLease> {
     const parts = unpackHandle(handle);
     assertSamePrefix(parts, this.settings.prefix);
-    await this.life.start();
-    const ttlMs = Math.max(terms.ttlMs, ...parts.map(({ grant }) => grant.claim.ttlMs));
-    const marker = await this.acquireMarker(parts[0], { ...terms, ttlMs });
+    await this.lifecycle.start();
+    const ttlMs = Math.max(options.ttlMs, ...parts.map(({ grant }) => grant.claim.ttlMs));
+    const marker = await this.acquireMarker(parts[0], { ...options, ttlMs });
     try {
-      const lease = await this.adopt(handle, terms);
+      const lease = await this.adopt(handle, options);
       const end = (): void => {
         for (const hold of marker.holdsByKey.values()) hold.lingerAtLeast(ttlMs);
         void marker[Symbol.asyncDispose]();
@@ -53,10 +53,13 @@ export class Adoption {
     }
   }
 
-  private async acquireMarker({ name: key, grant }: HandlePart, terms: Terms): Promise<HeldLease> {
+  private async acquireMarker(
+    { name: key, grant }: HandlePart,
+    options: ResolvedLockOptions,
+  ): Promise<HeldLease> {
     const name = `adopted:${createHash('sha256').update(`${grant.claim.owner} ${grant.fence}`).digest('hex').slice(0, 32)}`;
     const reply = await this.acquirer.obtain([{ name, key: canonicalKey(this.settings.prefix, name) }], {
-      ...terms,
+      ...options,
       waitMs: 0,
       turnsMs: 0,
       renew: true,
@@ -72,17 +75,19 @@ export class Adoption {
     );
   }
 
-  async adopt(handle: string, terms: Terms): Promise<HeldLease> {
+  async adopt(handle: string, options: ResolvedLockOptions): Promise<HeldLease> {
     const { clock, prefix } = this.settings;
     const parts = unpackHandle(handle);
     const [{ name }] = parts;
     assertSamePrefix(parts, prefix);
-    await this.life.start();
+    await this.lifecycle.start();
     const sentAtMs = clock.now();
     const grants = parts.map(({ grant }) => grant);
-    const answers = answersOf(await this.life.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants)));
-    assertRenewed(parts, answers);
-    const lease = this.acquirer.adopt(parts, sentAtMs, terms);
+    const outcomes = renewOutcomesOf(
+      await this.lifecycle.ask(`adopt ${quote(name)}`, () => this.backend.renew(grants)),
+    );
+    assertRenewed(parts, outcomes);
+    const lease = this.acquirer.adopt(parts, sentAtMs, options);
     if (lease) return lease;
     throw new LockUnavailableError(`Could not adopt ${quote(name)}: the response arrived too late.`, {
       key: name,
@@ -101,14 +106,14 @@ function assertSamePrefix(parts: readonly HandlePart[], prefix: string): void {
 }
 
 /**
- * @throws LockLostError when a lock of a handle is not its owner's any more
- * @throws LockUnavailableError when the server did not say so, nor that it is
+ * @throws LockLostError if the handle's owner no longer holds a lock
+ * @throws LockUnavailableError if the outcome of a renewal is unknown
  */
-function assertRenewed(parts: readonly HandlePart[], answers: readonly RenewOutcome[]): void {
+function assertRenewed(parts: readonly HandlePart[], outcomes: readonly RenewOutcome[]): void {
   parts.forEach(({ name: key, grant: { fence } }, index) => {
-    const answer = answers[index];
-    if (answer === 'renewed') return;
-    if (answer !== 'gone') {
+    const outcome = outcomes[index];
+    if (outcome === 'renewed') return;
+    if (outcome !== 'gone') {
       const message = `Could not adopt ${quote(key)}: the lock server did not confirm it; try again.`;
       throw new LockUnavailableError(message, { key });
     }

@@ -1,13 +1,14 @@
+/** Serializes lease handles. The format is exchanged between processes and releases. */
 import type { Claim, Grant, LockMode } from '../../spi/lock-backend.js';
 import { LockConfigurationError } from '../../common/errors.js';
 
-/** What a handle carries for each key: the grant, and the key as its caller wrote it. */
+/** One lock of a handle: its grant and the caller's key. */
 export interface HandlePart {
   readonly name: string;
   readonly grant: Grant;
-  /** For how long the key has to stay busy still, however soon it is released. */
+  /** The remainder of `minHold`. */
   readonly lingerMs: number;
-  /** Whether the server does not know it by its fence, because a process passed it on. */
+  /** Whether a local handoff gave it a fencing token that differs from the server's. */
   readonly wasPassedOn: boolean;
 }
 
@@ -25,7 +26,7 @@ type Packed = [
   wasPassedOn?: 1,
 ];
 
-/** A text without characters that a URL, a header or a queue would mind. */
+/** Returns a string that is safe in URLs, headers and messages. */
 export function packHandle(parts: readonly HandlePart[]): string {
   const packed = parts.map(({ name, grant, lingerMs, wasPassedOn }): Packed => {
     const { key, owner, mode, take, of, ttlMs } = grant.claim;
@@ -37,7 +38,7 @@ export function packHandle(parts: readonly HandlePart[]): string {
   return Buffer.from(JSON.stringify([1, ...packed])).toString('base64url');
 }
 
-/** @throws LockConfigurationError when the text is no handle */
+/** @throws LockConfigurationError if the handle is invalid */
 export function unpackHandle(handle: string): [HandlePart, ...HandlePart[]] {
   const [version, ...packed] = parse(handle);
   const parts = packed.filter(isPacked).map((part): HandlePart => {
@@ -56,7 +57,7 @@ export function unpackHandle(handle: string): [HandlePart, ...HandlePart[]] {
     };
   });
   const [first, ...others] = parts;
-  if (version !== 1 || !first || parts.length !== packed.length) throw notAHandle();
+  if (version !== 1 || !first || parts.length !== packed.length) throw invalidHandle();
   return [first, ...others];
 }
 
@@ -65,13 +66,13 @@ function parse(handle: unknown): unknown[] {
     const value: unknown = JSON.parse(Buffer.from(String(handle), 'base64url').toString());
     if (Array.isArray(value)) return value;
   } catch {
-    // said below
+    // Reported below.
   }
-  throw notAHandle();
+  throw invalidHandle();
 }
 
 const MODES: ReadonlySet<unknown> = new Set<LockMode>(['exclusive', 'shared', 'permits']);
-/** The characters of owners, see `Claim`: what is in a handle goes to the server as it is. */
+/** A valid `Claim.owner`. The content of a handle reaches the server unescaped. */
 const OWNER = /^[A-Za-z0-9_.:/@~-]{1,128}$/;
 
 function isPacked(part: unknown): part is Packed {
@@ -86,6 +87,6 @@ function isPacked(part: unknown): part is Packed {
   );
 }
 
-function notAHandle(): LockConfigurationError {
+function invalidHandle(): LockConfigurationError {
   return new LockConfigurationError('Invalid lease handle; pass the result of lease.handle() unchanged.');
 }

@@ -1,9 +1,10 @@
+/** The `Lease` that callers receive, and its implementation. */
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { LockError, LockUnavailableError, type LockLostError, quote } from '../../common/errors.js';
 import type { Duration } from '../../common/duration.js';
-import type { Hold } from './hold.js';
+import type { HeldLock } from './held-lock.js';
 
-/** One list for all leases that end with no other. */
+/** Shared, to avoid an allocation per lease. */
 const NO_LEASES: readonly HeldLease[] = [];
 
 /**
@@ -72,49 +73,52 @@ export interface Lease {
 
 /** The service operations that a lease needs. */
 export interface LeaseHost {
-  releaseAll(holds: readonly Hold[]): Promise<boolean>;
+  releaseAll(holds: readonly HeldLock[]): Promise<boolean>;
   /** Ends the locks locally and leaves them on the server for an adopter. Returns whether all were held. */
-  leaveAll(holds: readonly Hold[]): boolean;
-  extendAll(holds: readonly Hold[], ttl: Duration): Promise<void>;
+  leaveAll(holds: readonly HeldLock[]): boolean;
+  extendAll(holds: readonly HeldLock[], ttl: Duration): Promise<void>;
   releaseFailed(key: string, error: unknown): void;
-  handleOf(holds: readonly Hold[]): string;
+  handleOf(holds: readonly HeldLock[]): string;
   /** Reports that the local deadline has passed. */
-  overdue(hold: Hold): void;
+  overdue(hold: HeldLock): void;
 }
 
-/** Aborts at the first loss among several holds, at a limit, or with a lease around it; until its lease has ended. */
+/** Aborts when any lock is lost, the limit aborts or an enclosing lease does. */
 class JoinedSignal {
   private readonly controller = new AbortController();
-  private readonly tell = (): void => {
+  private readonly abortIfEnded = (): void => {
     const loss = this.holds.find((hold) => hold.loss)?.loss;
-    const end = [this.limit, ...this.around].find((signal) => signal?.aborted);
+    const end = [this.limit, ...this.enclosing].find((signal) => signal?.aborted);
     if (loss || end) this.controller.abort(loss ?? end?.reason);
   };
 
   constructor(
-    private readonly holds: readonly Hold[],
+    private readonly holds: readonly HeldLock[],
     private readonly limit: AbortSignal | undefined,
-    private readonly around: readonly AbortSignal[],
+    private readonly enclosing: readonly AbortSignal[],
   ) {
-    this.tell();
+    this.abortIfEnded();
     if (this.signal.aborted) return;
-    for (const hold of holds) hold.onLoss(this.tell);
-    for (const signal of around) onceAborted(signal, this.tell);
-    if (limit) onceAborted(limit, this.tell);
+    for (const hold of holds) hold.onLoss(this.abortIfEnded);
+    for (const signal of enclosing) onceAborted(signal, this.abortIfEnded);
+    if (limit) onceAborted(limit, this.abortIfEnded);
   }
 
   get signal(): AbortSignal {
     return this.controller.signal;
   }
 
-  /** The limit is the lease's own, and ends with it; what is around it may go on for long. */
+  /** Detaches from everything that may outlive the lease. The limit ends with the lease. */
   end(): void {
-    for (const hold of this.holds) hold.offLoss(this.tell);
-    for (const signal of this.around) forgetAbort(signal, this.tell);
+    for (const hold of this.holds) hold.offLoss(this.abortIfEnded);
+    for (const signal of this.enclosing) forgetAbort(signal, this.abortIfEnded);
   }
 }
 
-/** The lease that the service hands out: a share of one or more holds. */
+/**
+ * A share of one or more held locks, which ends once. Other loaded copies of the package reach its members through the
+ * async context, so their names must stay.
+ */
 export class HeldLease implements Lease {
   readonly key: string;
   private released: Promise<boolean> | undefined;
@@ -122,13 +126,13 @@ export class HeldLease implements Lease {
   private endListeners: (() => void)[] | undefined;
   private limit: AbortSignal | undefined;
   /** Enclosing leases whose end also aborts this work. */
-  private around = NO_LEASES;
-  /** @internal Whether some of its work did not begin, because the application is closing. */
+  private enclosing = NO_LEASES;
+  /** @internal Whether part of its work was skipped because of a shutdown. */
   leftWorkOut = false;
 
   constructor(
     private readonly host: LeaseHost,
-    private readonly holds: readonly [Hold, ...Hold[]],
+    private readonly holds: readonly [HeldLock, ...HeldLock[]],
   ) {
     this.key = holds[0].name;
   }
@@ -141,12 +145,12 @@ export class HeldLease implements Lease {
     return this.holds.map((hold) => hold.name);
   }
 
-  /** @internal Whether the server may know it by another fence, because it was passed on in this process. */
+  /** @internal Whether a local handoff may have given it a fencing token that differs from the server's. */
   get hasTurns(): boolean {
     return this.holds.some(({ turns, wasPassedOn }) => turns !== undefined || wasPassedOn);
   }
 
-  get holdsByKey(): ReadonlyMap<string, Hold> {
+  get holdsByKey(): ReadonlyMap<string, HeldLock> {
     return new Map(this.holds.map((hold) => [hold.grant.claim.key, hold]));
   }
 
@@ -159,18 +163,18 @@ export class HeldLease implements Lease {
   }
 
   get signal(): AbortSignal {
-    this.noticeOverdue();
-    if (this.holds.length === 1 && !this.limit && this.around.length === 0) return this.holds[0].signal;
+    this.checkExpiry();
+    if (this.holds.length === 1 && !this.limit && this.enclosing.length === 0) return this.holds[0].signal;
     if (!this.joined) {
-      const around = this.around.map(({ signal }) => signal);
-      this.joined = new JoinedSignal(this.holds, this.limit, around);
+      const enclosing = this.enclosing.map(({ signal }) => signal);
+      this.joined = new JoinedSignal(this.holds, this.limit, enclosing);
       if (this.released) this.joined.end();
     }
     return this.joined.signal;
   }
 
   get held(): boolean {
-    this.noticeOverdue();
+    this.checkExpiry();
     return !this.released && this.holds.every((hold) => hold.state === 'held');
   }
 
@@ -180,10 +184,10 @@ export class HeldLease implements Lease {
   }
 
   assertHeld(): void {
-    this.noticeOverdue();
+    this.checkExpiry();
     for (const { loss } of this.holds) if (loss) throw loss;
     if (this.limit?.aborted) throw this.limit.reason;
-    for (const { signal } of this.around) if (signal.aborted) throw signal.reason;
+    for (const { signal } of this.enclosing) if (signal.aborted) throw signal.reason;
     if (this.released) {
       throw new LockError(
         `The lock ${quote(this.key)} was released, so it no longer guards anything; do the work before the release.`,
@@ -217,8 +221,8 @@ export class HeldLease implements Lease {
   }
 
   /**
-   * @internal The work has to end when `limit` aborts, for a reason other than a loss: the signal aborts then as well,
-   * and `assertHeld` throws. The locks are kept until their release. To be called before anybody has the signal.
+   * @internal Makes `signal` abort and `assertHeld` throw when `limit` aborts. The locks stay held until released. Call
+   *   before `signal` is read.
    */
   limitBy(limit: AbortSignal): void {
     this.limit = limit;
@@ -229,18 +233,18 @@ export class HeldLease implements Lease {
     return this.limit !== undefined;
   }
 
-  /** @internal Its work is part of theirs, and has to end when theirs has. To be called before anybody has the signal. */
-  endWith(around: readonly HeldLease[]): void {
-    this.around = around;
+  /** @internal Makes this lease abort with the enclosing ones. Call before `signal` is read. */
+  endWith(enclosing: readonly HeldLease[]): void {
+    this.enclosing = enclosing;
   }
 
-  /** @internal The first loss among its locks, by the clock as it is now; a limit is none. */
+  /** @internal The first loss among its locks, checked against the clock. A limit is not a loss. */
   get loss(): LockLostError | undefined {
-    this.noticeOverdue();
+    this.checkExpiry();
     return this.holds.find(({ loss }) => loss)?.loss;
   }
 
-  /** @internal Gives the locks back; the loss that shows by that. One that fails is told where the lease is disposed of. */
+  /** @internal Releases the locks and returns any loss that this reveals. A failed release is reported on disposal. */
   async lossAtRelease(): Promise<LockLostError | undefined> {
     const wereHeld = await this.end().catch(() => true);
     return wereHeld
@@ -249,10 +253,10 @@ export class HeldLease implements Lease {
   }
 
   /**
-   * @internal To be called right before the work begins: others, whose locks were granted in the same turn of the event
-   * loop, may have blocked it since then.
+   * @internal Call immediately before the work starts: other holders granted in the same tick may have blocked the
+   *   event loop.
    *
-   * @throws LockUnavailableError when a lock was lost by then
+   * @throws LockUnavailableError if a lock was already lost
    */
   assertFresh(): void {
     const { loss } = this;
@@ -264,12 +268,12 @@ export class HeldLease implements Lease {
     );
   }
 
-  /** @internal The release leaves the keys busy until so long after their acquisition, however short the ttl. */
+  /** @internal Keeps the keys busy after release until this long after acquisition, even beyond the TTL. */
   lingerFor(sinceGrantMs: number): void {
     for (const hold of this.holds) hold.minHoldMs = sinceGrantMs;
   }
 
-  /** @internal Its end sends nothing: the server keeps the keys from everybody for the rest of the ttl. */
+  /** @internal Makes disposal send nothing, so that the keys stay busy until the TTL expires. */
   leaveBehind(): void {
     for (const hold of this.holds) hold.handedOver = true;
   }
@@ -299,14 +303,14 @@ export class HeldLease implements Lease {
     return this.markEnded(Promise.resolve(this.host.leaveAll(this.holds)));
   }
 
-  private noticeOverdue(): void {
+  private checkExpiry(): void {
     for (const hold of this.holds) {
       if (hold.state === 'held' && hold.expired) this.host.overdue(hold);
     }
   }
 }
 
-/** What nobody has noticed by the end of the work shows at the release: the server does not know the lock any more. */
+/** Throws if a lock was lost. Releases the lease to find out, because only the server may know. */
 export async function assertNeverLost(lease: HeldLease): Promise<void> {
   const loss = lease.loss ?? (await lease.lossAtRelease());
   if (loss) throw loss;

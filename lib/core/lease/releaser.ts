@@ -1,88 +1,92 @@
+/** Releases held locks, with retries and a background cleanup as the fallback. */
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
-import type { Cleanups } from './cleanups.js';
+import type { CleanupQueue } from './cleanup-queue.js';
 import { LockUnavailableError, quote } from '../../common/errors.js';
 import type { LockEvents } from '../events.js';
-import type { Errand, Gate } from '../gate.js';
-import type { Gates } from '../gates.js';
-import { subjectOf, type Hold } from './hold.js';
-import type { Keeper } from './keeper.js';
-import type { Succession } from './succession.js';
-import { answerOf, type Call, type Calls, type Failure, type Outcome } from '../outcome.js';
+import type { QueuedRequest, RequestLimiter } from '../request-limiter.js';
+import type { RequestLimiters } from '../request-limiters.js';
+import { subjectOf, type HeldLock } from './held-lock.js';
+import type { LeaseRenewer } from './lease-renewer.js';
+import type { LocalHandoff } from './local-handoff.js';
+import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../outcome.js';
 
 const FIRST_BACKOFF_MS = 20;
 
-/** Whether the hold was still ours when it was given back; or why that is not known, and a cleanup was left behind. */
-type Release = boolean | Error;
+/** Whether the lock was still held on release, or the error if the server did not confirm. */
+type ReleaseResult = boolean | Error;
 
-/** What carries a release out, and is told what came of it. */
-interface Counter {
+/** The part of the `Releaser` that a request needs. */
+interface ReleaseHost {
   readonly backend: LockBackend;
-  readonly calls: Calls;
-  settleFirst(giving: GivingBack, outcome: Outcome<'released' | 'gone'>): void;
+  readonly calls: CallRunner;
+  settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void;
 }
 
-/** The first try to give a hold back, and who wants to know what comes of it. */
-class GivingBack implements Call<'released' | 'gone'>, Errand {
+/** The first attempt to release a lock. */
+class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
   constructor(
-    readonly hold: Hold,
-    /** When it was sent; until then, when it was asked for. */
+    readonly hold: HeldLock,
+    /** When it was sent or, until then, queued. */
     public startMs: number,
-    readonly done: (release: Release) => void,
-    private readonly counter: Counter,
-    private readonly gate: Gate,
+    readonly done: (release: ReleaseResult) => void,
+    private readonly host: ReleaseHost,
+    private readonly limiter: RequestLimiter,
   ) {}
 
-  go(nowMs: number): void {
+  dispatch(nowMs: number): void {
     this.startMs = nowMs;
-    const answer = answerOf(this);
-    // the call is on its way: what the next one here sends now arrives behind it
+    const response = sendSafely(this);
+    // After sending, so that the next local claim is pipelined behind the release.
     this.hold.end();
-    this.counter.calls.watch(answer, this, nowMs);
+    this.host.calls.watch(response, this, nowMs);
   }
 
   send(): Promise<'released' | 'gone'> {
     const { grant, lingerMs, isAwaited } = this.hold;
-    return this.counter.backend.release(grant, lingerMs, isAwaited);
+    return this.host.backend.release(grant, lingerMs, isAwaited);
   }
 
   onOutcome(outcome: Outcome<'released' | 'gone'>): void {
-    this.gate.leave(outcome);
-    this.counter.settleFirst(this, outcome);
+    this.limiter.leave(outcome);
+    this.host.settleFirst(this, outcome);
   }
 
-  giveUp(failure: Failure): void {
+  reject(failure: Failure): void {
     this.hold.end();
-    this.counter.settleFirst(this, failure);
+    this.host.settleFirst(this, failure);
   }
 }
 
-/** Gives holds back: settles a renewal in flight first, and owes what the server does not confirm. */
-export class Releaser implements Counter {
-  /** Releases that were called and have not come to anything yet. */
+/**
+ * Releases a lock when its last lease ends, always after any renewal in flight. An unconfirmed release is retried until
+ * the call timeout and then becomes a pending cleanup.
+ */
+export class Releaser implements ReleaseHost {
+  /** Releases that have not settled. */
   private pending = 0;
-  /** Those of them that the server did not confirm at once; nobody may wait for them any more. */
-  insisting = 0;
+  /** Pending releases whose first attempt failed. Their callers may no longer be waiting. */
+  retrying = 0;
   private onSettled: (() => void) | undefined;
 
   constructor(
     readonly backend: LockBackend,
     private readonly clock: Clock,
-    readonly calls: Calls,
-    private readonly gates: Gates,
-    private readonly keeper: Keeper,
-    private readonly cleanups: Cleanups,
+    readonly calls: CallRunner,
+    private readonly limiters: RequestLimiters,
+    private readonly renewer: LeaseRenewer,
+    private readonly cleanups: CleanupQueue,
     private readonly events: LockEvents,
-    private readonly succession: Succession,
+    private readonly handoff: LocalHandoff,
   ) {}
 
   /**
-   * In reverse order of their acquisition.
+   * Releases in reverse acquisition order.
    *
-   * @returns whether all were still ours
-   * @throws LockUnavailableError, after all were tried, when the server did not confirm one
+   * @returns whether all locks were still held
+   * @throws LockUnavailableError, after trying all, if the server did not confirm one
    */
-  releaseAll(holds: readonly Hold[]): Promise<boolean> {
+  releaseAll(holds: readonly HeldLock[]): Promise<boolean> {
     const first = holds[0];
     if (!first || holds.length > 1) return this.releaseSeveral(holds);
     return new Promise((resolve, reject) => {
@@ -90,30 +94,30 @@ export class Releaser implements Counter {
     });
   }
 
-  /** Ends a hold here, and leaves it on the server; says whether it was still ours. */
-  leave(hold: Hold): boolean {
+  /** Ends a lock locally and leaves it on the server. Returns whether it was still held. */
+  leave(hold: HeldLock): boolean {
     const wasHeld = hold.state === 'held';
     if (--hold.shares > 0 || !wasHeld) return wasHeld;
     hold.state = 'released';
-    this.keeper.remove(hold);
+    this.renewer.remove(hold);
     hold.end();
-    this.tellOfEnd(hold, undefined);
+    this.emitReleased(hold, undefined);
     return true;
   }
 
-  /** Gives one back whoever still shares it; used at shutdown, where nobody is left to be told of a failure. */
-  async revoke(hold: Hold): Promise<void> {
-    // whoever was told of the loss of another one may have released it
+  /** Releases a lock at shutdown, regardless of its leases. A failure reaches no caller. */
+  async revoke(hold: HeldLock): Promise<void> {
+    // The loss listener of another lock may have released it.
     if (hold.state !== 'held') return;
-    this.keeper.lose(hold, 'shutdown');
+    this.renewer.lose(hold, 'shutdown');
     if (hold.handedOver) return;
     this.pending++;
-    await new Promise<Release>((resolve) => {
-      this.sendSettled(hold, resolve);
+    await new Promise<ReleaseResult>((resolve) => {
+      this.sendAfterRenewal(hold, resolve);
     });
   }
 
-  /** Resolves when all releases that were called have come to something. */
+  /** Resolves when all pending releases have settled. */
   settled(): Promise<void> {
     if (this.pending === 0) return Promise.resolve();
     return new Promise((resolve) => {
@@ -121,27 +125,27 @@ export class Releaser implements Counter {
     });
   }
 
-  /** Cleans up after a hold that was lost, and that the server may keep still: for the rest of its minHold it should. */
-  oweEnd(hold: Hold): void {
-    if (hold.lingerMs === 0) return this.oweAbandon(hold);
+  /** Cleans up a lost lock that the server may still hold, preserving the rest of its `minHold`. */
+  scheduleLossCleanup(hold: HeldLock): void {
+    if (hold.lingerMs === 0) return this.scheduleAbandon(hold);
     const { grant, name, longestTtlMs, uncertain } = hold;
-    this.cleanups.owe(name, grant.claim.key, longestTtlMs, async () => {
+    this.cleanups.schedule(name, grant.claim.key, longestTtlMs, async () => {
       await this.backend.release(grant, hold.lingerMs);
       if (uncertain) await this.backend.abandon(grant.claim);
     });
   }
 
-  /** Cleans up after an owner of whom something may be left on the server. */
-  oweAbandon(hold: Hold): void {
+  /** Schedules the removal of any server state of the lock's owner. */
+  scheduleAbandon(hold: HeldLock): void {
     const { claim } = hold.grant;
-    this.cleanups.owe(hold.name, claim.key, hold.longestTtlMs, () => this.backend.abandon(claim));
+    this.cleanups.schedule(hold.name, claim.key, hold.longestTtlMs, () => this.backend.abandon(claim));
   }
 
-  private async releaseSeveral(holds: readonly Hold[]): Promise<boolean> {
-    // all at once, sent in that order: a silent server costs no more than for one of them
+  private async releaseSeveral(holds: readonly HeldLock[]): Promise<boolean> {
+    // Concurrently, so that an unresponsive server costs only one timeout.
     const releases = [...holds].reverse().map(
       (hold) =>
-        new Promise<Release>((resolve) => {
+        new Promise<ReleaseResult>((resolve) => {
           this.releaseShare(hold, resolve);
         }),
     );
@@ -155,27 +159,27 @@ export class Releaser implements Counter {
     return allWereHeld;
   }
 
-  private releaseShare(hold: Hold, done: (release: Release) => void): void {
+  private releaseShare(hold: HeldLock, done: (release: ReleaseResult) => void): void {
     if (--hold.shares > 0) return done(hold.state === 'held');
     if (hold.state !== 'held') return done(false);
     hold.state = 'released';
     this.pending++;
-    if (hold.turns) return this.passOn(hold, done);
-    this.sendSettled(hold, done);
-    this.keeper.remove(hold);
+    if (hold.turns) return this.handOff(hold, done);
+    this.sendAfterRenewal(hold, done);
+    this.renewer.remove(hold);
   }
 
-  private passOn(hold: Hold, done: (release: Release) => void): void {
-    this.keeper.remove(hold);
-    this.succession.pass(
+  private handOff(hold: HeldLock, done: (release: ReleaseResult) => void): void {
+    this.renewer.remove(hold);
+    this.handoff.handOff(
       hold,
-      () => this.passed(hold, done),
-      () => this.sendSettled(hold, done),
+      () => this.onHandedOff(hold, done),
+      () => this.sendAfterRenewal(hold, done),
     );
   }
 
-  private passed(hold: Hold, done: (release: Release) => void): void {
-    this.tellOfEnd(hold, true);
+  private onHandedOff(hold: HeldLock, done: (release: ReleaseResult) => void): void {
+    this.emitReleased(hold, true);
     this.noteSettled();
     done(true);
   }
@@ -184,74 +188,74 @@ export class Releaser implements Counter {
     if (--this.pending === 0) this.onSettled?.();
   }
 
-  /** Behind the renewal in flight: that could arrive after the release, and bring the key back to life. */
-  private sendSettled(hold: Hold, done: (release: Release) => void): void {
+  /** A renewal in flight could arrive after the release and revive the key. */
+  private sendAfterRenewal(hold: HeldLock, done: (release: ReleaseResult) => void): void {
     if (hold.renewal) void hold.renewal.then(() => this.send(hold, done));
     else this.send(hold, done);
   }
 
-  private send(hold: Hold, done: (release: Release) => void): void {
+  private send(hold: HeldLock, done: (release: ReleaseResult) => void): void {
     const startMs = this.clock.now();
-    const gate = this.gates.of(hold.grant.claim.key);
-    gate.enter(new GivingBack(hold, startMs, done, this, gate), true, startMs);
+    const limiter = this.limiters.of(hold.grant.claim.key);
+    limiter.enter(new ReleaseRequest(hold, startMs, done, this, limiter), true, startMs);
   }
 
-  settleFirst(giving: GivingBack, outcome: Outcome<'released' | 'gone'>): void {
-    if (outcome.ok) this.settle(giving, outcome.value === 'released');
-    else void this.insist(giving, outcome);
+  settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void {
+    if (outcome.ok) this.settle(request, outcome.value === 'released');
+    else void this.retryAndSettle(request, outcome);
   }
 
-  private settle({ hold, done }: GivingBack, release: Release): void {
-    if (hold.uncertain) this.oweAbandon(hold);
+  private settle({ hold, done }: ReleaseRequest, release: ReleaseResult): void {
+    if (hold.uncertain) this.scheduleAbandon(hold);
     if (release === false && hold.state === 'released') hold.noteGone();
-    if (hold.state === 'released') this.tellOfEnd(hold, release instanceof Error ? undefined : release);
+    if (hold.state === 'released') this.emitReleased(hold, release instanceof Error ? undefined : release);
     this.noteSettled();
     done(release);
   }
 
-  private tellOfEnd(hold: Hold, wasHeld: boolean | undefined): void {
+  private emitReleased(hold: HeldLock, wasHeld: boolean | undefined): void {
     if (!this.events.observed) return;
     const heldMs = this.clock.now() - hold.sinceMs;
     this.events.emit({ type: 'released', ...subjectOf(hold), heldMs, wasHeld });
   }
 
-  private async insist(giving: GivingBack, firstFailure: Failure): Promise<void> {
-    this.insisting++;
-    const release = await this.tryAgain(giving, firstFailure);
-    this.insisting--;
-    this.settle(giving, release);
+  private async retryAndSettle(request: ReleaseRequest, firstFailure: Failure): Promise<void> {
+    this.retrying++;
+    const release = await this.retry(request, firstFailure);
+    this.retrying--;
+    this.settle(request, release);
   }
 
-  /** The first try was not confirmed: more of them, until the usual time for a call is over. */
-  private async tryAgain({ hold, startMs }: GivingBack, firstFailure: Failure): Promise<Release> {
+  /** Retries an unconfirmed release until the call timeout. */
+  private async retry({ hold, startMs }: ReleaseRequest, firstFailure: Failure): Promise<ReleaseResult> {
     const giveUpAtMs = startMs + this.calls.limitMs;
     let failure = firstFailure;
     let sentAtMs = startMs;
-    let mayHaveBeenOurs = false;
+    let mayHaveReleased = false;
     for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs *= 2) {
       if (failure.isFinal) return this.notConfirmed(hold, failure.error);
-      if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) mayHaveBeenOurs = true;
-      // the later tries have less time, so that their silence says less
-      if (this.clock.now() + backoffMs >= giveUpAtMs) return this.owe(hold, firstFailure.error);
+      if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) mayHaveReleased = true;
+      // Reports the first error: later attempts have shorter timeouts and are less informative.
+      if (this.clock.now() + backoffMs >= giveUpAtMs) return this.scheduleRelease(hold, firstFailure.error);
       await pause(this.clock, backoffMs);
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
       const outcome = await this.calls.outcome(() => this.backend.release(hold.grant, hold.lingerMs), leftMs);
-      // 'gone' after a try whose reply was lost, sent while the lease was certainly ours: that try did it
-      if (outcome.ok) return outcome.value === 'released' || mayHaveBeenOurs;
+      // 'gone' after an unknown outcome within the lease means that the earlier attempt released it.
+      if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
       failure = outcome;
     }
   }
 
-  private owe(hold: Hold, cause: Error): Error {
+  private scheduleRelease(hold: HeldLock, cause: Error): Error {
     const { key } = hold.grant.claim;
-    this.cleanups.owe(hold.name, key, hold.longestTtlMs, () =>
+    this.cleanups.schedule(hold.name, key, hold.longestTtlMs, () =>
       this.backend.release(hold.grant, hold.lingerMs),
     );
     return this.notConfirmed(hold, cause, 'It is being retried in the background; the');
   }
 
-  private notConfirmed({ name, longestTtlMs }: Hold, cause: Error, outlook = 'The'): Error {
+  private notConfirmed({ name, longestTtlMs }: HeldLock, cause: Error, outlook = 'The'): Error {
     return new LockUnavailableError(
       `The release of ${quote(name)} was not confirmed: ${cause.message.replace(/\.$/, '')}. ${outlook} key is free within its ttl of ${longestTtlMs} ms at the latest.`,
       { key: name, cause },

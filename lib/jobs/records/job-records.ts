@@ -1,4 +1,4 @@
-import { refuseUnknown } from '../../core/options.js';
+import { assertKnownKeys } from '../../core/options.js';
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
 import type { CronTimeClass } from '../cron-time-class.js';
@@ -112,7 +112,7 @@ export class JobRecords {
   }
 
   async runs(job: string, options: JobRunsOptions = {}): Promise<readonly JobRecord[]> {
-    refuseUnknown('option of runs', options, RUNS);
+    assertKnownKeys('option of runs', options, RUNS);
     const { limit = 20 } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > MOST_RUNS)
       throw new LockConfigurationError(
@@ -183,7 +183,7 @@ export class JobRecords {
     const { plan = local } = (await (local ? this.ledger.read(job) : this.known(job))).seen;
     if (schedule === null) return this.ledger.addControl(job, { type: 'reschedule' });
     checkSchedule(job, schedule);
-    refuseUnknown('option of reschedule', schedule, SCHEDULE);
+    assertKnownKeys('option of reschedule', schedule, SCHEDULE);
     checkTicks(job, schedule, timeClass());
     if (!plan?.isOncePerTick)
       throw new LockConfigurationError(
@@ -277,7 +277,7 @@ export class JobRecords {
   }
 
   private actorOf(actor: JobActor): string {
-    refuseUnknown('option', actor, ACTOR);
+    assertKnownKeys('option', actor, ACTOR);
     const { by = this.access.settings.identity } = actor;
     if (typeof by === 'string' && by.length > 0 && by.length <= LONGEST_ACTOR) return by;
     throw new LockConfigurationError(

@@ -1,12 +1,12 @@
 /** Executes guarded calls, and gives decorators and features access to a lock service's internals. */
 import { from, isObservable, Observable } from 'rxjs';
-import { EitherSignal } from '../../common/abort.js';
-import type { BackendLife } from '../../core/backend-life.js';
-import { currentScope, leaveWorkOut } from '../../core/context.js';
+import { CombinedSignal } from '../../common/abort.js';
+import type { BackendLifecycle } from '../../core/backend-lifecycle.js';
+import { currentScope, markWorkSkipped } from '../../core/context.js';
 import type { LockEvent } from '../../core/events.js';
 import { HeldLease, type Lease } from '../../core/lease/lease.js';
-import type { GuardOptions, LockOptions, Terms } from '../../core/options.js';
-import { errorOf, leaseOf, type Reply } from '../../core/acquire/refusal.js';
+import type { GuardOptions, LockOptions, ResolvedLockOptions } from '../../core/options.js';
+import { errorOf, leaseOf, type AcquireReply } from '../../core/acquire/acquire-failure.js';
 import { ServerAccess } from '../../core/server-access.js';
 import type { ResolvedSettings } from '../../core/settings.js';
 import { identityOf } from '../../core/owner.js';
@@ -28,13 +28,13 @@ import { findRequestScope } from '../../core/request-scope.js';
 export interface GuardHost {
   readonly settings: ResolvedSettings;
   readonly backend: Pick<LockBackend, 'traits' | 'link'>;
-  readonly life: Pick<BackendLife, 'start' | 'ask' | 'problems'>;
+  readonly life: Pick<BackendLifecycle, 'start' | 'ask' | 'problems'>;
   readonly events: { readonly observed?: boolean; alert(event: LockEvent): void };
   readonly log: { warn(message: string, cause?: unknown): void };
-  terms(options: GuardOptions): Terms;
-  request(keys: Keys, terms: Terms): Promise<Reply>;
+  terms(options: GuardOptions): ResolvedLockOptions;
+  request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply>;
   /** Runs the body in the scope of the lease, then releases it. */
-  guard(lease: HeldLease, terms: Terms, body: (lease: Lease) => unknown): Promise<unknown>;
+  guard(lease: HeldLease, terms: ResolvedLockOptions, body: (lease: Lease) => unknown): Promise<unknown>;
   /** Runs the body in the scope of the lease without releasing it. */
   within<T>(lease: HeldLease, body: (lease: Lease) => Promise<T> | T): Promise<T>;
 }
@@ -235,7 +235,7 @@ export class GuardRunner {
 
   /** Reports a skipped call and the reason. */
   skip(site: string, key: string, why: string): undefined {
-    if (this.work.closing.aborted) leaveWorkOut();
+    if (this.work.closing.aborted) markWorkSkipped();
     findRequestScope()?.onSkip?.(site, why);
     this.work.leftOut(site, why);
     this.host.events.alert({ type: 'skipped', key, site, why });
@@ -262,7 +262,7 @@ export class GuardRunner {
     const { options } = call;
     if (!options.signal && !call.disconnected)
       return this.run({ ...call, options: { ...options, signal: end } });
-    const either = new EitherSignal(
+    const either = new CombinedSignal(
       [options.signal, call.disconnected, end].filter((signal) => signal !== undefined),
     );
     try {

@@ -5,9 +5,9 @@ import type { Lease } from '../../core/lease/lease.js';
 import type { Keys } from '../../common/key.js';
 import {
   LOCK_OPTION_NAMES,
-  LONGEST_PATTERN,
-  refuseUnknown,
-  termsOf,
+  MAX_PATTERN_LENGTH,
+  assertKnownKeys,
+  resolveLockOptions,
   type GuardOptions,
 } from '../../core/options.js';
 import { AT_MOST } from './at-most.js';
@@ -86,8 +86,8 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
   const { onBusy, locks, atMost, ...rest } = options;
   let atMostMs: number | undefined;
   try {
-    refuseUnknown('option', options, NAMES);
-    termsOf(rest, ANY_DEFAULTS);
+    assertKnownKeys('option', options, NAMES);
+    resolveLockOptions(rest, ANY_DEFAULTS);
     if (atMost !== undefined) atMostMs = durationMs('atMost', atMost, AT_MOST);
   } catch (error) {
     if (!(error instanceof LockConfigurationError)) throw error;
@@ -106,7 +106,7 @@ export function splitOptions(site: string, options: LockedOptions, key: unknown)
 /** Joins multiple templates, because their keys are always acquired together. */
 function patternOf(key: unknown, site: string): string {
   const texts = [key].flat().filter((part) => typeof part === 'string');
-  return texts.join(', ').slice(0, LONGEST_PATTERN) || site;
+  return texts.join(', ').slice(0, MAX_PATTERN_LENGTH) || site;
 }
 
 export function applyOnBusy(onBusy: OnBusy, error: LockTimeoutError, args: readonly unknown[]): unknown {

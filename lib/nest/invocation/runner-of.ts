@@ -1,5 +1,5 @@
 import { HealthProblems } from '../../core/health/health-problems.js';
-import { settingsOf } from '../../core/settings.js';
+import { resolveSettings } from '../../core/settings.js';
 import { LockConfigurationError } from '../../common/errors.js';
 import type { BackendTraits } from '../../spi/lock-backend.js';
 import { GuardRunner, RUNNER, type RunnerOwner } from './guard-runner.js';
@@ -25,7 +25,7 @@ function refusingRunner(): GuardRunner {
       'The injected provider is not a LockService, so guarded methods cannot run. In tests, use LockTestingModule from nestjs-interlock/testing.',
     );
   };
-  const settings = settingsOf({});
+  const settings = resolveSettings({});
   const log = new LockEventLogger(settings.clock, 'LockService');
   return new GuardRunner({
     settings,

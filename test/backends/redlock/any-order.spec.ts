@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { deadlineOf } from '../../../lib/core/lease/hold.js';
+import { deadlineOf } from '../../../lib/core/lease/held-lock.js';
 import {
   isGrant,
   type Claim,

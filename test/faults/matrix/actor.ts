@@ -1,6 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import type { LockHealth } from '../../../lib/core/health/health.js';
+import type { LockHealth } from '../../../lib/core/health/health-checker.js';
 import { until } from '../../support/until.js';
 import type { Command, Line } from './actor-app.js';
 import type { ActorPlan, KeyState } from './contestant.js';

@@ -1,4 +1,4 @@
-import type { LockHealth } from '../../../lib/core/health/health.js';
+import type { LockHealth } from '../../../lib/core/health/health-checker.js';
 
 /** A lock that somebody holds, whoever made the library. */
 export interface HeldLock {

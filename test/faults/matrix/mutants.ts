@@ -27,9 +27,9 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'no validity check',
     cells: ['3R', '2R', '3M'],
     patches: [
-      { file: 'core/lease/keeper.ts', find: 'nowMs >= hold.deadlineMs', replace: 'nowMs < 0' },
+      { file: 'core/lease/lease-renewer.ts', find: 'nowMs >= hold.deadlineMs', replace: 'nowMs < 0' },
       {
-        file: 'core/lease/hold.ts',
+        file: 'core/lease/held-lock.ts',
         find: 'return this.clock.now() >= this.deadlineMs;',
         replace: 'return this.clock.now() < 0;',
       },
@@ -40,7 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['5R', '5C'],
     patches: [
       {
-        file: 'core/lease/keeper.ts',
+        file: 'core/lease/lease-renewer.ts',
         find: 'hold.confirm(sentAtMs);',
         replace: 'hold.confirm(this.clock.now());',
       },
@@ -62,7 +62,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['6R'],
     patches: [
       {
-        file: 'core/lease/cleanups.ts',
+        file: 'core/lease/cleanup-queue.ts',
         find: 'if (this.closed) return;\n    const cleanup',
         replace: 'return;\n    const cleanup',
       },
@@ -84,7 +84,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['11R', '1R'],
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: 'pace.afterAnswerMs(place.busy, this.pollMs())',
         replace: '1e9',
       },
@@ -95,7 +95,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['4R', '25R'],
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: 'place.onHint(() => this.attempt());',
         replace: 'place.onHint(() => undefined);',
       },
@@ -159,7 +159,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['4R', '4C'],
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: '} else if (wasSent || this.uncertain || this.place) {',
         replace: '} else if (this.uncertain) {',
       },
@@ -181,7 +181,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['29R', '29P'],
     patches: [
       {
-        file: 'core/gates.ts',
+        file: 'core/request-limiters.ts',
         find: 'new Gate(this.clock, sideBySide,',
         replace: 'new Gate(this.clock, sideBySide * Infinity,',
       },
@@ -191,7 +191,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a loss that is not told',
     cells: ['5R'],
     patches: [
-      { file: 'core/lease/hold.ts', find: "this.state = 'lost';", replace: 'if (reason) return true;' },
+      { file: 'core/lease/held-lock.ts', find: "this.state = 'lost';", replace: 'if (reason) return true;' },
     ],
   },
   {
@@ -210,7 +210,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['14R'],
     patches: [
       { file: 'core/health/request-monitor.ts', find: 'this.series.size === 0 ||', replace: 'true ||' },
-      { file: 'core/health/health.ts', find: 'requests.probeSucceeded()', replace: 'undefined' },
+      { file: 'core/health/health-checker.ts', find: 'requests.probeSucceeded()', replace: 'undefined' },
     ],
   },
   {
@@ -241,7 +241,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['35R', '34R'],
     patches: [
       {
-        file: 'core/lease/keeper.ts',
+        file: 'core/lease/lease-renewer.ts',
         find: "if (answer === 'gone') return this.lose(hold, 'gone');",
         replace: "if (answer === 'gone') answer = 'renewed';",
       },

@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'renewal deadline from the reply',
     patches: [
       {
-        file: 'core/lease/keeper.ts',
+        file: 'core/lease/lease-renewer.ts',
         find: 'hold.confirm(sentAtMs);',
         replace: 'hold.confirm(this.clock.now());',
       },
@@ -30,18 +30,18 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'no validity check',
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: 'if (nowMs < deadlineOf(grant.sentAtMs, ttlMs)) {',
         replace: 'if (ttlMs > 0) {',
       },
-      { file: 'core/lease/keeper.ts', find: 'nowMs >= hold.deadlineMs', replace: 'nowMs < 0' },
+      { file: 'core/lease/lease-renewer.ts', find: 'nowMs >= hold.deadlineMs', replace: 'nowMs < 0' },
       {
-        file: 'core/lease/hold.ts',
+        file: 'core/lease/held-lock.ts',
         find: 'return this.clock.now() >= this.deadlineMs;',
         replace: 'return this.clock.now() < 0;',
       },
       {
-        file: 'core/lease/hold.ts',
+        file: 'core/lease/held-lock.ts',
         find: 'Math.max(0, this.deadlineMs - this.clock.now())',
         replace: 'this.grant.claim.ttlMs',
       },
@@ -51,7 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'no clean-up after a time-out',
     patches: [
       {
-        file: 'core/lease/cleanups.ts',
+        file: 'core/lease/cleanup-queue.ts',
         find: 'if (this.closed) return;\n    const cleanup',
         replace: 'return;\n    const cleanup',
       },
@@ -83,7 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'unknown taken for a denial',
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: "if (failure.certainty === 'unknown') this.uncertain = true;",
         replace: '',
       },
@@ -103,7 +103,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'what was in flight at an abort is forgotten',
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: '} else if (wasSent || this.uncertain || this.place) {',
         replace: '} else if (this.uncertain) {',
       },
@@ -111,13 +111,15 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'two turns with one fence',
-    patches: [{ file: 'core/lease/turns.ts', find: 'return this.next++;', replace: 'return this.next;' }],
+    patches: [
+      { file: 'core/lease/handoff-window.ts', find: 'return this.next++;', replace: 'return this.next;' },
+    ],
   },
   {
     name: 'renewals wait for their turn too',
     patches: [
       {
-        file: 'core/lease/held-locks.ts',
+        file: 'core/lease/held-lock-registry.ts',
         find: '      backend,\n      calls,\n      callTimeoutMs,',
         replace: `      backend,
       Object.assign(Object.create(calls), {
@@ -137,7 +139,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'what was given up before its turn is sent all the same',
     patches: [
       {
-        file: 'core/acquire/contender.ts',
+        file: 'core/acquire/pending-acquire.ts',
         find: 'if (this.turn) this.gate.withdraw(this.turn);',
         replace: '',
       },
@@ -147,7 +149,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a silent call keeps its room for ever',
     patches: [
       {
-        file: 'core/gate.ts',
+        file: 'core/request-limiter.ts',
         find: 'this.inFlight--;',
         replace: "if (outcome.ok || outcome.certainty === 'denied') this.inFlight--;",
       },

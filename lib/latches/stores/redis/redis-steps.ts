@@ -1,4 +1,4 @@
-import type { Letterbox, RedisLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
 import type { Bells } from '../../bells.js';
 import type { Arrival, LatchState, Reserved, Standing, Steps, Sum } from '../../steps.js';
 import { scripts } from './scripts.generated.js';
@@ -27,7 +27,7 @@ type Fact = string | number;
 export class RedisSteps implements Steps {
   readonly pollMs = POLL_MS;
   readonly mostParts = Infinity;
-  private readonly letters: Letterbox;
+  private readonly letters: ChannelSubscription;
 
   constructor(
     private readonly link: RedisLink,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { pause } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
-import type { Letterbox, SqlLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import type { Bells } from '../../bells.js';
 import type { Cells, LatchMembers, Rule } from '../documents/cells.js';
 import { reserve } from '../documents/counter-rules.js';
@@ -35,7 +35,7 @@ export class SqlCells implements Cells {
   readonly losesAnswers = true;
   readonly mostParts = 10_000;
   private readonly lines = new Map<string, Pending[]>();
-  private readonly letters: Letterbox;
+  private readonly letters: ChannelSubscription;
   private readonly nonce = randomBytes(12).toString('base64url');
   private writes = 0;
 

@@ -1,6 +1,6 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
-import type { Letterbox, RedisLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
 import { isDead, queueOf } from '../../queue-name.js';
 import type {
   Arrival,
@@ -52,7 +52,7 @@ const PER_DELIVERY = 5;
 
 /** Queues on a Redis server; `state.lua` has the format. */
 export class RedisQueues implements QueueStore {
-  private readonly letters: Letterbox;
+  private readonly letters: ChannelSubscription;
   /** One step after another is on the same queue. */
   private latest: { readonly queue: string; readonly keys: readonly string[] } = { queue: '', keys: [] };
 

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
-import type { Letterbox, SqlLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
 import { deadOf, isDead } from '../../queue-name.js';
 import type {
   Arrival,
@@ -67,7 +67,7 @@ interface Done extends Served {
 
 /** Queues in tables of a database; `tables.ts` has the format. */
 export class SqlQueues implements QueueStore {
-  private readonly letters: Letterbox;
+  private readonly letters: ChannelSubscription;
   private readonly routines: QueueRoutines;
   private readonly reader: QueueReader;
   private readonly sweeper: NoteSweeper;

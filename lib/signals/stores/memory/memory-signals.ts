@@ -1,6 +1,6 @@
 import { queueMicrotask } from '../../../common/native-scheduling.js';
 import type { Clock } from '../../../common/clock.js';
-import type { Mail, MemoryLink } from '../../../spi/server-link.js';
+import type { MessageListener, MemoryLink } from '../../../spi/server-link.js';
 import type { Address } from '../../letter.js';
 import { matches } from '../../signal-name.js';
 import {
@@ -23,7 +23,7 @@ interface Listener {
 
 /** What signals keep on a server inside of this process, for one prefix. */
 class SignalStore {
-  readonly mail = new Map<string, Mail>();
+  readonly mail = new Map<string, MessageListener>();
   readonly listeners = new Map<string, Listener>();
   readonly kept = new Map<string, { readonly letter: string; readonly untilMs: number }>();
   readonly takers = new Map<string, { taker: string; readonly untilMs: number }>();
@@ -31,7 +31,7 @@ class SignalStore {
 
   constructor(private readonly clock: Clock) {}
 
-  open(mail: Mail): Address {
+  open(mail: MessageListener): Address {
     const address = { channel: '', mark: `${++this.marks}:` };
     this.mail.set(address.mark, mail);
     return address;
@@ -77,7 +77,7 @@ export class MemorySignals implements SignalServer {
   readonly address: Address;
   private readonly store: SignalStore;
 
-  constructor(link: MemoryLink, prefix: string, mail: Mail) {
+  constructor(link: MemoryLink, prefix: string, mail: MessageListener) {
     this.store = storeOf(link, prefix);
     this.address = this.store.open(mail);
   }

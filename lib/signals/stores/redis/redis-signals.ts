@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '../../../common/clock.js';
-import type { Letterbox, Mail, RedisLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, MessageListener, RedisLink } from '../../../spi/server-link.js';
 import { scripts } from './scripts.generated.js';
 import {
   MOST_OWED_BYTES,
@@ -26,7 +26,7 @@ interface Run {
 
 /** Signals on Redis. All that they keep shares a slot, because a signal and a pattern have to find each other. */
 export class RedisSignals implements SignalServer {
-  readonly address: Letterbox;
+  readonly address: ChannelSubscription;
   private readonly keys: readonly string[];
   private ranAtMs = -Infinity;
 
@@ -34,7 +34,7 @@ export class RedisSignals implements SignalServer {
     private readonly link: RedisLink,
     prefix: string,
     private readonly clock: Clock,
-    mail: Mail,
+    mail: MessageListener,
   ) {
     this.address = link.listen(mail);
     this.keys = [`{${prefix}}:signals:1`];

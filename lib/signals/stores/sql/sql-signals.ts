@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
-import type { Letterbox, Mail, SqlLink } from '../../../spi/server-link.js';
+import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
 import type { Address } from '../../letter.js';
 import type { Posting, Reception, SignalServer, Visit } from '../../signal-server.js';
 import { AskingPace } from './asking-pace.js';
@@ -27,7 +27,7 @@ export class SqlSignals implements SignalServer {
   readonly address: Address;
   readonly slowestAnswerMs = SLOWEST_ANSWER_MS;
   readonly collect: (() => Promise<readonly string[]>) | undefined;
-  private readonly letters: Letterbox;
+  private readonly letters: ChannelSubscription;
   private readonly pace: AskingPace;
   private readonly ear: Ear;
   private readonly office: PostOffice;
@@ -39,7 +39,7 @@ export class SqlSignals implements SignalServer {
     private readonly room: Mailroom,
     prefix: string,
     clock: Clock,
-    mail: Mail,
+    mail: MessageListener,
     isMute: boolean,
   ) {
     this.letters = link.listen({
@@ -58,7 +58,7 @@ export class SqlSignals implements SignalServer {
     this.collect = isMute ? () => this.office.collect() : undefined;
   }
 
-  static async open(link: SqlLink, prefix: string, clock: Clock, mail: Mail): Promise<SqlSignals> {
+  static async open(link: SqlLink, prefix: string, clock: Clock, mail: MessageListener): Promise<SqlSignals> {
     const room = await Mailroom.open(link);
     return new SqlSignals(link, room, prefix, clock, mail, !(await hearsItself(link, room, clock)));
   }

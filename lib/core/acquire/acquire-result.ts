@@ -1,16 +1,21 @@
 import type { Certainty } from '../../spi/backend-error.js';
 import type { Busy, Grant } from '../../spi/lock-backend.js';
-import type { Progress } from '../gate.js';
-import type { Legacy } from '../lease/turns.js';
+import type { Progress } from '../request-limiter.js';
+import type { HandoffOffer } from '../lease/handoff-window.js';
 
 /** The result of a request for one key. */
-export type Verdict =
+export type AcquireResult =
   /** `legacy`: the handoff from the previous local holder. */
-  | { readonly kind: 'granted'; readonly grant: Grant; readonly uncertain: boolean; readonly legacy?: Legacy }
+  | {
+      readonly kind: 'granted';
+      readonly grant: Grant;
+      readonly uncertain: boolean;
+      readonly legacy?: HandoffOffer;
+    }
   /** `unsent`: the request was still queued locally. */
   | { readonly kind: 'busy'; readonly busy: Busy; readonly unsent?: Progress | undefined }
   | { readonly kind: 'unavailable'; readonly certainty: Certainty; readonly error: Error }
   | { readonly kind: 'aborted'; readonly reason: unknown }
   | { readonly kind: 'closed' };
 
-export type Granted = Extract<Verdict, { kind: 'granted' }>;
+export type Granted = Extract<AcquireResult, { kind: 'granted' }>;

@@ -1,27 +1,28 @@
+/** The time window and reserved fencing tokens of local handoffs (the `turns` option). */
 import type { Grant } from '../../spi/lock-backend.js';
-import type { Terms } from '../options.js';
+import type { ResolvedLockOptions } from '../options.js';
 
-/** No more turns than that fit into a millisecond. */
-const FENCES_A_MS = 200;
-/** So many fences are asked for at first, and then so many times what was asked for before. */
-const FIRST_FENCES = 16;
+/** An upper bound on the handoff rate. */
+const MAX_FENCES_PER_MS = 200;
+/** The size of the first reservation. Each later one is `GROWTH` times the total so far. */
+const INITIAL_FENCES = 16;
 const GROWTH = 3;
 
 /**
- * For how long such a caller passes the key on, or may have it from one of his own; 0 when he asks the server. Whoever wants
- * to hear of a loss from his release needs an answer of the server to it.
+ * Returns the handoff window for these options, or 0 if they require the server. For example, `onLost: 'throw'` needs
+ * the server's response to the release.
  */
-export function turnsOf(terms: Terms): number {
-  const { turnsMs, mode, onLost, renew, minHoldMs, lasting, identity, renewEveryMs } = terms;
+export function handoffWindowMs(options: ResolvedLockOptions): number {
+  const { turnsMs, mode, onLost, renew, minHoldMs, lasting, identity, renewEveryMs } = options;
   const isPlain = !lasting && identity === undefined && renewEveryMs === undefined;
   return mode === 'exclusive' && onLost === 'report' && renew && minHoldMs === 0 && isPlain ? turnsMs : 0;
 }
 
 /** The window in which a process hands a key off among its callers, with the reserved fencing tokens. */
-export class Turns {
+export class HandoffWindow {
   private next = 0n;
   private end = 0n;
-  private asked = 0;
+  private requested = 0;
 
   /**
    * @param confirmedAtMs when the request that last confirmed the shared lease was sent
@@ -38,9 +39,9 @@ export class Turns {
    * could otherwise outrun the server's clock, which is its only source of tokens after data loss.
    */
   want(): number {
-    const most = Math.ceil(this.lengthMs * FENCES_A_MS) - this.asked;
-    const count = Math.min(most, this.asked * GROWTH || FIRST_FENCES);
-    this.asked += count;
+    const remaining = Math.ceil(this.lengthMs * MAX_FENCES_PER_MS) - this.requested;
+    const count = Math.min(remaining, this.requested * GROWTH || INITIAL_FENCES);
+    this.requested += count;
     return count;
   }
 
@@ -59,22 +60,22 @@ export class Turns {
 }
 
 /** A released lock offered to the next local waiter. */
-export class Legacy {
+export class HandoffOffer {
   /** @param taken called once the next holder is chosen, before any notification */
   constructor(
-    private readonly before: { readonly grant: Grant },
-    readonly turns: Turns,
+    private readonly previous: { readonly grant: Grant },
+    readonly turns: HandoffWindow,
     readonly taken: () => void,
   ) {}
 
   /** Whether the existing lease satisfies these options. */
-  suits(terms: Terms): boolean {
-    return turnsOf(terms) > 0 && terms.ttlMs === this.before.grant.claim.ttlMs;
+  suits(options: ResolvedLockOptions): boolean {
+    return handoffWindowMs(options) > 0 && options.ttlMs === this.previous.grant.claim.ttlMs;
   }
 
   /** Returns the same lease with a new fencing token. */
   take(nowMs: number): Grant {
-    const { before, turns } = this;
-    return { ...before.grant, fence: turns.takeFence(), sentAtMs: turns.confirmedAtMs, cameAtMs: nowMs };
+    const { previous, turns } = this;
+    return { ...previous.grant, fence: turns.takeFence(), sentAtMs: turns.confirmedAtMs, cameAtMs: nowMs };
   }
 }

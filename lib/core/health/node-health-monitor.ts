@@ -6,63 +6,62 @@ const FIRST_PAUSE_MS = 1_000;
 const LONGEST_PAUSE_MS = 15_000;
 
 /**
- * Remembers how the servers were, and tells of each change. While all is well it asks nothing; when something went
- * wrong, it looks, and goes on looking until all are up again.
+ * Emits `node-up` and `node-down` when a server's state changes. Sends nothing while healthy; after an error it polls
+ * with exponential backoff until all servers are up.
  */
-export class NodeWatch {
+export class NodeHealthMonitor {
   private readonly down = new Set<string>();
   private timer: Timer | undefined;
   private pauseMs = FIRST_PAUSE_MS;
   private stopped = false;
-  /** Something went wrong, and not all servers have been found to be up since. */
+  /** An error occurred, and no check since has found all servers up. */
   private isSuspicious = false;
-  /** The last clean-up was not done. */
-  private owes = false;
+  private lastCleanupFailed = false;
 
-  /** @param look asks all servers, and has the answer told to `see`; never rejects */
+  /** @param check queries all servers and passes the result to `update`; never rejects */
   constructor(
     private readonly events: LockEvents,
     private readonly clock: Clock,
-    private readonly look: () => Promise<unknown>,
+    private readonly check: () => Promise<unknown>,
   ) {
     events.watch = this;
   }
 
-  /** All servers behind the backend, as they were found just now. */
-  see(nodes: readonly NodeHealth[]): void {
+  /** Records the current status of all servers. */
+  update(nodes: readonly NodeHealth[]): void {
     if (this.stopped) return;
     const present = new Set(nodes.map(({ node }) => node));
-    // one that left for good is neither up nor down
+    // A server that was removed is neither up nor down.
     for (const node of this.down) if (!present.has(node)) this.down.delete(node);
     for (const health of nodes) this.compare(health);
     if (this.down.size === 0 && this.isSuspicious) {
       this.isSuspicious = false;
       this.events.log?.allWell();
     }
-    this.lookAgain();
+    this.scheduleNext();
   }
 
-  /** What a clean-up comes to says something of its server. */
+  /** Treats cleanup results as evidence of server health. */
   notice({ type }: LockEvent): void {
     if (type === 'cleanup-owed') this.suspect();
     else if (type !== 'cleanup-paid') return;
-    // most are done at once, and say nothing new
-    else if (this.owes) this.hope();
-    this.owes = type === 'cleanup-owed';
+    // A success is informative only after a failure.
+    else if (this.lastCleanupFailed) this.checkRecovery();
+    this.lastCleanupFailed = type === 'cleanup-owed';
   }
 
-  /** Something went wrong, and a server may be why. */
+  /** Schedules a check after an error that a server may have caused. */
   suspect(): void {
     if (this.stopped) return;
     this.isSuspicious = true;
-    this.timer ??= this.clock.setTimer(() => void this.lookNow(), this.pauseMs, true);
+    this.timer ??= this.clock.setTimer(() => void this.checkNow(), this.pauseMs, true);
   }
 
-  /** Something works again, and perhaps all does. */
-  hope(): void {
+  /** Checks immediately after a sign of recovery. */
+  checkRecovery(): void {
     if (!this.isSuspicious || this.stopped) return;
     this.timer?.clear();
-    void this.lookNow();
+    void this.checkNow();
   }
 
   stop(): void {
@@ -71,14 +70,14 @@ export class NodeWatch {
     this.timer = undefined;
   }
 
-  private async lookNow(): Promise<void> {
+  private async checkNow(): Promise<void> {
     this.timer = undefined;
     this.pauseMs = Math.min(LONGEST_PAUSE_MS, this.pauseMs * 2);
-    await this.look();
-    this.lookAgain();
+    await this.check();
+    this.scheduleNext();
   }
 
-  private lookAgain(): void {
+  private scheduleNext(): void {
     if (this.down.size > 0 || this.isSuspicious) this.suspect();
     else this.pauseMs = FIRST_PAUSE_MS;
   }

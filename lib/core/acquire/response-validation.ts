@@ -1,9 +1,9 @@
+/** Guards the core against malformed responses and exceptions from third-party backends. */
 import { BackendError } from '../../spi/backend-error.js';
 import { isGrant, type Grant, type Place } from '../../spi/lock-backend.js';
 import type { Failure } from '../outcome.js';
 
-/** Backends may be anybody's, so what they answer is looked at before it is believed. */
-export function isAnswer(value: Partial<Grant & Place> | null | undefined): boolean {
+export function isClaimResponse(value: Partial<Grant & Place> | null | undefined): boolean {
   if (typeof value !== 'object' || value === null) return false;
   if ('fence' in value)
     return (
@@ -14,14 +14,14 @@ export function isAnswer(value: Partial<Grant & Place> | null | undefined): bool
   return typeof value.retry === 'function' && typeof value.onHint === 'function' && Boolean(value.busy);
 }
 
-export const NO_ANSWER: Failure = {
+export const INVALID_RESPONSE: Failure = {
   ok: false,
   certainty: 'unknown',
   error: new BackendError('the lock backend returned neither a grant nor a queue entry', 'unknown'),
 };
 
-/** Its end would never come by ours. */
-export const OTHER_CLOCK: Failure = {
+/** A grant timed by another clock might never expire by ours. */
+export const FUTURE_GRANT: Failure = {
   ok: false,
   certainty: 'unknown',
   error: new BackendError(
@@ -30,21 +30,20 @@ export const OTHER_CLOCK: Failure = {
   ),
 };
 
-/** What came with a hint. Whatever is no grant is nothing, and the server is asked. */
-export function handedOver(place: Place): Grant | undefined {
+/** Returns the grant that a notification delivered. Anything else is ignored, and the caller retries on the server. */
+export function takeDeliveredGrant(place: Place): Grant | undefined {
   try {
     const grant = place.takeOver?.();
-    return grant && isAnswer(grant) && isGrant(grant) ? grant : undefined;
+    return grant && isClaimResponse(grant) && isGrant(grant) ? grant : undefined;
   } catch {
     return undefined;
   }
 }
 
-/** One that throws has nothing to say. */
-export function leave(place: Place): void {
+export function stopNotifications(place: Place): void {
   try {
     place.leave?.();
   } catch {
-    // the abandonment says the same
+    // The `abandon` that follows also ends the notifications.
   }
 }

@@ -1,3 +1,4 @@
+/** Starts and stops the backend of a lock service. */
 import { BackendError } from '../spi/backend-error.js';
 import type { BackendContext, LockBackend } from '../spi/lock-backend.js';
 import type { Clock } from '../common/clock.js';
@@ -6,12 +7,11 @@ import { HealthProblems } from './health/health-problems.js';
 import { outcomeOf } from './outcome.js';
 import type { ResolvedSettings } from './settings.js';
 
-/** Between tries to reach the server. */
 const FIRST_PAUSE_MS = 100;
 const LONGEST_PAUSE_MS = 1_000;
 
 /** Callbacks for backend startup and shutdown. */
-export interface BackendLifeHost extends Pick<BackendContext, 'doubt' | 'report'> {
+export interface BackendLifecycleHost extends Pick<BackendContext, 'doubt' | 'report'> {
   /** Called when the backend is ready. */
   opened(): void;
   /** Stops everything that uses the backend. Bounded; never rejects. */
@@ -20,13 +20,13 @@ export interface BackendLifeHost extends Pick<BackendContext, 'doubt' | 'report'
   closed(): void;
 }
 
-/** What a backend knows of its service. One that others share may keep it for ever, so the service lets go of it. */
-class Contact implements BackendContext {
+/** A shared backend may retain its context forever, so the service detaches from it on shutdown. */
+class DetachableContext implements BackendContext {
   constructor(
     readonly clock: Clock,
     readonly identity: string,
     readonly ttlMs: number,
-    public host: BackendLifeHost | undefined,
+    public host: BackendLifecycleHost | undefined,
   ) {}
 
   readonly doubt = (owner?: string): void => this.host?.doubt(owner);
@@ -34,16 +34,21 @@ class Contact implements BackendContext {
   readonly warn = this.report;
 }
 
-/** Starts a backend on first use and stops it once. A start that completes too late is stopped again. */
-export class BackendLife {
+/**
+ * Starts a backend on first use and stops it once. Every successful start is matched by a stop, even if it completes
+ * after its timeout.
+ *
+ * States: idle, `starting` (idle again after a failure), `running`, and `stopping`, which is final.
+ */
+export class BackendLifecycle {
   /** Reported by the features that share this backend. */
   readonly problems = new HealthProblems();
   private starting: Promise<void> | undefined;
   private stopping: Promise<void> | undefined;
   private running = false;
   /** Late starts that overlapped another start. Each needs a matching stop. */
-  private surplus = 0;
-  private readonly contact: Contact;
+  private extraStarts = 0;
+  private readonly context: DetachableContext;
   /** Rejects on stop, which ends any wait for startup. */
   private readonly ended: Promise<never>;
   private end!: () => void;
@@ -51,11 +56,11 @@ export class BackendLife {
   constructor(
     private readonly backend: LockBackend,
     private readonly settings: ResolvedSettings,
-    private readonly host: BackendLifeHost,
+    private readonly host: BackendLifecycleHost,
   ) {
-    this.contact = new Contact(settings.clock, settings.identity, settings.ttlMs, host);
+    this.context = new DetachableContext(settings.clock, settings.identity, settings.ttlMs, host);
     this.ended = new Promise((_, reject) => {
-      this.end = () => reject(shutDown());
+      this.end = () => reject(shutdownError());
     });
     this.ended.catch(() => undefined);
   }
@@ -93,15 +98,15 @@ export class BackendLife {
     let awaited = true;
     let previous: Error | undefined;
     const start = async (): Promise<void> => {
-      await this.reach(clock.now() + startTimeoutMs, (error) => (previous = error)).finally(
+      await this.connect(clock.now() + startTimeoutMs, (error) => (previous = error)).finally(
         // Only a timeout, which comes before this, lacks a cause of its own.
         () => (previous = undefined),
       );
       if (this.stopping) await backend.stop();
       else if (awaited) this.running = true;
-      // its stop could close what the other one opened
-      else if (this.starting) this.surplus++;
-      // nobody waits for it any more, so it would stay open for ever
+      // Stopping now could close what the newer start opened.
+      else if (this.starting) this.extraStarts++;
+      // No caller awaits this start, so it would stay open forever.
       else await backend.stop();
     };
     const outcome = await outcomeOf(clock, startTimeoutMs, () => Promise.race([start(), this.ended]));
@@ -116,17 +121,17 @@ export class BackendLife {
   }
 
   /** Retries the connection, because the server may be starting as part of the same deployment. */
-  private async reach(untilMs: number, onRetry: (error: Error) => void): Promise<void> {
-    const { backend, contact } = this;
+  private async connect(untilMs: number, onRetry: (error: Error) => void): Promise<void> {
+    const { backend, context } = this;
     const { clock } = this.settings;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
       try {
-        return await backend.start(contact);
+        return await backend.start(context);
       } catch (error) {
-        const isAway = error instanceof BackendError && error.certainty === 'unknown';
-        if (!isAway || this.stopping || clock.now() + pauseMs >= untilMs) throw error;
+        const isRetryable = error instanceof BackendError && error.certainty === 'unknown';
+        if (!isRetryable || this.stopping || clock.now() + pauseMs >= untilMs) throw error;
         onRetry(error);
-        if (pauseMs === FIRST_PAUSE_MS) contact.report(error);
+        if (pauseMs === FIRST_PAUSE_MS) context.report(error);
         await new Promise<void>((resolve) => {
           clock.setTimer(resolve, pauseMs);
         });
@@ -138,19 +143,19 @@ export class BackendLife {
     this.end();
     await this.host.close();
     const { clock, callTimeoutMs } = this.settings;
-    // a backend that others share is stopped by those alone who have started it
-    if (this.running || this.surplus > 0) await outcomeOf(clock, callTimeoutMs, () => this.stopBackend());
-    this.contact.host = undefined;
+    // Only services that started a shared backend may stop it.
+    if (this.running || this.extraStarts > 0) await outcomeOf(clock, callTimeoutMs, () => this.stopBackend());
+    this.context.host = undefined;
     this.host.closed();
   }
 
   private async stopBackend(): Promise<void> {
-    const stops = this.surplus + (this.running ? 1 : 0);
+    const stops = this.extraStarts + (this.running ? 1 : 0);
     for (let n = 0; n < stops; n++) await this.backend.stop();
   }
 }
 
-function shutDown(): LockUnavailableError {
+function shutdownError(): LockUnavailableError {
   return new LockUnavailableError(
     'The lock service is shut down; finish the work before the application closes.',
   );

@@ -1,9 +1,10 @@
+/** The health check: combines server status, recent request failures and feature problems. */
 import type { LockBackend, NodeHealth } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { settledWithin } from '../../common/timeouts.js';
-import { refuseUnknown } from '../options.js';
+import { assertKnownKeys } from '../options.js';
 import { outcomeOf } from '../outcome.js';
 import type { RequestMonitor } from './request-monitor.js';
 
@@ -36,57 +37,57 @@ export interface LockHealth {
 
 type Probe = 'ping' | 'lock';
 
-interface Terms {
+interface ResolvedHealthOptions {
   readonly timeoutMs: number;
   readonly maxAgeMs: number;
   readonly probe: Probe;
 }
 
-/** One question to the servers, and all who wait for its answer. */
-interface Question {
-  readonly askedAtMs: number;
-  readonly answer: Promise<LockHealth>;
-  isAnswered: boolean;
+/** One status query, shared by concurrent checks. */
+interface StatusQuery {
+  readonly startedAtMs: number;
+  readonly result: Promise<LockHealth>;
+  isSettled: boolean;
 }
 
-/** What a check needs of its service. */
+/** The service operations that a health check needs. */
 export interface HealthHost {
   readonly clock: Clock;
   readonly backend: LockBackend;
   readonly requests: RequestMonitor;
-  /** Why there is nothing to be asked; undefined when it runs. */
-  obstacle(): string | undefined;
+  /** The reason the backend cannot be queried; undefined while it runs. */
+  unavailableReason(): string | undefined;
   /** The problems that features have reported. */
   problems(): readonly string[];
-  /** Takes a lock and gives it back; rejects when that is not possible. */
+  /** Acquires and releases a lock, or rejects. */
   tryLock(): Promise<void>;
-  /** What was found out about the servers. */
-  seen(nodes: readonly NodeHealth[]): void;
+  /** Receives the status of the servers after each query. */
+  onNodes(nodes: readonly NodeHealth[]): void;
 }
 
 const NAMES: ReadonlySet<string> = new Set(['timeout', 'maxAge', 'probe']);
 const TIMEOUT = { minMs: 10, maxMs: 60_000 };
 const MAX_AGE = { minMs: 0, maxMs: 3_600_000 };
-/** Of the time-out; what is left is for putting the answer together, so that one silent server spoils no answer. */
-const SHARE_OF_SERVERS = 0.85;
+/** The servers get this fraction of the timeout, so that an unresponsive one cannot time out the whole check. */
+const SERVER_TIMEOUT_FRACTION = 0.85;
 
-/** Asks the servers of one service how they are, once for all who ask at about the same time. */
-export class Health {
-  private readonly latest = new Map<Probe, Question>();
+/** Runs the health checks of one service. Concurrent and recent checks share one query per kind of probe. */
+export class HealthChecker {
+  private readonly latest = new Map<Probe, StatusQuery>();
   private probing: Promise<void> | undefined;
   private probedAtMs = -Infinity;
 
   constructor(private readonly host: HealthHost) {}
 
   /**
-   * Never rejects for what is wrong with the servers.
+   * Never rejects for a server failure.
    *
-   * @throws LockConfigurationError when an option is wrong
+   * @throws LockConfigurationError if an option is invalid
    */
   async check(options: HealthOptions = {}): Promise<LockHealth> {
     const { clock, requests } = this.host;
-    const { timeoutMs, maxAgeMs } = termsOf(options);
-    const endMs = clock.now() + timeoutMs * SHARE_OF_SERVERS;
+    const { timeoutMs, maxAgeMs } = resolveHealthOptions(options);
+    const endMs = clock.now() + timeoutMs * SERVER_TIMEOUT_FRACTION;
     const servers = await this.checkServers(options);
     if (servers.status === 'down') return withProblems(servers, this.host.problems());
     // A slow probe continues in the background and decides a later check.
@@ -99,16 +100,16 @@ export class Health {
 
   /** Like {@link check}, but ignores recent requests and features. */
   async checkServers(options: HealthOptions): Promise<LockHealth> {
-    const terms = termsOf(options);
-    const obstacle = this.host.obstacle();
-    if (obstacle !== undefined) return this.down(obstacle, 0);
+    const resolved = resolveHealthOptions(options);
+    const unavailableReason = this.host.unavailableReason();
+    if (unavailableReason !== undefined) return this.down(unavailableReason, 0);
     const { clock } = this.host;
     const startMs = clock.now();
-    const { answer } = this.questionFor(terms, startMs);
-    // whoever joins may have less time than whoever asked
-    const outcome = await outcomeOf(clock, terms.timeoutMs, () => answer);
+    const { result } = this.sharedQuery(resolved, startMs);
+    // A check that joins a query may have a shorter timeout than the one that started it.
+    const outcome = await outcomeOf(clock, resolved.timeoutMs, () => result);
     if (outcome.ok) return outcome.value;
-    return this.down(unanswered(terms.timeoutMs), clock.now() - startMs);
+    return this.down(timeoutMessage(resolved.timeoutMs), clock.now() - startMs);
   }
 
   /** Acquires a private key, one at a time and at most once per `maxAgeMs`. Never rejects. */
@@ -126,33 +127,41 @@ export class Health {
     return this.probing;
   }
 
-  private questionFor(terms: Terms, nowMs: number): Question {
-    const latest = this.latest.get(terms.probe);
-    if (latest && (!latest.isAnswered || nowMs - latest.askedAtMs < terms.maxAgeMs)) return latest;
-    const question: Question = { askedAtMs: nowMs, answer: this.ask(terms, nowMs), isAnswered: false };
-    this.latest.set(terms.probe, question);
-    void question.answer.then(({ status }) => {
-      question.isAnswered = true;
+  private sharedQuery(resolved: ResolvedHealthOptions, nowMs: number): StatusQuery {
+    const latest = this.latest.get(resolved.probe);
+    if (latest && (!latest.isSettled || nowMs - latest.startedAtMs < resolved.maxAgeMs)) return latest;
+    const query: StatusQuery = {
+      startedAtMs: nowMs,
+      result: this.queryServers(resolved, nowMs),
+      isSettled: false,
+    };
+    this.latest.set(resolved.probe, query);
+    void query.result.then(({ status }) => {
+      query.isSettled = true;
       if (status === 'down') this.host.requests.sawOutage('servers');
     });
-    return question;
+    return query;
   }
 
-  private async ask({ probe, timeoutMs }: Terms, askedAtMs: number): Promise<LockHealth> {
+  private async queryServers(
+    { probe, timeoutMs }: ResolvedHealthOptions,
+    startedAtMs: number,
+  ): Promise<LockHealth> {
     const { clock, backend } = this.host;
-    const limitMs = Math.ceil(timeoutMs * SHARE_OF_SERVERS);
-    const [seen, locked] = await Promise.all([
+    const limitMs = Math.ceil(timeoutMs * SERVER_TIMEOUT_FRACTION);
+    const [queried, locked] = await Promise.all([
       outcomeOf(clock, timeoutMs, async () => backend.nodes(limitMs)),
       probe === 'lock' ? outcomeOf(clock, timeoutMs, () => this.host.tryLock()) : undefined,
     ]);
-    const latencyMs = clock.now() - askedAtMs;
-    if (!seen.ok) return this.down(sentence(`Could not query the servers: ${seen.error.message}`), latencyMs);
-    const nodes = seen.value;
-    if (!isList(nodes))
+    const latencyMs = clock.now() - startedAtMs;
+    if (!queried.ok)
+      return this.down(sentence(`Could not query the servers: ${queried.error.message}`), latencyMs);
+    const nodes = queried.value;
+    if (!isNodeList(nodes))
       return this.down(`The backend reported ${show(nodes)} as its server list.`, latencyMs);
-    this.host.seen(nodes);
+    this.host.onNodes(nodes);
     if (locked && !locked.ok) return this.down(sentence(locked.error.message), latencyMs, nodes);
-    return { backend: backend.traits.name, nodes, latencyMs, ...verdictOn(nodes) };
+    return { backend: backend.traits.name, nodes, latencyMs, ...statusOf(nodes) };
   }
 
   private down(error: string, latencyMs: number, nodes: readonly NodeHealth[] = []): LockHealth {
@@ -168,8 +177,8 @@ function withProblems(health: LockHealth, problems: readonly string[]): LockHeal
   return { ...health, status, error: reasons.map(sentence).join(' ') };
 }
 
-function termsOf(options: HealthOptions): Terms {
-  refuseUnknown('option of health', options, NAMES);
+function resolveHealthOptions(options: HealthOptions): ResolvedHealthOptions {
+  assertKnownKeys('option of health', options, NAMES);
   const { timeout = 800, maxAge = 1_000, probe = 'ping' } = options;
   if (probe !== 'ping' && probe !== 'lock') {
     throw new LockConfigurationError(`probe is ${show(probe)}; expected 'ping' or 'lock'.`);
@@ -182,25 +191,25 @@ function termsOf(options: HealthOptions): Terms {
 }
 
 /**
- * Up with all, degraded with a majority of those that are needed, else down. Were a Sentinel that is away enough for that,
- * it would take every replica of an application out of service.
+ * `up` if all servers are, `degraded` while a majority of the required ones is, otherwise `down`. One unreachable
+ * Sentinel must not take every application instance out of service.
  */
-function verdictOn(nodes: readonly NodeHealth[]): Pick<LockHealth, 'status' | 'error'> {
+function statusOf(nodes: readonly NodeHealth[]): Pick<LockHealth, 'status' | 'error'> {
   const needed = nodes.filter(({ spare }) => spare !== true);
   const missing = nodes.filter(({ state }) => state !== 'up');
   if (nodes.length > 0 && missing.length === 0) return { status: 'up' };
   const isDown = needed.filter(({ state }) => state === 'up').length * 2 <= needed.length;
-  return { status: isDown ? 'down' : 'degraded', error: whatIsMissing(nodes, missing) };
+  return { status: isDown ? 'down' : 'degraded', error: describeDownNodes(nodes, missing) };
 }
 
-function whatIsMissing(nodes: readonly NodeHealth[], missing: readonly NodeHealth[]): string {
+function describeDownNodes(nodes: readonly NodeHealth[], missing: readonly NodeHealth[]): string {
   if (nodes.length === 0) return 'The backend reported no servers.';
   const list = missing.map(({ node, role, error = 'it is down' }) => `${node} (${role}): ${error}`);
   const count = `${missing.length} of ${nodes.length} ${nodes.length === 1 ? 'server is' : 'servers are'}`;
   return sentence(nodes.length === 1 ? (list[0] ?? '') : `${count} down. ${list.join('; ')}`);
 }
 
-function unanswered(timeoutMs: number): string {
+function timeoutMessage(timeoutMs: number): string {
   return `The health check timed out after ${Math.round(timeoutMs)} ms.`;
 }
 
@@ -208,7 +217,7 @@ function sentence(text: string): string {
   return /[.!?]$/.test(text) ? text : `${text}.`;
 }
 
-/** Backends may be anybody's. */
-function isList(nodes: unknown): nodes is readonly NodeHealth[] {
+/** A third-party backend may return anything. */
+function isNodeList(nodes: unknown): nodes is readonly NodeHealth[] {
   return Array.isArray(nodes) && nodes.every((node) => typeof node === 'object' && node !== null);
 }

@@ -1,33 +1,33 @@
-import { Answer } from '../answer.js';
+/** Describes a failed acquisition and converts it to events and errors. */
+import { OneShotResult } from '../one-shot-result.js';
 import { HeldLease } from '../lease/lease.js';
 import type { LockEvent } from '../events.js';
-import type { Terms } from '../options.js';
+import type { ResolvedLockOptions } from '../options.js';
 import { identityOf } from '../owner.js';
-import type { Verdict } from './verdict.js';
+import type { AcquireResult } from './acquire-result.js';
 import { LockError, LockTimeoutError, LockUnavailableError, quote } from '../../common/errors.js';
 
 /** Why a request for a key was not granted. */
-export interface Refusal {
+export interface AcquireFailure {
   readonly name: string;
   readonly waitedMs: number;
-  readonly verdict: Exclude<Verdict, { kind: 'granted' }>;
+  readonly verdict: Exclude<AcquireResult, { kind: 'granted' }>;
   /** Whether a call in this process holds the key. */
   readonly heldLocally?: boolean;
   /** The keys that the caller held while it waited. */
   readonly callerHolds?: readonly string[];
 }
 
-/** What comes of a request. */
-export type Reply = Answer<HeldLease | Refusal>;
+/** The result of an acquisition. */
+export type AcquireReply = OneShotResult<HeldLease | AcquireFailure>;
 
-export function replyOf(result: HeldLease | Refusal): Reply {
-  return new Answer(result);
+export function replyOf(result: HeldLease | AcquireFailure): AcquireReply {
+  return new OneShotResult(result);
 }
 
-/** What those who listen hear of it. */
 export function eventOf(
-  { name: key, waitedMs, verdict }: Refusal,
-  { mode, pattern }: Pick<Terms, 'mode' | 'pattern'>,
+  { name: key, waitedMs, verdict }: AcquireFailure,
+  { mode, pattern }: Pick<ResolvedLockOptions, 'mode' | 'pattern'>,
 ): LockEvent {
   const subject = { key, mode, pattern, waitedMs };
   if (verdict.kind === 'busy') {
@@ -40,9 +40,9 @@ export function eventOf(
   return { type: 'unavailable', ...subject, certainty, error };
 }
 
-/** What a caller gets to see of it: who is in the way, how long one waited, what to do. */
-export function errorOf(refusal: Refusal): unknown {
-  const { name, verdict } = refusal;
+/** Returns the error for the caller, with the holder, the time waited and a remedy. */
+export function errorOf(failure: AcquireFailure): unknown {
+  const { name, verdict } = failure;
   switch (verdict.kind) {
     case 'aborted':
       return verdict.reason ?? new LockError(`Waiting for ${quote(name)} was aborted.`, { key: name });
@@ -56,7 +56,7 @@ export function errorOf(refusal: Refusal): unknown {
         { key: name, cause: verdict.error },
       );
     case 'busy':
-      return timeoutError(refusal, verdict);
+      return timeoutError(failure, verdict);
   }
 }
 
@@ -66,8 +66,11 @@ function remedy(certainty: 'denied' | 'unknown'): string {
     : 'any lock that the request acquired is released in the background';
 }
 
-function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy' }>): LockTimeoutError {
-  const { name, waitedMs, heldLocally } = refusal;
+function timeoutError(
+  failure: AcquireFailure,
+  verdict: Extract<AcquireResult, { kind: 'busy' }>,
+): LockTimeoutError {
+  const { name, waitedMs, heldLocally } = failure;
   const { unsent } = verdict;
   const { holder, expiresInMs } = verdict.busy;
   const details = { key: name, waitedMs: Math.round(waitedMs), holder, expiresInMs };
@@ -83,16 +86,16 @@ function timeoutError(refusal: Refusal, verdict: Extract<Verdict, { kind: 'busy'
         ? 'its lease is in use'
         : 'it is reserved for an earlier waiter'
       : `it is held by ${identityOf(holder)}`;
-  const till =
+  const expiry =
     expiresInMs === undefined ? '' : ` (lease: ${Math.round(expiresInMs)} ms more, unless renewed)`;
   const effort = waitedMs < 1 ? 'on the first attempt' : `within ${details.waitedMs} ms`;
   return new LockTimeoutError(
-    `Could not lock ${quote(name)} ${effort}: ${who}${till}. ${timeoutAdvice(refusal)}`,
+    `Could not lock ${quote(name)} ${effort}: ${who}${expiry}. ${timeoutAdvice(failure)}`,
     details,
   );
 }
 
-function timeoutAdvice({ name, heldLocally, callerHolds = [] }: Refusal): string {
+function timeoutAdvice({ name, heldLocally, callerHolds = [] }: AcquireFailure): string {
   if (callerHolds.includes(name))
     return "The caller already holds this key and is waiting for itself. Set reentrant: 'serial' to share the lease.";
   if (callerHolds.length > 0)
@@ -102,19 +105,19 @@ function timeoutAdvice({ name, heldLocally, callerHolds = [] }: Refusal): string
   return 'Increase wait, or handle this error (with onBusy on @Locked).';
 }
 
-/** What is wrong with a call is told by its Promise. No async function: one that waits would keep all that it knows. */
+/** Turns a synchronous throw into a rejection. An async function would retain its locals throughout the wait. */
 export function rejecting<T>(call: () => Promise<T>): Promise<T> {
   try {
     return call();
   } catch (error) {
-    const wrongCall = error as Error;
-    return Promise.reject(wrongCall);
+    const cause = error as Error;
+    return Promise.reject(cause);
   }
 }
 
-/** @throws the error of a refusal */
-export function leaseOf(answer: Reply): HeldLease {
-  const result = answer.take();
+/** @throws the error of a failed acquisition */
+export function leaseOf(reply: AcquireReply): HeldLease {
+  const result = reply.take();
   if (result instanceof HeldLease) return result;
   throw errorOf(result);
 }

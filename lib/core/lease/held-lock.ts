@@ -1,3 +1,4 @@
+/** The local state of one held lock. */
 import type { Grant, LockMode } from '../../spi/lock-backend.js';
 import type { Link } from '../../common/linked-list.js';
 import type { Clock } from '../../common/clock.js';
@@ -5,35 +6,32 @@ import { LockLostError, type LossReason, quote } from '../../common/errors.js';
 import type { LockSubject } from '../events.js';
 import type { Failure } from '../outcome.js';
 import { outsideOfScopes } from '../scope-storage.js';
-import type { Legacy, Turns } from './turns.js';
+import type { HandoffOffer, HandoffWindow } from './handoff-window.js';
 
-/**
- * How much earlier than the server we take a lease to be over: clocks may run at rates that differ by this much, and
- * timers have a grain.
- */
+/** Safety margin for clock drift and timer resolution: a lease expires this much earlier locally than on the server. */
 const DRIFT_RATE = 0.01;
 const DRIFT_MS = 2;
 
-/** An event loop that was late by so much of the ttl is why no renewal was confirmed. */
-const BLOCKED_PART_OF_TTL = 1 / 3;
+/** Event-loop lag above this fraction of the TTL is reported as the cause of a loss. */
+const BLOCKED_TTL_FRACTION = 1 / 3;
 
-/** Until when we may believe in a lease that was asked for by a request sent at `sentAtMs`. */
+/** Returns the local expiry of a lease confirmed for a request sent at `sentAtMs`. */
 export function deadlineOf(sentAtMs: number, ttlMs: number): number {
   return sentAtMs + ttlMs - (ttlMs * DRIFT_RATE + DRIFT_MS);
 }
 
 /** The local waiters for the same key. */
-interface Company {
+interface LocalWaiters {
   readonly isAwaited: boolean;
   freed(): void;
-  passOn(legacy: Legacy): boolean;
+  passOn(legacy: HandoffOffer): boolean;
 }
 
 /**
  * A key held by this process: the server's grant, its local deadline and the number of leases that share it.
  * Sends no requests itself.
  */
-export class Hold implements Link<Hold> {
+export class HeldLock implements Link<HeldLock> {
   /** `released` and `lost` are final. */
   state: 'held' | 'released' | 'lost' = 'held';
   loss: LockLostError | undefined;
@@ -65,7 +63,7 @@ export class Hold implements Link<Hold> {
   /** Whether the lock was left to an adopter of its handle and is not renewed here. */
   handedOver = false;
   /** The window for local handoffs. */
-  turns: Turns | undefined;
+  turns: HandoffWindow | undefined;
   /** Whether its fencing token was reserved for a local handoff and differs from the server's. */
   wasPassedOn = false;
   /** Whether a handle has been issued. */
@@ -78,8 +76,8 @@ export class Hold implements Link<Hold> {
   isKnownToLast = false;
 
   /** Link in the renewal list. */
-  before: Hold | undefined;
-  after: Hold | undefined;
+  before: HeldLock | undefined;
+  after: HeldLock | undefined;
 
   private controller: AbortController | undefined;
   private lossListeners: Set<() => void> | undefined;
@@ -90,7 +88,7 @@ export class Hold implements Link<Hold> {
     readonly renews: boolean,
     public minHoldMs: number,
     private readonly clock: Clock,
-    private line: Company | undefined,
+    private waitQueue: LocalWaiters | undefined,
   ) {
     this.longestTtlMs = grant.claim.ttlMs;
     this.confirm(grant.sentAtMs);
@@ -107,14 +105,14 @@ export class Hold implements Link<Hold> {
 
   /** Whether another caller of this process waits for the key. */
   get isAwaited(): boolean {
-    return this.line?.isAwaited === true;
+    return this.waitQueue?.isAwaited === true;
   }
 
   /** Notifies local waiters, once, that the key is being released. */
   end(): void {
-    const { line } = this;
-    this.line = undefined;
-    line?.freed();
+    const { waitQueue } = this;
+    this.waitQueue = undefined;
+    waitQueue?.freed();
   }
 
   /** Whether local and server state agree and no request in flight could change that. */
@@ -125,9 +123,9 @@ export class Hold implements Link<Hold> {
   }
 
   /** Hands the lock to the next local waiter. Returns false if it must be released on the server. */
-  passOn(legacy: Legacy): boolean {
-    if (!this.line?.passOn(legacy)) return false;
-    this.line = undefined;
+  passOn(legacy: HandoffOffer): boolean {
+    if (!this.waitQueue?.passOn(legacy)) return false;
+    this.waitQueue = undefined;
     return true;
   }
 
@@ -202,10 +200,10 @@ export class Hold implements Link<Hold> {
   lose(reason: LossReason, lagMs = 0): boolean {
     if (this.state !== 'held') return false;
     this.state = 'lost';
-    // two thirds of the ttl are left when a renewal is due, and it is repeated in them
-    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_PART_OF_TTL) this.blockedMs = lagMs;
+    // A renewal is due with two thirds of the TTL left, so a shorter lag leaves time for retries.
+    if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
     this.loss = this.lossBy(reason);
-    outsideOfScopes(() => this.tellOfLoss());
+    outsideOfScopes(() => this.notifyLoss());
     return true;
   }
 
@@ -220,13 +218,13 @@ export class Hold implements Link<Hold> {
     return new LockLostError(lossMessage(this, reason), { key, reason, fence: grant.fence });
   }
 
-  private tellOfLoss(): void {
+  private notifyLoss(): void {
     this.controller?.abort(this.loss);
     for (const listener of this.lossListeners ?? []) listener();
   }
 }
 
-function lossMessage(hold: Hold, reason: LossReason): string {
+function lossMessage(hold: HeldLock, reason: LossReason): string {
   const what = `The lock ${quote(hold.name)} (fence ${hold.grant.fence}) was lost`;
   switch (reason) {
     case 'gone':
@@ -240,7 +238,7 @@ function lossMessage(hold: Hold, reason: LossReason): string {
   }
 }
 
-/** What events say of a hold. */
-export function subjectOf({ name, grant, pattern }: Hold): LockSubject & { readonly fence: bigint } {
+/** Returns the fields that identify a lock in events. */
+export function subjectOf({ name, grant, pattern }: HeldLock): LockSubject & { readonly fence: bigint } {
   return { key: name, mode: grant.claim.mode, pattern, fence: grant.fence };
 }

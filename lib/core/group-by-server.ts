@@ -1,7 +1,7 @@
 import type { LockBackend } from '../spi/lock-backend.js';
 
-/** Sorts what the servers are to be asked, by the server. */
-export function byServer<T>(
+/** Groups items by the server of their key, so that each server gets its own batch. */
+export function groupByServer<T>(
   backend: Pick<LockBackend, 'serverOf'>,
   items: readonly T[],
   keyOf: (item: T) => string,

@@ -1,0 +1,56 @@
+/** The interfaces between the `Acquirer` and its pending acquisitions. */
+import type { Claim, LockBackend, LockMode } from '../../spi/lock-backend.js';
+import type { Clock } from '../../common/clock.js';
+import type { FenceMonitor } from '../health/fence-monitor.js';
+import type { RequestLimiters } from '../request-limiters.js';
+import type { HeldLock } from '../lease/held-lock.js';
+import type { Link, LinkedList } from '../../common/linked-list.js';
+import type { ResolvedLockOptions } from '../options.js';
+import type { CallRunner } from '../outcome.js';
+import type { AcquireFailure } from './acquire-failure.js';
+import type { RequestMonitor } from '../health/request-monitor.js';
+import type { Heartbeat } from './heartbeat.js';
+import type { LocalWaitQueue } from './local-wait-queue.js';
+import type { AcquireResult } from './acquire-result.js';
+
+/** Receives the result for one key. */
+export interface AcquireListener {
+  /** When the wait began, if other keys were acquired first. */
+  readonly sinceMs?: number | undefined;
+  onResult(result: HeldLock | AcquireFailure, options: ResolvedLockOptions): void;
+}
+
+/** A pending acquisition of one key, as the `Acquirer` sees it. */
+export interface AcquireRequest extends Link<AcquireRequest> {
+  readonly name: string;
+  readonly mode: LockMode;
+  readonly pattern: string | undefined;
+  readonly options: ResolvedLockOptions;
+  readonly waitQueue: LocalWaitQueue;
+  readonly startMs: number;
+  readonly listener: AcquireListener;
+  /** Fails the acquisition on shutdown. */
+  close(): void;
+}
+
+/** The dependencies that all pending acquisitions of a service share. */
+export interface AcquireContext {
+  readonly clock: Clock;
+  readonly backend: LockBackend;
+  readonly calls: CallRunner;
+  readonly limiters: RequestLimiters;
+  readonly callTimeoutMs: number;
+  readonly pending: LinkedList<AcquireRequest>;
+  readonly heartbeat: Heartbeat;
+  readonly requests: RequestMonitor;
+  /** Absent if the backend's tokens need not increase. */
+  readonly fences: FenceMonitor | undefined;
+  /** Creates a claim with a new owner ID for a caller that has waited since `sinceMs`. */
+  claimOf(key: string, options: ResolvedLockOptions, queue: boolean, sinceMs: number): Claim;
+  /** Schedules the removal of any server state that the claim may have left. */
+  abandon(name: string, claim: Claim): void;
+  /** Called once per acquisition when the server first reports the key as busy. */
+  onWaiting(request: AcquireRequest): void;
+  /** Called once per acquisition with its result. */
+  onSettled(request: AcquireRequest, verdict: AcquireResult): void;
+}

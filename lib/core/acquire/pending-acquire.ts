@@ -1,0 +1,384 @@
+/** The state machine that acquires one key: claim, wait, retry, time out. */
+import {
+  isGrant,
+  type Busy,
+  type Claim,
+  type Grant,
+  type LockMode,
+  type Place,
+} from '../../spi/lock-backend.js';
+import { forgetAbort, onceAborted } from '../../common/abort.js';
+import type { QueuedRequest, RequestLimiter, QueueTicket } from '../request-limiter.js';
+import type { Timer } from '../../common/clock.js';
+import { deadlineOf } from '../lease/held-lock.js';
+import { handoffWindowMs, type HandoffOffer } from '../lease/handoff-window.js';
+import type { AcquireContext, AcquireListener, AcquireRequest } from './acquire-context.js';
+import {
+  takeDeliveredGrant,
+  isClaimResponse,
+  stopNotifications,
+  INVALID_RESPONSE,
+  FUTURE_GRANT,
+} from './response-validation.js';
+import type { LocalWaitQueue, LocalWaiter } from './local-wait-queue.js';
+import type { ResolvedLockOptions } from '../options.js';
+import { failureOf, type Call, type Failure, type Outcome } from '../outcome.js';
+import type { Waiter } from './heartbeat.js';
+import { RetryBackoff } from './retry-backoff.js';
+import type { AcquireResult } from './acquire-result.js';
+
+/** How long after the deadline the response to a first claim is still accepted. */
+const GRACE_MS = 200;
+/** Tolerance when comparing a backend's timestamp with the clock. */
+const CLOCK_TOLERANCE_MS = 1;
+/** With batched heartbeats, a waiter refreshes its holder information only once in this many polls. */
+const POLLS_PER_REFRESH = 10;
+
+/**
+ * One acquisition of one key. Retries on each notification, at the holder's expiry and at the poll interval; only a
+ * grant from the server counts. Settles once, and on failure abandons any state it may have left on the server.
+ *
+ * States:
+ * - behind another local waiter: sends nothing
+ * - throttled (`ticket`): queued in the request limiter
+ * - in flight (`inFlight`, no `ticket`): awaits a response
+ * - waiting (`place`): has an entry in the server's wait queue
+ * - backing off (`failure`): retries after a delay
+ * - `settled`: final
+ */
+export class PendingAcquire
+  implements AcquireRequest, LocalWaiter, Call<Grant | Place>, QueuedRequest, Waiter
+{
+  failure: Failure | undefined;
+  /** Links in the context's list of pending acquisitions. */
+  before: AcquireRequest | undefined;
+  after: AcquireRequest | undefined;
+  private cachedClaim: Claim | undefined;
+  private settled = false;
+  /** A request was sent or is queued in the limiter. */
+  private inFlight = false;
+  private readonly limiter: RequestLimiter;
+  /** Set while the request is queued in the limiter, unsent. */
+  private ticket: QueueTicket | undefined;
+  /** A notification arrived during the request, so its response may be stale. */
+  private notified = false;
+  /** This process released the key during the request. */
+  private releasedLocally = false;
+  /** Bypasses the local wait queue with a claim that leaves no server state if the key is busy. */
+  private bypassing = false;
+  private uncertain = false;
+  private place: Place | undefined;
+  private heartbeatAtMs = 0;
+  private wasBusy = false;
+  private backoff: RetryBackoff | undefined;
+  private deadlineTimer: Timer | undefined;
+  private retryTimer: Timer | undefined;
+  private onAbort: (() => void) | undefined;
+
+  constructor(
+    private readonly context: AcquireContext,
+    readonly waitQueue: LocalWaitQueue,
+    readonly name: string,
+    readonly options: ResolvedLockOptions,
+    readonly startMs: number,
+    private readonly waitMs: number,
+    readonly listener: AcquireListener,
+  ) {
+    this.limiter = context.limiters.of(waitQueue.key);
+  }
+
+  get mode(): LockMode {
+    return this.options.mode;
+  }
+
+  get pattern(): string | undefined {
+    return this.options.pattern;
+  }
+
+  /** A single attempt has no deadline other than the call timeout. */
+  get deadlineMs(): number {
+    return this.waitMs === 0 ? Infinity : this.startMs + this.waitMs;
+  }
+
+  /** Created on first use, because thousands of waiters may never send one. */
+  get claim(): Claim {
+    const { context, waitQueue, options, startMs } = this;
+    this.cachedClaim ??= context.claimOf(waitQueue.key, options, this.waitMs > 0 && !this.bypassing, startMs);
+    return this.cachedClaim;
+  }
+
+  get isBlocked(): boolean {
+    return this.wasBusy;
+  }
+
+  get busy(): Busy | undefined {
+    return this.place?.busy;
+  }
+
+  /** To be called at `startMs`. */
+  start(): void {
+    const { signal } = this.options;
+    if (signal) {
+      this.onAbort = () => this.settle({ kind: 'aborted', reason: signal.reason as unknown });
+      onceAborted(signal, this.onAbort);
+    }
+    this.waitQueue.enter();
+    this.context.pending.add(this);
+    this.enter();
+  }
+
+  becomeHead(delayMs: number): void {
+    if (delayMs > 0) this.retryIn(Math.max(delayMs, handoffWindowMs(this.options)));
+    else this.attempt();
+  }
+
+  acceptHandoff(offer: HandoffOffer): boolean {
+    const isUnsent = !this.inFlight && !this.place && !this.failure && !this.settled;
+    if (!isUnsent || !offer.suits(this.options)) return false;
+    const grant = offer.take(this.context.clock.now());
+    this.settle({ kind: 'granted', grant, uncertain: false, legacy: offer });
+    return true;
+  }
+
+  expireIfDue(): boolean {
+    if (this.context.clock.now() < this.deadlineMs) return false;
+    this.onDeadline();
+    return true;
+  }
+
+  /** Retries after a local release, unless the server reported waiters ahead. */
+  onLocalRelease(): void {
+    if (this.inFlight) this.releasedLocally = true;
+    else if (!this.place || this.isNext(this.place)) this.attempt();
+  }
+
+  get lastHeartbeatMs(): number | undefined {
+    // During backoff, the retry serves as the heartbeat.
+    if (!this.place || (this.inFlight && !this.ticket) || this.settled || this.failure) return undefined;
+    return this.heartbeatAtMs;
+  }
+
+  recordHeartbeat(atMs: number): void {
+    this.heartbeatAtMs = atMs;
+  }
+
+  close(): void {
+    this.settle({ kind: 'closed' });
+  }
+
+  send(): Promise<Grant | Place> {
+    return this.place ? this.place.retry() : this.context.backend.claim(this.claim);
+  }
+
+  dispatch(nowMs: number): void {
+    this.ticket = undefined;
+    this.notified = false;
+    this.releasedLocally = false;
+    this.context.calls.run(this, nowMs, this.timeoutMs(nowMs));
+  }
+
+  reject(failure: Failure): void {
+    this.ticket = undefined;
+    this.handleOutcome(failure);
+  }
+
+  onOutcome(outcome: Outcome<Grant | Place>): void {
+    this.limiter.leave(outcome);
+    // Callers that abort before the call timeout must not hide an unresponsive server.
+    if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
+    this.handleOutcome(outcome);
+  }
+
+  private handleOutcome(outcome: Outcome<Grant | Place>): void {
+    this.inFlight = false;
+    if (this.settled) return;
+    if (!outcome.ok) return this.onFailure(outcome);
+    if (!isClaimResponse(outcome.value)) return this.onFailure(INVALID_RESPONSE);
+    this.failure = undefined;
+    if (isGrant(outcome.value)) this.onGrant(outcome.value);
+    else this.onPlace(outcome.value);
+  }
+
+  private enter(): void {
+    if (this.waitMs === 0) return this.attempt(this.startMs);
+    if (this.waitQueue.allowsBypass(this.mode)) {
+      this.bypassing = true;
+      this.attempt(this.startMs);
+    } else if (!this.waitQueue.join(this)) {
+      this.armDeadline();
+    } else if (this.waitQueue.isHeld && handoffWindowMs(this.options) > 0) {
+      // A local handoff may deliver the key sooner than the server.
+      this.armDeadline();
+      this.retryIn(this.options.turnsMs);
+    } else {
+      this.attempt(this.startMs);
+    }
+  }
+
+  /** Deferred until waiting is certain: most acquisitions succeed on the first call, which has its own timeout. */
+  private armDeadline(): void {
+    if (this.deadlineTimer || this.settled || this.waitMs === Infinity) return;
+    const leftMs = this.deadlineMs - this.context.clock.now();
+    this.deadlineTimer = this.context.clock.setTimer(() => this.onDeadline(), leftMs);
+  }
+
+  attempt(nowMs = this.context.clock.now()): void {
+    if (this.settled) return;
+    if (this.inFlight && !this.ticket) {
+      this.notified = true;
+      return;
+    }
+    this.inFlight = true;
+    const grant = this.place?.takeOver && takeDeliveredGrant(this.place);
+    if (grant) return this.handleOutcome({ ok: true, value: grant });
+    if (this.ticket) return;
+    const { retryTimer } = this;
+    this.ticket = this.limiter.enter(this, this.place !== undefined, nowMs);
+    retryTimer?.clear();
+  }
+
+  private timeoutMs(nowMs: number): number {
+    const { callTimeoutMs } = this.context;
+    if (this.waitMs === 0) return callTimeoutMs;
+    // Fast path: the request is sent immediately, so its whole wait remains.
+    if (nowMs === this.startMs && this.waitMs + GRACE_MS >= callTimeoutMs) return callTimeoutMs;
+    return Math.max(1, Math.min(callTimeoutMs, this.deadlineMs + GRACE_MS - nowMs));
+  }
+
+  private onGrant(grant: Grant): void {
+    const { ttlMs } = grant.claim;
+    const nowMs = this.context.clock.now();
+    if (grant.sentAtMs > nowMs + CLOCK_TOLERANCE_MS) return this.onFailure(FUTURE_GRANT);
+    if (nowMs < deadlineOf(grant.sentAtMs, ttlMs)) {
+      this.context.requests.succeeded(this.limiter, this.name);
+      this.settle({ kind: 'granted', grant, uncertain: this.uncertain });
+      this.context.fences?.granted(this.name, grant, this.startMs, nowMs);
+      return;
+    }
+    this.uncertain = true;
+    const error = new Error(`it was granted, but the response took longer than the ttl of ${ttlMs} ms`);
+    this.recordFailure(error);
+    this.settle({ kind: 'unavailable', certainty: 'denied', error });
+  }
+
+  private onPlace(place: Place): void {
+    this.context.requests.succeeded(this.limiter, this.name);
+    if (this.waitMs === 0) return this.settle({ kind: 'busy', busy: place.busy });
+    const isFirst = !this.wasBusy;
+    this.wasBusy = true;
+    this.waitIn(place);
+    // Last, because a listener may abort this wait or release the key.
+    if (isFirst && !this.settled) this.context.onWaiting(this);
+  }
+
+  private waitIn(place: Place): void {
+    this.heartbeatAtMs = this.context.clock.now();
+    if (this.heartbeatAtMs >= this.deadlineMs) {
+      this.place = place;
+      return this.onDeadline();
+    }
+    this.armDeadline();
+    if (this.bypassing) return this.joinQueue();
+    this.place = place;
+    const listenFailure = this.listen(place);
+    if (listenFailure) return this.onFailure(listenFailure);
+    const isNotified = this.notified || (this.releasedLocally && this.isNext(place));
+    const backoff = (this.backoff ??= new RetryBackoff());
+    const delayMs = isNotified
+      ? backoff.afterNotificationMs()
+      : backoff.afterBusyMs(place.busy, this.pollMs());
+    if (delayMs === 0) this.attempt();
+    else this.retryIn(delayMs);
+  }
+
+  /** A third-party backend may throw here. A later rejection counts as a lost notification, which is allowed. */
+  private listen(place: Place): Failure | undefined {
+    // A synchronous notification is treated like one that arrived before the response.
+    this.inFlight = true;
+    try {
+      const listening: unknown = place.onHint(() => this.attempt());
+      if (listening instanceof Promise) listening.catch(() => undefined);
+      return undefined;
+    } catch (thrown) {
+      return failureOf(thrown);
+    } finally {
+      this.inFlight = false;
+    }
+  }
+
+  /** According to the last response. */
+  private isNext({ busy }: Place): boolean {
+    return (busy.ahead ?? 0) === 0;
+  }
+
+  /** Joins the batched heartbeat, if supported, and returns the interval between unprompted retries. */
+  private pollMs(): number {
+    const { heartbeat, backend } = this.context;
+    if (!heartbeat.isSupported) return backend.traits.pollMs;
+    heartbeat.add(this);
+    return POLLS_PER_REFRESH * heartbeat.intervalMs;
+  }
+
+  /** Ends the bypass and joins the local wait queue. */
+  private joinQueue(): void {
+    this.bypassing = false;
+    this.cachedClaim = { ...this.claim, queue: true };
+    if (this.waitQueue.join(this)) this.attempt();
+  }
+
+  private recordFailure({ message }: Error): void {
+    this.context.requests.failed(this.limiter, message, this.name);
+  }
+
+  private onFailure(failure: Failure): void {
+    this.recordFailure(failure.error);
+    this.failure = failure;
+    if (failure.certainty === 'unknown') this.uncertain = true;
+    const isExpired = this.context.clock.now() >= this.deadlineMs;
+    if (this.waitMs === 0 || isExpired || failure.isFinal) return this.settleUnavailable(failure);
+    this.armDeadline();
+    if (this.bypassing) return this.joinQueue();
+    this.retryIn((this.backoff ??= new RetryBackoff()).afterFailureMs());
+  }
+
+  private retryIn(delayMs: number): void {
+    this.retryTimer?.clear();
+    this.retryTimer = this.context.clock.setTimer(() => this.attempt(), delayMs);
+  }
+
+  private onDeadline(): void {
+    const { ticket } = this;
+    // A first claim in flight gets a grace period, because its response explains the failure.
+    if (this.inFlight && !ticket && !this.wasBusy && !this.failure) return;
+    const failure = this.failure ?? this.waitQueue.status.failure;
+    if (failure) return this.settleUnavailable(failure);
+    const busy = this.busy ?? this.waitQueue.status.busy;
+    const unsent = ticket && !busy ? this.limiter.progressOf(ticket) : undefined;
+    this.settle({ kind: 'busy', busy: busy ?? {}, unsent });
+  }
+
+  private settleUnavailable({ certainty, error }: Failure): void {
+    this.settle({ kind: 'unavailable', certainty, error });
+  }
+
+  private settle(result: AcquireResult): void {
+    if (this.settled) return;
+    this.settled = true;
+    this.deadlineTimer?.clear();
+    this.retryTimer?.clear();
+    const { signal } = this.options;
+    if (signal && this.onAbort) forgetAbort(signal, this.onAbort);
+    const wasSent = this.inFlight && !this.ticket;
+    if (this.ticket) this.limiter.withdraw(this.ticket);
+    if (result.kind === 'granted') {
+      this.waitQueue.granted(result.grant.claim);
+    } else if (wasSent || this.uncertain || this.place) {
+      this.context.abandon(this.name, this.claim);
+    }
+    this.context.pending.delete(this);
+    if (this.place) this.context.heartbeat.delete(this);
+    if (this.place && result.kind !== 'granted') stopNotifications(this.place);
+    this.waitQueue.leave(this);
+    this.context.onSettled(this, result);
+  }
+}

@@ -1,0 +1,131 @@
+/** Removes, in the background, the server state that failed or cancelled requests may have left. */
+import type { Clock, Timer } from '../../common/clock.js';
+import type { LockEvents } from '../events.js';
+import type { RequestLimiters } from '../request-limiters.js';
+
+const MAX_CONCURRENCY = 32;
+/** A retry round starts with this many cleanups, enough to test whether the server has recovered. */
+const PROBES = 4;
+const FIRST_BACKOFF_MS = 50;
+const LONGEST_BACKOFF_MS = 2_000;
+
+interface Cleanup {
+  /** The caller's key; `key` is the canonical one. */
+  readonly name: string;
+  readonly key: string;
+  /** When the entry expires on the server. */
+  readonly untilMs: number;
+  readonly run: () => Promise<unknown>;
+  /** The round of its last attempt. */
+  round: number;
+}
+
+/**
+ * Retries each cleanup until it succeeds or the TTL makes it unnecessary.
+ *
+ * A new cleanup runs immediately even while others fail, because its shard or key may be healthy. Failed ones are
+ * retried in rounds with exponential backoff, at most once per round.
+ */
+export class CleanupQueue {
+  /** Cleanups that failed in this round come last. */
+  private readonly pending = new Set<Cleanup>();
+  private readonly inFlight = new Set<Cleanup>();
+  private round = 0;
+  private backoffMs = 0;
+  private timer: Timer | undefined;
+  private closed = false;
+  private readonly drainListeners: (() => void)[] = [];
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly limiters: RequestLimiters,
+    private readonly events: LockEvents,
+  ) {}
+
+  get size(): number {
+    return this.pending.size + this.inFlight.size;
+  }
+
+  schedule(name: string, key: string, ttlMs: number, run: () => Promise<unknown>): void {
+    if (this.closed) return;
+    const cleanup: Cleanup = { name, key, untilMs: this.clock.now() + ttlMs, run, round: this.round };
+    if (this.inFlight.size < MAX_CONCURRENCY) return void this.run(cleanup);
+    cleanup.round = -1;
+    this.pending.add(cleanup);
+  }
+
+  /** Resolves when no cleanup is pending, or after `limitMs`. Remaining entries are left to expire. */
+  async drain(limitMs: number): Promise<void> {
+    if (this.size > 0) {
+      await new Promise<void>((resolve) => {
+        const timer = this.clock.setTimer(resolve, limitMs);
+        this.drainListeners.push(() => {
+          timer.clear();
+          resolve();
+        });
+        this.startRound(MAX_CONCURRENCY);
+      });
+    }
+    this.closed = true;
+    this.timer?.clear();
+    if (this.size > 0) this.events.alert({ type: 'cleanups-left', count: this.size });
+    this.pending.clear();
+  }
+
+  private startRound(concurrency: number): void {
+    this.timer?.clear();
+    this.timer = undefined;
+    this.round++;
+    const nowMs = this.clock.now();
+    for (const cleanup of this.pending) if (nowMs >= cleanup.untilMs) this.drop(cleanup);
+    this.runPending(concurrency);
+  }
+
+  /** Starts cleanups not yet attempted in this round, up to `concurrency` in flight. */
+  private runPending(concurrency: number): void {
+    for (const cleanup of this.pending) {
+      if (cleanup.round === this.round || this.inFlight.size >= concurrency) break;
+      this.pending.delete(cleanup);
+      cleanup.round = this.round;
+      void this.run(cleanup);
+    }
+    this.notifyIfDrained();
+  }
+
+  private async run(cleanup: Cleanup): Promise<void> {
+    this.inFlight.add(cleanup);
+    const outcome = await this.limiters.outcome(cleanup.key, cleanup.run);
+    this.inFlight.delete(cleanup);
+    if (outcome.ok) {
+      this.backoffMs = 0;
+      this.events.alert({ type: 'cleanup-paid', key: cleanup.name });
+      this.runPending(MAX_CONCURRENCY);
+    } else if (outcome.isFinal) {
+      this.drop(cleanup);
+      this.runPending(MAX_CONCURRENCY);
+    } else {
+      this.events.alert({ type: 'cleanup-owed', key: cleanup.name, error: outcome.error });
+      if (this.closed) return;
+      this.pending.add(cleanup);
+      this.scheduleRound();
+    }
+  }
+
+  /** The delay grows after each round without a success. */
+  private scheduleRound(): void {
+    if (this.timer) return;
+    this.backoffMs = Math.min(LONGEST_BACKOFF_MS, Math.max(FIRST_BACKOFF_MS, this.backoffMs * 2));
+    this.timer = this.clock.setTimer(() => this.startRound(PROBES), this.backoffMs, true);
+  }
+
+  private drop(cleanup: Cleanup): void {
+    this.pending.delete(cleanup);
+    this.events.alert({ type: 'cleanup-expired', key: cleanup.name });
+  }
+
+  private notifyIfDrained(): void {
+    if (this.size > 0) return;
+    this.backoffMs = 0;
+    for (const listener of this.drainListeners.splice(0)) listener();
+  }
+}

@@ -1,0 +1,202 @@
+import type { Claim, LockBackend } from '../../spi/lock-backend.js';
+import type { Duration } from '../../common/duration.js';
+import { asError, LockError, LockUnavailableError, quote } from '../../common/errors.js';
+import { holdInScope } from '../context.js';
+import type { LockEvents } from '../events.js';
+import type { RequestLimiters } from '../request-limiters.js';
+import { ttlMsOf, type ResolvedLockOptions } from '../options.js';
+import { outcomeOf, type CallRunner } from '../outcome.js';
+import type { RequestMonitor } from '../health/request-monitor.js';
+import { RootClock } from '../../common/root-clock.js';
+import type { ResolvedSettings } from '../settings.js';
+import type { LocalWaitQueue } from '../acquire/local-wait-queue.js';
+import type { Granted } from '../acquire/acquire-result.js';
+import { CleanupQueue } from './cleanup-queue.js';
+import { packHandle } from './handle.js';
+import { HeldLock, subjectOf } from './held-lock.js';
+import { LeaseRenewer } from './lease-renewer.js';
+import { HeldLease, type LeaseHost } from './lease.js';
+import { Releaser } from './releaser.js';
+import { LocalHandoff } from './local-handoff.js';
+import { HandoffWindow, handoffWindowMs } from './handoff-window.js';
+import { retainedHold } from '../request-scope.js';
+
+/** Owns the locks that one service holds, and coordinates their renewal, reentrant sharing, release and cleanup. */
+export class HeldLockRegistry implements LeaseHost {
+  readonly cleanups: CleanupQueue;
+  private readonly renewer: LeaseRenewer;
+  private readonly releaser: Releaser;
+  private readonly handoff: LocalHandoff;
+  /** A holder whose lease expired locally may still be running, so a cleanup must not cut `lockDelay` short. */
+  private readonly hasLockDelay: boolean;
+
+  /** @param service identifies the scopes in which these leases are reentrant */
+  constructor(
+    backend: LockBackend,
+    private readonly settings: ResolvedSettings,
+    private readonly events: LockEvents,
+    calls: CallRunner,
+    limiters: RequestLimiters,
+    private readonly service: object,
+    requests: RequestMonitor,
+  ) {
+    const { clock, callTimeoutMs } = settings;
+    const rootClock = new RootClock(clock);
+    this.hasLockDelay = (backend.traits.lockDelayMs ?? 0) > 0;
+    this.cleanups = new CleanupQueue(rootClock, limiters, events);
+    this.renewer = new LeaseRenewer(
+      rootClock,
+      backend,
+      calls,
+      callTimeoutMs,
+      (hold) => this.onLost(hold),
+      (event) => events.alert(event),
+      requests,
+    );
+    this.handoff = new LocalHandoff(backend, clock, calls);
+    const { renewer, cleanups, handoff } = this;
+    this.releaser = new Releaser(backend, clock, calls, limiters, renewer, cleanups, events, handoff);
+  }
+
+  get size(): number {
+    return this.renewer.size;
+  }
+
+  get all(): readonly HeldLock[] {
+    return this.renewer.all;
+  }
+
+  /** The number of pending cleanups and release retries. */
+  get pendingCleanups(): number {
+    return this.cleanups.size + this.releaser.retrying;
+  }
+
+  /** Registers a granted lock. `startMs` is when its caller began to wait. */
+  add(
+    name: string,
+    waitQueue: LocalWaitQueue,
+    { grant, uncertain, legacy }: Granted,
+    options: ResolvedLockOptions,
+    startMs: number,
+  ): HeldLock {
+    const hold = new HeldLock(name, grant, options.renew, options.minHoldMs, this.settings.clock, waitQueue);
+    hold.uncertain = uncertain;
+    hold.pattern = options.pattern;
+    hold.isKnownToLast = options.lasting === true;
+    hold.wasPassedOn = legacy !== undefined;
+    const turnsMs = handoffWindowMs(options);
+    if (turnsMs > 0)
+      hold.turns =
+        legacy?.turns ?? new HandoffWindow(grant.sentAtMs, this.settings.clock.now() + turnsMs, turnsMs);
+    if (options.renewEveryMs !== undefined) hold.renewAtLeastEvery(options.renewEveryMs);
+    this.renewer.add(hold);
+    // Before the event, because a listener may shut the service down.
+    legacy?.taken();
+    if (this.events.observed) {
+      const waitedMs = this.settings.clock.now() - startMs;
+      this.events.emit({ type: 'acquired', ...subjectOf(hold), waitedMs });
+    }
+    return hold;
+  }
+
+  /** Reenters the lock that an enclosing scope holds on the key, if any. */
+  share(key: string, options: ResolvedLockOptions): HeldLock | undefined {
+    const enclosing = holdInScope(this.service, key);
+    if (options.lasting || (enclosing && !options.reentrant)) return undefined;
+    const hold = enclosing ?? retainedHold(this.service, key);
+    if (!hold) return undefined;
+    if (hold.state === 'held' && hold.expired) this.overdue(hold);
+    if (hold.loss) throw hold.loss;
+    const { mode, take, of } = hold.grant.claim;
+    const covers =
+      mode === 'exclusive' ||
+      (mode === options.mode && (mode === 'shared' || (options.take <= take && options.of === of)));
+    if (!covers) {
+      throw new LockError(
+        `${quote(hold.name)} is held in ${mode} mode around this call, so acquiring it in ${options.mode} mode here would deadlock. Acquire the stronger lock first.`,
+        { key: hold.name },
+      );
+    }
+    hold.shares++;
+    if (this.events.observed) this.events.emit({ type: 'reentered', ...subjectOf(hold) });
+    return hold;
+  }
+
+  leaseOn(holds: readonly [HeldLock, ...HeldLock[]], { minHoldMs }: ResolvedLockOptions): HeldLease {
+    // A reentered lock was acquired without this call's minHold.
+    if (minHoldMs > 0) for (const hold of holds) if (hold.shares > 1) hold.lingerAtLeast(minHoldMs);
+    return new HeldLease(this, holds);
+  }
+
+  /** Checks immediately whether the locks of the matching claims are still held. */
+  revalidate(matches: (claim: Claim) => boolean): void {
+    this.handoff.invalidate();
+    this.renewer.revalidate((hold) => matches(hold.grant.claim));
+  }
+
+  releaseAll(holds: readonly HeldLock[]): Promise<boolean> {
+    return this.releaser.releaseAll(holds);
+  }
+
+  leaveAll(holds: readonly HeldLock[]): boolean {
+    return holds.map((hold) => this.releaser.leave(hold)).every(Boolean);
+  }
+
+  async extendAll(holds: readonly HeldLock[], ttl: Duration): Promise<void> {
+    const ttlMs = ttlMsOf(ttl);
+    for (const hold of holds) await this.extend(hold, ttlMs);
+  }
+
+  releaseFailed(key: string, error: unknown): void {
+    this.events.alert({ type: 'release-failed', key, error: asError(error) });
+  }
+
+  handleOf(holds: readonly HeldLock[]): string {
+    for (const hold of holds) {
+      hold.handedOver ||= !hold.renews;
+      hold.isShown = true;
+    }
+    return packHandle(holds);
+  }
+
+  overdue(hold: HeldLock): void {
+    this.renewer.lose(hold, 'silent');
+  }
+
+  /** Releases all locks and drains cleanups until `endMs`. */
+  async close(endMs: number): Promise<void> {
+    const { clock } = this.settings;
+    await Promise.all(this.renewer.all.map((hold) => this.releaser.revoke(hold)));
+    this.renewer.stop();
+    await outcomeOf(clock, Math.max(0, endMs - clock.now()), () => this.releaser.settled());
+    await this.cleanups.drain(Math.max(0, endMs - clock.now()));
+  }
+
+  private async extend(hold: HeldLock, wantedMs: number): Promise<void> {
+    // Other reentrant leases rely on the current TTL.
+    const ttlMs = hold.shares > 1 ? Math.max(wantedMs, hold.grant.claim.ttlMs) : wantedMs;
+    if (await this.renewer.extend(hold, ttlMs)) return;
+    if (hold.loss) throw hold.loss;
+    if (hold.state === 'released')
+      throw new LockError(`The lock ${quote(hold.name)} has already been released.`, { key: hold.name });
+    const failure = hold.renewalFailure;
+    const remedy = failure?.isFinal ? failure.error.message : 'Try again.';
+    throw new LockUnavailableError(
+      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. ${remedy}`,
+      { key: hold.name, ...(failure && { cause: failure.error }) },
+    );
+  }
+
+  private onLost(hold: HeldLock): void {
+    hold.end();
+    const { loss } = hold;
+    if (loss) {
+      const heldMs = this.settings.clock.now() - hold.sinceMs;
+      const blocked = hold.blockedMs === undefined ? {} : { blockedMs: hold.blockedMs };
+      this.events.alert({ type: 'lost', ...subjectOf(hold), reason: loss.reason, heldMs, ...blocked });
+    }
+    // After a local expiry the server may still hold the lock. Clean it up, unless an adopter needs it.
+    const mayStillBeHeld = loss?.reason === 'silent' || (loss?.reason === 'gone' && hold.uncertain);
+    if (mayStillBeHeld && !hold.handedOver && !this.hasLockDelay) this.releaser.scheduleLossCleanup(hold);
+  }
+}

@@ -1,0 +1,292 @@
+/** Renews held leases automatically and detects their loss. */
+import type {
+  Grant,
+  HolderSnapshot,
+  LockBackend,
+  LockSnapshot,
+  RenewOutcome,
+} from '../../spi/lock-backend.js';
+import { groupByServer } from '../group-by-server.js';
+import { LinkedList } from '../../common/linked-list.js';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { LossReason } from '../../common/errors.js';
+import type { LockEvent } from '../events.js';
+import { deadlineOf, subjectOf, type HeldLock } from './held-lock.js';
+import type { CallRunner } from '../outcome.js';
+import { RENEWALS, type RequestMonitor } from '../health/request-monitor.js';
+
+/** The minimum delay between renewal attempts, however short the TTL. */
+const MIN_DELAY_MS = 10;
+/** A timer this overdue was set before a system suspend, and would fire late by the length of the suspend. */
+const STUCK_MS = 1_000;
+/** A renewal later than both thresholds is reported as a blocked event loop. */
+const LATE_MS = 50;
+const LATE_TTL_FRACTION = 0.1;
+/** A lock held for this many TTLs may have been leaked. */
+const LONG_TTLS = 20;
+/** Placeholder for `renewal` during the synchronous part of the call. */
+const SENDING = Promise.resolve();
+
+/**
+ * Renews the leases of one service with one timer and one batch per server. A lease never has two renewals in flight.
+ * Failed renewals are retried; a lease is lost only when the server says so or its local deadline passes.
+ */
+export class LeaseRenewer {
+  private readonly holds = new LinkedList<HeldLock>();
+  private timer: Timer | undefined;
+  private timerAtMs = Infinity;
+  private running = true;
+  /** The lag of the current timer tick. */
+  private lagMs = 0;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly backend: Pick<LockBackend, 'renew' | 'inspect' | 'serverOf'>,
+    private readonly calls: CallRunner,
+    private readonly callTimeoutMs: number,
+    private readonly onLost: (hold: HeldLock, reason: LossReason) => void,
+    private readonly alert: (event: LockEvent) => void,
+    private readonly requests?: RequestMonitor,
+  ) {}
+
+  get size(): number {
+    return this.holds.size;
+  }
+
+  get all(): readonly HeldLock[] {
+    return this.holds.toArray();
+  }
+
+  add(hold: HeldLock): void {
+    this.holds.add(hold);
+    if (this.timerAtMs + STUCK_MS <= hold.grant.sentAtMs) this.wakeNow(hold.grant.sentAtMs);
+    this.wakeBy(hold.dueAtMs);
+  }
+
+  /**
+   * Stops renewing the lock; one renewal may still be in flight. The timer stays armed, because an idle tick is cheaper
+   * than rearming it for each short lease.
+   */
+  remove(hold: HeldLock): void {
+    this.holds.delete(hold);
+  }
+
+  /** Marks a hold as lost, once. */
+  lose(hold: HeldLock, reason: LossReason): void {
+    this.remove(hold);
+    // A caller may detect the expiry before the timer fires.
+    const lagMs = Math.max(this.lagMs, this.clock.now() - this.timerAtMs);
+    if (hold.lose(reason, lagMs)) this.onLost(hold, reason);
+  }
+
+  /** Checks immediately whether the matching locks are still held. */
+  revalidate(matches: (hold: HeldLock) => boolean): void {
+    const suspects = this.all.filter((hold) => hold.state === 'held' && matches(hold));
+    // A response in flight may predate the reason for revalidation.
+    for (const hold of suspects) hold.doubted = hold.renewal !== undefined || hold.looking;
+    this.refresh(suspects.filter((hold) => !hold.doubted));
+  }
+
+  /**
+   * Changes the TTL immediately and returns whether the server confirmed it. If not, a lock that is still held
+   * continues with the shorter of the two TTLs.
+   */
+  async extend(hold: HeldLock, ttlMs: number): Promise<boolean> {
+    // A loop, because another caller may have awaited the same renewal and started the next.
+    while (hold.renewal) await hold.renewal;
+    if (hold.state !== 'held') return false;
+    const { claim } = hold.grant;
+    const extended: Grant = { ...hold.grant, claim: { ...claim, ttlMs } };
+    if (ttlMs < claim.ttlMs) {
+      // If the response is lost, the server may apply the shorter TTL now or later.
+      hold.grant = extended;
+      hold.deadlineMs = Math.min(hold.deadlineMs, deadlineOf(this.clock.now(), ttlMs));
+    }
+    hold.longestTtlMs = Math.max(hold.longestTtlMs, ttlMs);
+    const [result] = await this.renew([hold], [extended]);
+    return result === 'renewed' && hold.state === 'held';
+  }
+
+  stop(): void {
+    this.running = false;
+    this.disarm();
+  }
+
+  private wakeBy(atMs: number): void {
+    if (!this.running || atMs >= this.timerAtMs) return;
+    this.disarm();
+    this.timerAtMs = atMs;
+    this.timer = this.clock.setTimer(() => this.tick(), atMs - this.clock.now(), true);
+  }
+
+  private wakeNow(nowMs: number): void {
+    this.disarm();
+    this.wakeBy(nowMs);
+  }
+
+  private disarm(): void {
+    this.timer?.clear();
+    this.timer = undefined;
+    this.timerAtMs = Infinity;
+  }
+
+  private tick(): void {
+    const dueAtMs = this.timerAtMs;
+    this.disarm();
+    const nowMs = this.clock.now();
+    this.lagMs = nowMs - dueAtMs;
+    const batch: HeldLock[] = [];
+    let nextMs = Infinity;
+    for (const hold of this.all) {
+      // A loss listener may have released other locks.
+      if (hold.state !== 'held') continue;
+      if (nowMs >= hold.deadlineMs) {
+        this.lose(hold, 'silent');
+      } else if (!hold.renewal && hold.renewAtMs - slackMs(hold) <= nowMs) {
+        batch.push(hold);
+      } else {
+        nextMs = Math.min(nextMs, hold.dueAtMs);
+      }
+    }
+    this.refresh(batch);
+    for (const hold of batch) this.reportWarnings(hold, nowMs, nowMs - dueAtMs);
+    for (const hold of batch) nextMs = Math.min(nextMs, hold.dueAtMs);
+    this.lagMs = 0;
+    if (nextMs < Infinity) this.wakeBy(Math.max(nextMs, nowMs + 1));
+  }
+
+  /** Renews the locks, or inspects those without automatic renewal. */
+  private refresh(holds: readonly HeldLock[]): void {
+    // A loss listener may have released other locks.
+    const held = holds.filter((hold) => hold.state === 'held');
+    const batch = held.filter((hold) => hold.renews);
+    for (const part of groupByServer(this.backend, batch, keyOf).values()) void this.renew(part);
+    for (const hold of held) if (!hold.renews) void this.checkOwnership(hold);
+  }
+
+  private async checkOwnership(hold: HeldLock): Promise<void> {
+    const { key, owner } = hold.grant.claim;
+    hold.looking = true;
+    hold.renewAtMs = Infinity;
+    const outcome = await this.calls.outcome(() => this.backend.inspect(key));
+    hold.looking = false;
+    if (outcome.ok && isLost(outcome.value, owner)) this.lose(hold, 'gone');
+    else if (hold.doubted) this.scheduleRefresh(hold);
+    else if (!outcome.ok) this.scheduleRefresh(hold, retryDelayMs(hold));
+  }
+
+  /** @param lagMs how late the timer fired */
+  private reportWarnings(hold: HeldLock, nowMs: number, lagMs: number): void {
+    const { ttlMs } = hold.grant.claim;
+    if (lagMs > LATE_MS && lagMs > ttlMs * LATE_TTL_FRACTION)
+      this.alert({ type: 'renewed-late', ...subjectOf(hold), lagMs, ttlMs });
+    const heldMs = nowMs - hold.grant.sentAtMs;
+    if (heldMs < ttlMs * LONG_TTLS || hold.isKnownToLast) return;
+    hold.isKnownToLast = true;
+    this.alert({ type: 'held-long', ...subjectOf(hold), heldMs, ttlMs });
+  }
+
+  private renew(
+    batch: readonly HeldLock[],
+    grants: readonly Grant[] = batch.map((hold) => hold.grant),
+  ): Promise<readonly RenewOutcome[]> {
+    // The backend may request revalidation during the call.
+    for (const hold of batch) hold.renewal = SENDING;
+    const renewal = this.send(batch, grants);
+    for (const hold of batch) hold.renewal = renewal;
+    return renewal;
+  }
+
+  private async send(batch: readonly HeldLock[], grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
+    const sentAtMs = this.clock.now();
+    let isAwaited = true;
+    const call = async (): Promise<readonly RenewOutcome[]> => {
+      const results = renewOutcomesOf(await this.backend.renew(grants));
+      if (!isAwaited)
+        batch.forEach((hold, index) => settleLate(hold, grants[index], results[index], sentAtMs));
+      return results;
+    };
+    const outcome = await this.calls.outcome(call, this.timeoutMs(batch));
+    isAwaited = false;
+    const results = outcome.ok ? outcome.value : [];
+    if (results.some((result) => result !== 'unknown')) this.requests?.succeeded(RENEWALS);
+    else
+      this.requests?.failed(
+        RENEWALS,
+        outcome.ok ? 'the lock server did not confirm them' : outcome.error.message,
+      );
+    batch.forEach((hold, index) => {
+      hold.renewal = undefined;
+      hold.renewalFailure = outcome.ok ? undefined : outcome;
+      this.settle(hold, grants[index] ?? hold.grant, results[index] ?? 'unknown', sentAtMs);
+    });
+    for (const hold of batch) if (hold.doubted) this.scheduleRefresh(hold);
+    return results;
+  }
+
+  private settle(hold: HeldLock, grant: Grant, result: RenewOutcome, sentAtMs: number): void {
+    if (hold.state !== 'held') return;
+    if (result === 'gone') return this.lose(hold, 'gone');
+    if (result === 'renewed') {
+      hold.grant = grant;
+      hold.confirm(sentAtMs);
+    } else {
+      hold.stragglerTtlMs = Math.min(hold.stragglerTtlMs ?? Infinity, grant.claim.ttlMs);
+      hold.renewAtMs = hold.renews ? this.clock.now() + retryDelayMs(hold) : Infinity;
+    }
+    this.wakeBy(hold.dueAtMs);
+  }
+
+  /** Delayed, or a backend that requests revalidation on every renewal would starve the event loop. */
+  private scheduleRefresh(hold: HeldLock, afterMs = MIN_DELAY_MS): void {
+    hold.doubted = false;
+    if (hold.state !== 'held') return;
+    hold.renewAtMs = Math.min(hold.renewAtMs, this.clock.now() + afterMs);
+    this.wakeBy(hold.dueAtMs);
+  }
+
+  /** Short enough that a lost reply leaves time for another try before the deadline. */
+  private timeoutMs(batch: readonly HeldLock[]): number {
+    let timeoutMs = this.callTimeoutMs;
+    for (const hold of batch) timeoutMs = Math.min(timeoutMs, hold.reliableTtlMs / 4);
+    return Math.max(MIN_DELAY_MS, timeoutMs);
+  }
+}
+
+/** A malformed response confirms nothing. */
+export function renewOutcomesOf(value: unknown): readonly RenewOutcome[] {
+  return Array.isArray(value) ? (value as RenewOutcome[]) : [];
+}
+
+/** Whether the owner no longer holds the key. A lingering or delayed entry does not count as held. */
+function isLost(snapshot: LockSnapshot | null, owner: string): boolean {
+  if (snapshot === null) return true;
+  const holders: unknown = snapshot?.holders;
+  if (!Array.isArray(holders)) return false;
+  return !(holders as HolderSnapshot[]).some((holder) => holder?.owner === owner && !holder.state);
+}
+
+/**
+ * Applies a response that arrived after its timeout, as all may on a slow server. A confirmation counts from when its
+ * request was sent; any other outcome is left to the retry.
+ */
+function settleLate(
+  hold: HeldLock,
+  grant: Grant | undefined,
+  result: RenewOutcome | undefined,
+  sentAtMs: number,
+): void {
+  if (hold.state !== 'held' || result !== 'renewed' || hold.grant !== grant) return;
+  hold.deadlineMs = Math.max(hold.deadlineMs, deadlineOf(sentAtMs, hold.reliableTtlMs));
+}
+
+const keyOf = (hold: HeldLock): string => hold.grant.claim.key;
+
+function retryDelayMs(hold: HeldLock): number {
+  return Math.max(MIN_DELAY_MS, hold.renewEveryMs / 4);
+}
+
+/** Renewing slightly early lets leases acquired at different times share a batch. */
+function slackMs(hold: HeldLock): number {
+  return hold.renewEveryMs / 4;
+}

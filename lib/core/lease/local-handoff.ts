@@ -1,0 +1,59 @@
+import type { Clock } from '../../common/clock.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
+import type { CallRunner } from '../outcome.js';
+import type { HeldLock } from './held-lock.js';
+import { HandoffOffer, type HandoffWindow } from './handoff-window.js';
+
+/**
+ * Hands a lock from one local caller to the next without the server, within the `turns` window. A lock that needs
+ * revalidation or cleanup is released on the server instead.
+ */
+export class LocalHandoff {
+  /** Counts revalidation requests, which cannot otherwise reach a lock in mid-handoff. */
+  private revalidations = 0;
+
+  constructor(
+    private readonly backend: Pick<LockBackend, 'reserve'>,
+    private readonly clock: Clock,
+    private readonly calls: CallRunner,
+  ) {}
+
+  invalidate(): void {
+    this.revalidations++;
+  }
+
+  /**
+   * @param onHandedOff called if the next waiter now holds the lock
+   * @param otherwise called if it must be released on the server
+   */
+  handOff(hold: HeldLock, onHandedOff: () => void, otherwise: () => void): void {
+    const { turns } = hold;
+    if (!turns || !this.canHandOff(hold, turns)) return otherwise();
+    const offer = new HandoffOffer(hold, turns, onHandedOff);
+    const count = turns.hasFence ? 0 : turns.want();
+    if (count === 0) {
+      if (!turns.hasFence || !hold.passOn(offer)) otherwise();
+      return;
+    }
+    void this.reserve(hold, turns, count).then((isReserved) => {
+      if (!isReserved || !this.canHandOff(hold, turns) || !hold.passOn(offer)) otherwise();
+    });
+  }
+
+  private canHandOff(hold: HeldLock, { endsAtMs }: HandoffWindow): boolean {
+    const nowMs = this.clock.now();
+    return hold.isAwaited && hold.isWhole && nowMs < endsAtMs && nowMs < hold.renewAtMs;
+  }
+
+  /** Returns whether the server confirmed ownership and reserved the fencing tokens. */
+  private async reserve(hold: HeldLock, turns: HandoffWindow, count: number): Promise<boolean> {
+    const { revalidations } = this;
+    // A response after the window is useless, and other callers are waiting.
+    const limitMs = Math.min(turns.endsAtMs - this.clock.now(), this.calls.limitMs);
+    const outcome = await this.calls.outcome(async () => this.backend.reserve?.(hold.grant, count), limitMs);
+    if (!outcome.ok || typeof outcome.value !== 'bigint' || revalidations !== this.revalidations)
+      return false;
+    turns.keep(outcome.value, count);
+    return true;
+  }
+}

@@ -1,0 +1,189 @@
+/** Limits the concurrent requests to one lock server. */
+import { AsyncResource } from 'node:async_hooks';
+import { BackendError } from '../spi/backend-error.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { LinkedList, type Link } from '../common/linked-list.js';
+import type { Failure, Outcome } from './outcome.js';
+
+/** Congestion is reported at this queue length and at each doubling. */
+const CONGESTION_THRESHOLD = 1_000;
+/** Defers a timeout by one event-loop iteration, so that responses already received are read first. */
+const TIMEOUT_DEFERRAL_MS = 0;
+/** Deadlines closer together than this are handled in one pass. */
+const TIMER_RESOLUTION_MS = 5;
+
+/** A request that passes through a {@link RequestLimiter}. */
+export interface QueuedRequest {
+  /** Sends the request synchronously. The limiter's `leave` must be called with its outcome. */
+  dispatch(nowMs: number): void;
+  /** Called if the request will never be sent. */
+  reject(failure: Failure): void;
+  /** How long it may stay queued. Default: as long as the server makes progress. */
+  readonly deadlineMs?: number;
+  /** Called once the deadline has passed. */
+  expireIfDue?(): void;
+}
+
+/** The progress of a request in the local request queue. */
+export interface Progress {
+  /** How many of the requests ahead of it have started. */
+  readonly begun: number;
+  readonly ahead: number;
+}
+
+/** A queue entry, which resumes its request in the caller's async context. */
+export class QueueTicket extends AsyncResource implements Link<QueueTicket> {
+  before: QueueTicket | undefined;
+  after: QueueTicket | undefined;
+
+  constructor(
+    readonly request: QueuedRequest,
+    readonly queue: LinkedList<QueueTicket>,
+    readonly sinceMs: number,
+    readonly begunBefore: number,
+    readonly ahead: number,
+  ) {
+    super('nestjs-interlock.turn');
+  }
+}
+
+/**
+ * Bounds the requests in flight to one server and queues the rest locally, where they can still be cancelled or
+ * overtaken. Requests that free server state have priority over new claims. Renewals and heartbeats bypass the limiter.
+ */
+export class RequestLimiter {
+  private inFlight = 0;
+  private begun = 0;
+  private lastSuccessAtMs = -Infinity;
+  private denial: Failure | undefined;
+  private readonly priorityQueue = new LinkedList<QueueTicket>();
+  private readonly normalQueue = new LinkedList<QueueTicket>();
+  private timer: Timer | undefined;
+  private timerAtMs = Infinity;
+  private threshold = CONGESTION_THRESHOLD;
+
+  /**
+   * @param capacity the maximum number of requests in flight
+   * @param limitMs queued requests fail if the server completes nothing for this long
+   * @param onCongestion called each time a long queue doubles
+   */
+  constructor(
+    private readonly clock: Clock,
+    private readonly capacity: number,
+    private readonly limitMs: number,
+    private readonly onCongestion: (waiting: number, capacity: number) => void,
+  ) {}
+
+  get waiting(): number {
+    return this.priorityQueue.size + this.normalQueue.size;
+  }
+
+  /**
+   * Sends the request now or queues it.
+   *
+   * @param hasPriority true for a release, a cleanup or the retry of a claim that the server has queued
+   * @returns the ticket, if the request was queued
+   */
+  enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
+    if (this.inFlight < this.capacity) {
+      this.inFlight++;
+      request.dispatch(nowMs);
+      return undefined;
+    }
+    const queue = hasPriority ? this.priorityQueue : this.normalQueue;
+    const ticket = new QueueTicket(request, queue, nowMs, this.begun, this.normalQueue.size);
+    queue.add(ticket);
+    this.wakeBy(Math.min(nowMs + this.limitMs, request.deadlineMs ?? Infinity), nowMs);
+    if (this.waiting >= this.threshold) {
+      this.threshold *= 2;
+      this.onCongestion(this.waiting, this.capacity);
+    }
+    return ticket;
+  }
+
+  /** Frees the slot of a completed request. */
+  leave(outcome: Outcome<unknown>): void {
+    this.inFlight--;
+    if (this.waiting === 0) return;
+    const nowMs = this.clock.now();
+    if (outcome.ok) this.lastSuccessAtMs = nowMs;
+    const isUnresponsive = !outcome.ok && outcome.certainty === 'unknown';
+    this.denial = outcome.ok || isUnresponsive ? undefined : outcome;
+    // An unresponsive server gets one request at a time, because each may leave state to clean up.
+    this.dispatchQueued(isUnresponsive ? 1 : this.capacity, nowMs);
+  }
+
+  /** Cancels a queued request. */
+  withdraw(ticket: QueueTicket): void {
+    ticket.queue.delete(ticket);
+    if (this.waiting === 0) this.reset();
+  }
+
+  progressOf({ begunBefore, ahead }: QueueTicket): Progress {
+    return { begun: Math.min(ahead, this.begun - begunBefore), ahead };
+  }
+
+  /** Fails all queued requests. */
+  close(): void {
+    this.rejectQueued(Infinity, 'the lock service is shutting down');
+    this.reset();
+  }
+
+  private dispatchQueued(capacity: number, nowMs: number): void {
+    while (this.inFlight < capacity) {
+      const ticket = this.priorityQueue.first ?? this.normalQueue.first;
+      if (!ticket) break;
+      ticket.queue.delete(ticket);
+      if (ticket.queue === this.normalQueue) this.begun++;
+      this.inFlight++;
+      ticket.runInAsyncScope(() => ticket.request.dispatch(nowMs));
+    }
+    if (this.waiting === 0) this.reset();
+  }
+
+  private reset(): void {
+    this.threshold = CONGESTION_THRESHOLD;
+    this.timer?.clear();
+    this.timerAtMs = Infinity;
+  }
+
+  private wakeBy(atMs: number, nowMs: number): void {
+    if (atMs >= this.timerAtMs) return;
+    this.timer?.clear();
+    this.timerAtMs = atMs;
+    this.timer = this.clock.setTimer(this.wake, atMs - nowMs);
+  }
+
+  private readonly wake = (): void => {
+    const nowMs = this.clock.now();
+    this.timer = this.clock.setTimer(() => this.expire(nowMs), TIMEOUT_DEFERRAL_MS);
+  };
+
+  private expire(nowMs: number): void {
+    const { limitMs } = this;
+    if (nowMs - this.lastSuccessAtMs >= limitMs)
+      this.rejectQueued(nowMs - limitMs, `the lock server has completed no request for ${limitMs} ms`);
+    let nextMs = Infinity;
+    for (const { first } of [this.priorityQueue, this.normalQueue])
+      if (first) nextMs = Math.min(nextMs, Math.max(first.sinceMs, this.lastSuccessAtMs) + limitMs);
+    for (const { request } of this.normalQueue.toArray()) {
+      const { deadlineMs = Infinity } = request;
+      if (deadlineMs <= nowMs) request.expireIfDue?.();
+      else nextMs = Math.min(nextMs, deadlineMs);
+    }
+    this.timerAtMs = Infinity;
+    if (this.waiting > 0) this.wakeBy(Math.max(nextMs, nowMs + TIMER_RESOLUTION_MS), this.clock.now());
+  }
+
+  private rejectQueued(sinceMs: number, why: string): void {
+    const error = new BackendError(`it was not sent, because ${why}`, 'denied');
+    const failure = this.denial ?? { ok: false, certainty: 'denied', error };
+    for (const queue of [this.priorityQueue, this.normalQueue]) {
+      for (const ticket of queue.toArray()) {
+        if (ticket.sinceMs > sinceMs) break;
+        // The failure handler of an earlier request may have withdrawn it.
+        if (queue.delete(ticket)) ticket.runInAsyncScope(() => ticket.request.reject(failure));
+      }
+    }
+  }
+}

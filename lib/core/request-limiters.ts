@@ -1,0 +1,56 @@
+/** Keeps one request limiter per lock server. */
+import type { Clock } from '../common/clock.js';
+import type { LockBackend } from '../spi/lock-backend.js';
+import { RequestLimiter } from './request-limiter.js';
+import type { CallRunner, Outcome } from './outcome.js';
+
+/** For a remote backend without the `sideBySide` trait. */
+const DEFAULT_CAPACITY = 256;
+
+export class RequestLimiters {
+  private readonly byServer = new Map<unknown, RequestLimiter>();
+
+  /** @param onCongestion called each time a long queue doubles */
+  constructor(
+    private readonly clock: Clock,
+    private readonly backend: LockBackend,
+    private readonly calls: CallRunner,
+    private readonly onCongestion: (waiting: number, capacity: number) => void,
+  ) {}
+
+  /** The number of queued requests. */
+  get waiting(): number {
+    let waiting = 0;
+    for (const limiter of this.byServer.values()) waiting += limiter.waiting;
+    return waiting;
+  }
+
+  /** Returns the limiter of the key's server. */
+  of(key: string): RequestLimiter {
+    const server = this.backend.serverOf?.(key);
+    let limiter = this.byServer.get(server);
+    if (!limiter) {
+      const { remote, sideBySide = remote ? DEFAULT_CAPACITY : Infinity } = this.backend.traits;
+      limiter = new RequestLimiter(this.clock, sideBySide, this.calls.limitMs, this.onCongestion);
+      this.byServer.set(server, limiter);
+    }
+    return limiter;
+  }
+
+  /** Sends a priority request and resolves with its outcome. Never rejects. */
+  outcome<T>(key: string, send: () => Promise<T>): Promise<Outcome<T>> {
+    const limiter = this.of(key);
+    return new Promise((resolve) => {
+      const onOutcome = (outcome: Outcome<T>): void => {
+        limiter.leave(outcome);
+        resolve(outcome);
+      };
+      const dispatch = (nowMs: number): void => this.calls.run({ send, onOutcome }, nowMs);
+      limiter.enter({ dispatch, reject: resolve }, true, this.clock.now());
+    });
+  }
+
+  close(): void {
+    for (const limiter of this.byServer.values()) limiter.close();
+  }
+}
