@@ -3,7 +3,7 @@ import type { SqlLockSettings } from '../shared/sql/sql-settings.js';
 import { cannotStart } from '../shared/sql/sql-error.js';
 import { createOwnPool, mysqlConfig } from './connection-config.js';
 import { featuresOf, migrationOf, scriptOf } from './migration.js';
-import type { MysqlConnection, MysqlPool } from './mysql-client.js';
+import { type MysqlPool, rowsOf } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
 import { mysqlNames, PROCEDURES, TABLES } from './mysql-names.js';
 import { unqualified, pendingChanges } from './table-changes.js';
@@ -22,7 +22,7 @@ export async function differenceAt(url: string, { schema, name }: TableLocation)
   try {
     const connection = await pool.getConnection();
     const names = mysqlNames(schema, name);
-    const [[where = '']] = await rowsOf(connection, 'SELECT DATABASE()');
+    const [[where = ''] = []] = await rowsOf<string[]>(connection, 'SELECT DATABASE()');
     const database = schema ?? where;
     const found = await rowsOf(
       connection,
@@ -63,13 +63,4 @@ function connect(url: string): Promise<MysqlPool> {
       throw cannotStart(`MySQL at ${socketPath || `${host}:${port}`}`, error, refusalOf(error), 'mysql');
     }
   });
-}
-
-async function rowsOf(
-  connection: MysqlConnection,
-  sql: string,
-  values: unknown[] = [],
-): Promise<[[string?], ...[string][]]> {
-  const [rows] = await connection.query({ sql, values, rowsAsArray: true });
-  return rows as [[string?], ...[string][]];
 }

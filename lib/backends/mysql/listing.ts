@@ -69,7 +69,7 @@ export function listOf(rows: readonly Row[]): readonly string[] {
 }
 
 function lockOf(key: string, rows: readonly Row[]): object {
-  const inOrder = [...rows].sort((a, b) => (BigInt(a[4]) < BigInt(b[4]) ? -1 : 1));
+  const inOrder = rows.toSorted((a, b) => (BigInt(a[4]) < BigInt(b[4]) ? -1 : 1));
   const waiters = inOrder.filter(([, holds]) => Number(holds) === 0);
   const [first] = waiters;
   const [mode, , permits] = first?.[2].split(' ') ?? [];

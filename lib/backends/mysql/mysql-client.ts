@@ -152,3 +152,13 @@ export const mysql2 = lazyDriver('mysql', 'mysql2', async () => {
   const client: object = await import('mysql2/promise');
   return 'createPool' in client ? (client as MysqlModule) : (client as { default: MysqlModule }).default;
 });
+
+export type Queryable = Pick<MysqlConnection, 'query'>;
+
+export async function rowsOf<Row = unknown[]>(
+  connection: Queryable,
+  sql: string,
+  values: unknown[] = [],
+): Promise<Row[]> {
+  return (await connection.query({ sql, values, rowsAsArray: true }))[0] as Row[];
+}

@@ -4,7 +4,7 @@ import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../shared/hints.js';
 import type { BackendContext, NodeHealth, Claim } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
-import { cannotStart, messageOf, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
+import { cannotStart, messageOf, REFUSALS, retrying, type RetryingCall } from '../shared/sql/sql-error.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
 import { within } from '../shared/time-limit.js';
@@ -61,8 +61,6 @@ interface UpdateResult {
 
 type Routine = SqlRoutine | 'enter' | 'leave' | 'rejoin';
 
-/** Attempts per request. A statement that conflicts with another transaction has no effect. */
-const MAX_ATTEMPTS = 4;
 const START_LIMIT_MS = 15_000;
 const CLOSE_LIMIT_MS = 1_000;
 /** Runs once per owned connection. On other connections, the procedures set the timeout themselves. */
@@ -86,6 +84,7 @@ export class MysqlSession implements SqlSession {
   private names: MysqlNames;
   private readonly calls: Partial<Record<Routine, string>> = {};
   private prepares = true;
+  private readonly withRetries: RetryingCall;
   /** The last released key had waiters, so the next one probably does too. */
   private expectsWaiters = false;
 
@@ -116,6 +115,7 @@ export class MysqlSession implements SqlSession {
     this.requestContext = { pool: this.core, clock: context.clock, reading, setUp };
     this.address = socketPath || `${host}:${port}`;
     this.server = `MySQL at ${this.address}`;
+    this.withRetries = retrying(this.server, isConflict, refusalOf);
     this.hints = new Hints(context);
   }
 
@@ -160,11 +160,9 @@ export class MysqlSession implements SqlSession {
       listen: (mail) => this.hints.openMail('', mail),
       nameOf: (part) => namedIn(this.names, part),
       ask: ({ what, text, values }) =>
-        this.withRetries(what, async () => {
-          const fresh = this.requestContext.setUp === undefined;
-          const result = await this.query({ sql: text, values: [...values], rowsAsArray: true, fresh });
-          return firstColumn(result, text.startsWith('CALL '));
-        }),
+        this.withRetries(what, async () =>
+          firstColumn(await this.read(text, values), text.startsWith('CALL ')),
+        ),
     };
   }
 
@@ -180,21 +178,6 @@ export class MysqlSession implements SqlSession {
         return this.call(this.routineOf(request), parametersOf(request));
       });
     });
-  }
-
-  /** Retries transaction conflicts, which leave no effect. */
-  private async withRetries(
-    what: string,
-    call: () => Promise<readonly string[]>,
-  ): Promise<readonly string[]> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await call();
-      } catch (error) {
-        if (attempt < MAX_ATTEMPTS && isConflict(error)) continue;
-        throw sqlError(this.server, what, error, refusalOf(error));
-      }
-    }
   }
 
   async health(limitMs: number): Promise<readonly NodeHealth[]> {
@@ -285,7 +268,7 @@ export class MysqlSession implements SqlSession {
     return firstColumn(await this.read(keysStatement(this.names), page), false);
   }
 
-  private read(sql: string, values: readonly SqlValue[]): Promise<unknown> {
+  private read(sql: string, values: readonly unknown[]): Promise<unknown> {
     const fresh = this.requestContext.setUp === undefined;
     return this.query({ sql, values: [...values], rowsAsArray: true, fresh });
   }

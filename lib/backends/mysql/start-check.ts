@@ -2,17 +2,15 @@
 import { BackendError } from '../../spi/backend-error.js';
 import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { migrationOf } from './migration.js';
-import { isReadOnly, type MysqlConnection } from './mysql-client.js';
+import { isReadOnly, rowsOf, type Queryable } from './mysql-client.js';
 import { refusalOf } from './mysql-error.js';
-import { PROCEDURES, TABLES } from './mysql-names.js';
+import { PROCEDURES, TABLES, type MysqlNames } from './mysql-names.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { unqualified, changeTables, pendingChanges } from './table-changes.js';
 
 const MIN_VERSIONS = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
 /** How long to wait for another process that is creating the schema. */
 const MIGRATION_LOCK_TIMEOUT_S = 10;
-
-type Queryable = Pick<MysqlConnection, 'query'>;
 
 /**
  * Throws a descriptive error if the database cannot store locks, and creates missing tables.
@@ -27,7 +25,7 @@ export async function checkDatabase(
   const refuse = (why: string, certainty: 'denied' | 'unknown' = 'denied', code?: RemedyCode): never => {
     throw new BackendError(`${server} cannot be used: ${why}.`, certainty, { code });
   };
-  const [version = '', readOnly, schema] = await rowOf(
+  const [[version = '', readOnly, schema] = []] = await rowsOf(
     connection,
     'SELECT VERSION(), @@read_only, DATABASE()',
   );
@@ -39,7 +37,12 @@ export async function checkDatabase(
   // Retryable: a failover may be about to promote it.
   if (isReadOnly(readOnly)) refuse('it is read-only, possibly a replica: connect to the primary', 'unknown');
   const where = names.schema ?? (schema as string | null);
-  if (where === null) throw noSchema(server);
+  if (where === null)
+    return refuse(
+      `no database is selected: ${REMEDIES.SQL_DATABASE_REQUIRED}`,
+      'denied',
+      'SQL_DATABASE_REQUIRED',
+    );
   if (await isStatementLogged(connection))
     refuse(
       'it uses statement-based logging (binlog_format = STATEMENT), which does not support READ COMMITTED transactions: set it to MIXED or ROW',
@@ -67,31 +70,16 @@ export async function checkDatabase(
 
 /** Uses SHOW, which does not fail on servers without these variables. */
 async function isStatementLogged(connection: Queryable): Promise<boolean> {
-  const [rows] = await connection.query({
-    sql: `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format')`,
-    rowsAsArray: true,
-  });
-  const values = new Map(rows as [string, string][]);
+  const sql = `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format')`;
+  const values = new Map(await rowsOf<[string, string]>(connection, sql));
   return values.get('log_bin') === 'ON' && values.get('binlog_format') === 'STATEMENT';
 }
 
-function noSchema(server: string): BackendError {
-  return new BackendError(
-    `${server} cannot be used: no database is selected: ${REMEDIES.SQL_DATABASE_REQUIRED}.`,
-    'denied',
-    { code: 'SQL_DATABASE_REQUIRED' },
-  );
-}
-
 /** Checks both tables and procedures, since either can be dropped without the other. */
-async function isComplete(
-  connection: Queryable,
-  names: ResolvedMysqlSettings['names'],
-  schema: string,
-): Promise<boolean> {
+async function isComplete(connection: Queryable, names: MysqlNames, schema: string): Promise<boolean> {
   const tables = TABLES.map((table) => unqualified(names[table]));
   const procedures = PROCEDURES.map((verb) => unqualified(names[verb]));
-  const [count] = await rowOf(
+  const [[count] = []] = await rowsOf(
     connection,
     `SELECT (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = ? AND table_name IN (?))
       + (SELECT COUNT(*) FROM information_schema.routines WHERE routine_schema = ? AND routine_name IN (?))`,
@@ -107,7 +95,7 @@ async function createSchema(
   where: string,
 ): Promise<void> {
   const lock = `nestjs-interlock ${where}`.slice(0, 64);
-  const [mode] = await rowOf(connection, 'SELECT @@SESSION.sql_mode');
+  const [[mode] = []] = await rowsOf(connection, 'SELECT @@SESSION.sql_mode');
   // Strict Galera rejects named locks. The statements are idempotent, so all processes then run them.
   await connection
     .query({ sql: 'SELECT GET_LOCK(?, ?)', values: [lock, MIGRATION_LOCK_TIMEOUT_S] })
@@ -123,7 +111,7 @@ async function createSchema(
 }
 
 /** Checks privileges with no-op statements, so that a lock is never acquired that cannot be released. */
-async function checkPrivileges(connection: Queryable, names: ResolvedMysqlSettings['names']): Promise<void> {
+async function checkPrivileges(connection: Queryable, names: MysqlNames): Promise<void> {
   const tables = TABLES.map((name) => names[name]);
   const { lock, holder, waiter, gone, floor } = names;
   const columns = [`${lock}.fence`, `${holder}.fence`, `${waiter}.ticket`, `${gone}.until`, `${floor}.fence`];
@@ -134,11 +122,6 @@ async function checkPrivileges(connection: Queryable, names: ResolvedMysqlSettin
     `DELETE ${tables.join(', ')} FROM ${tables.join(', ')} WHERE FALSE`,
   ])
     await connection.query({ sql });
-}
-
-async function rowOf(connection: Queryable, sql: string, values: unknown[] = []): Promise<unknown[]> {
-  const [rows] = await connection.query({ sql, values, rowsAsArray: true });
-  return (rows as unknown[][])[0] ?? [];
 }
 
 function isOlder(version: string, oldest: readonly number[]): boolean {

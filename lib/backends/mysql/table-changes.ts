@@ -1,10 +1,8 @@
 /** Adds the columns that MySQL tables from an older release lack. */
-import type { MysqlConnection } from './mysql-client.js';
+import { rowsOf, type Queryable } from './mysql-client.js';
 import { isDuplicateColumn, refusalOf } from './mysql-error.js';
 import type { MysqlNames } from './mysql-names.js';
 import { columnOf, tablesOf } from './tables.js';
-
-type Queryable = Pick<MysqlConnection, 'query'>;
 
 /**
  * A waiting ALTER blocks all other users of the table, so it gives up at once (after a second on MySQL) and retries
@@ -23,12 +21,9 @@ export async function pendingChanges(
   // One query per table, or MariaDB opens every table in the database.
   const columnsOf =
     'SELECT table_name, column_name FROM information_schema.columns WHERE table_schema = ? AND table_name = ?';
-  const [rows] = await connection.query({
-    sql: all.map(() => columnsOf).join(' UNION ALL '),
-    values: all.flatMap(({ name }) => [schema, unqualified(name)]),
-    rowsAsArray: true,
-  });
-  const found = rows as readonly [table: string, column: string][];
+  const sql = all.map(() => columnsOf).join(' UNION ALL ');
+  const values = all.flatMap(({ name }) => [schema, unqualified(name)]);
+  const found = await rowsOf<[table: string, column: string]>(connection, sql, values);
   return all.flatMap(({ name, columns }) => {
     const has = found.filter(([table]) => table === unqualified(name)).map(([, column]) => column);
     const missing =
@@ -40,16 +35,13 @@ export async function pendingChanges(
 /** @throws the server's error, for example if a long transaction is using a table */
 export async function changeTables(connection: Queryable, changes: readonly string[]): Promise<void> {
   if (changes.length === 0) return;
-  const [rows] = await connection.query({ sql: 'SELECT @@SESSION.lock_wait_timeout', rowsAsArray: true });
+  const [values = []] = await rowsOf(connection, 'SELECT @@SESSION.lock_wait_timeout');
   // MySQL raises this to 1.
   await connection.query({ sql: 'SET SESSION lock_wait_timeout = 0' });
   try {
     for (const sql of changes) await change(connection, sql);
   } finally {
-    await connection.query({
-      sql: 'SET SESSION lock_wait_timeout = ?',
-      values: (rows as unknown[][])[0] ?? [],
-    });
+    await connection.query({ sql: 'SET SESSION lock_wait_timeout = ?', values });
   }
 }
 

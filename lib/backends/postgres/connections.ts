@@ -71,11 +71,7 @@ export class PostgresConnections {
     const { options } = target;
     const { Pool, Client } = await loadPg();
     const clients = new Set<PostgresClient>();
-    const given = {
-      ...COMMON,
-      idleTimeoutMillis: IDLE_MS,
-      ...options,
-    };
+    const given = { ...COMMON, idleTimeoutMillis: IDLE_MS, ...options };
     const pool = new Pool({ Client: trackedClientClass(Client, clients), ...given });
     if (options['idleTimeoutMillis'] === undefined)
       // Surplus connections close early, since many instances share a server's default limit of 100.

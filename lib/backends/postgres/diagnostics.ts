@@ -5,7 +5,7 @@ import { postgresConfig } from './connection-config.js';
 import { addressOf, withClient } from './connections.js';
 import { locateLocks } from './lock-location.js';
 import { differenceOf } from './migration.js';
-import type { PostgresClient } from './postgres-client.js';
+import { type PostgresClient, rowsOf } from './postgres-client.js';
 import { refusalOf } from './postgres-error.js';
 import { postgresNames } from './postgres-names.js';
 import { pendingChanges, type TableChange } from './table-changes.js';
@@ -91,15 +91,6 @@ async function changesOf(
     `SELECT ${pendingChanges(postgresNames(schema, name))}::text`,
   );
   return JSON.parse(changes) as readonly TableChange[];
-}
-
-async function rowsOf(
-  client: PostgresClient,
-  text: string,
-  values: unknown[] = [],
-): Promise<readonly (readonly (string | undefined)[])[]> {
-  const { rows } = await client.query({ text, values, rowMode: 'array' });
-  return rows as string[][];
 }
 
 /** Connects as the backend would, and passes `work` the schema that the backend would use. */

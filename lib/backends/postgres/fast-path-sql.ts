@@ -1,7 +1,7 @@
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import { FREED, ownerHash } from './freed.js';
 import { isLatest } from '../../sql/postgres/latest.js';
 import type { PostgresNames } from './postgres-names.js';
+import { FREED, ownerHash } from './tables.js';
 
 /**
  * The single UPDATE statements of the PostgreSQL fast path. Each has the full effect of its function in the uncontended

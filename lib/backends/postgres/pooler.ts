@@ -1,7 +1,7 @@
 /** Distinguishes session pooling from transaction pooling. */
 import type { Clock } from '../../common/clock.js';
 import { within } from '../shared/time-limit.js';
-import type { PostgresClient, PostgresConnection } from './postgres-client.js';
+import { type PostgresClient, type PostgresConnection, rowsOf } from './postgres-client.js';
 import { destroyClient } from './driver-internals.js';
 
 /** The pooler may have no connection to spare. */
@@ -47,6 +47,5 @@ async function haveStableBackends(one: PostgresConnection, other: PostgresClient
 }
 
 async function processOf(connection: PostgresConnection): Promise<string> {
-  const { rows } = await connection.query({ text: 'SELECT pg_backend_pid()::text', rowMode: 'array' });
-  return String((rows as string[][])[0]?.[0]);
+  return String((await rowsOf(connection, 'SELECT pg_backend_pid()::text'))[0]?.[0]);
 }

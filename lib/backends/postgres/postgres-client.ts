@@ -148,3 +148,12 @@ export async function loadPg(): Promise<PostgresModule> {
     throw unusableDriver('pg', '8.0.3');
   return pg;
 }
+
+export async function rowsOf(
+  client: PostgresConnection,
+  text: string,
+  values: unknown[] = [],
+): Promise<readonly (readonly (string | undefined)[])[]> {
+  const { rows } = await client.query({ text, values, rowMode: 'array' });
+  return rows as string[][];
+}

@@ -35,7 +35,7 @@ export interface PostgresNames extends Names {
 /** @throws LockConfigurationError if a name is invalid */
 export function postgresNames(schema: unknown = 'public', name: unknown = DEFAULT_NAME): PostgresNames {
   const names = { schema: checkSchema(schema), name: checkName(name) };
-  const full = (suffix: string): string => `"${names.schema}"."${names.name}_${suffix}"`;
+  const full = (suffix: string): string => namedIn(names, suffix);
   const all = [
     ...TABLES.map((table) => [table, full(table)]),
     ...FUNCTIONS.map((verb) => [verb, full(`${verb}_${VERSION}`)]),

@@ -5,7 +5,14 @@ import { BackendError } from '../../spi/backend-error.js';
 import { Hints } from '../shared/hints.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
-import { cannotStart, messageOf, NotSent, REFUSALS, sqlError } from '../shared/sql/sql-error.js';
+import {
+  cannotStart,
+  messageOf,
+  NotSent,
+  REFUSALS,
+  retrying,
+  type RetryingCall,
+} from '../shared/sql/sql-error.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
 import { within } from '../shared/time-limit.js';
@@ -44,8 +51,6 @@ type Source = PoolSource & { readonly url?: string | undefined; readonly pin?: s
 
 /** Feature DDL, to which the link adds the revocation of default grants. */
 const DDL = /^\s*CREATE\s+(?:OR REPLACE\s+|UNLOGGED\s+)?(?:TABLE|SEQUENCE|FUNCTION|PROCEDURE)\b/;
-/** Attempts per request. A statement that conflicts with another transaction has no effect. */
-const MAX_ATTEMPTS = 4;
 /** A lock held for longer may have waiters, so its release goes straight to the function. */
 const MAX_FAST_HOLD_MS = 1;
 /**
@@ -64,6 +69,7 @@ export class PostgresSession implements SqlSession {
   private isClosed = false;
   private statements: Readonly<Record<SqlVerb, Statement>>;
   private prepares = true;
+  private readonly withRetries: RetryingCall;
   private readonly rows: RowVersionMonitor;
   /** Only if every connection has a row lock timeout. */
   private fastPath: FastPath | undefined;
@@ -76,6 +82,11 @@ export class PostgresSession implements SqlSession {
   ) {
     this.address = connections.address;
     this.server = `PostgreSQL at ${this.address}`;
+    const isRetryable = (error: unknown): boolean => {
+      this.prepares &&= !isLostStatement(error);
+      return isLostStatement(error) || isConflict(error);
+    };
+    this.withRetries = retrying(this.server, isRetryable, refusalOf);
     this.hints = new Hints(context);
     this.statements = statementsOf(settings.names, false);
     const { page, anchor } = rowStatementsOf(settings.names);
@@ -155,23 +166,6 @@ export class PostgresSession implements SqlSession {
     const write = (): Promise<readonly string[]> => this.fastPath?.execute(request, call) ?? call();
     const sample = this.rows.beforeWrite(request.claim.key);
     return this.withRetries(describeRequest(request), sample ? () => sample.then(write) : write);
-  }
-
-  /** Retries transaction conflicts and lost prepared statements, which leave no effect. */
-  private async withRetries(
-    what: string,
-    call: () => Promise<readonly string[]>,
-  ): Promise<readonly string[]> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await call();
-      } catch (error) {
-        const isLost = isLostStatement(error);
-        if (isLost) this.prepares = false;
-        if (attempt < MAX_ATTEMPTS && (isLost || isConflict(error))) continue;
-        throw sqlError(this.server, what, error, refusalOf(error));
-      }
-    }
   }
 
   async health(limitMs: number): Promise<readonly NodeHealth[]> {

@@ -9,11 +9,10 @@ import { within } from '../shared/time-limit.js';
 import type { PostgresClient } from './postgres-client.js';
 import { presence } from '../../sql/postgres/presence.js';
 import { destroyClient } from './driver-internals.js';
+import { RESPONSE_TIMEOUT_MS } from './connections.js';
 
 /** The interval of liveness checks. */
 const PING_INTERVAL_MS = 5_000;
-const RESPONSE_TIMEOUT_MS = 5_000;
-
 /** Disables the idle session timeout of PostgreSQL 14 and later. */
 const STAY_CONNECTED = `SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'`;
 

@@ -4,7 +4,7 @@ import { REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { messageOf } from '../shared/sql/sql-error.js';
 import { createPrivately } from './api-roles.js';
 import { migrationOf, migrationLock } from './migration.js';
-import type { PostgresConnection } from './postgres-client.js';
+import { type PostgresConnection, rowsOf } from './postgres-client.js';
 import { isBusy } from './postgres-error.js';
 import type { PostgresNames } from './postgres-names.js';
 import type { ResolvedPostgresSettings } from './postgres-settings.js';
@@ -94,7 +94,6 @@ async function readState(connection: PostgresConnection, names: PostgresNames): 
        'isolation', current_setting('transaction_isolation'), 'recovering', pg_is_in_recovery(),
        'readOnly', current_setting('transaction_read_only')::boolean,
        'complete', ${isComplete(names)}, 'due', ${pendingChanges(names)})::text`,
-    [],
   )) as DatabaseState;
 }
 
@@ -155,11 +154,9 @@ async function missingPrivileges(
 /** Checks one function, since all are created together. */
 async function mayExecute(connection: PostgresConnection, names: PostgresNames): Promise<boolean> {
   const text = `SELECT has_function_privilege(${lastOf(names)}, 'EXECUTE')::text`;
-  return (await queryJson(connection, text, [])) as boolean;
+  return (await queryJson(connection, text)) as boolean;
 }
 
-async function queryJson(connection: PostgresConnection, text: string, values: unknown[]): Promise<unknown> {
-  const { rows } = await connection.query({ text, values, rowMode: 'array' });
-  const [first] = rows as [[string]];
-  return JSON.parse(first[0]);
+async function queryJson(connection: PostgresConnection, text: string, values?: unknown[]): Promise<unknown> {
+  return JSON.parse((await rowsOf(connection, text, values))[0]?.[0] ?? '');
 }

@@ -1,11 +1,11 @@
 /** The PostgreSQL functions that acquire a lock or join its wait queue. */
 import { RECOUNT_THRESHOLD, summaryWithClaim } from '../../shared/sql/holder-summary.js';
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
-import { FREED, ownerHash } from '../freed.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { FRONT_STEP, frontOf, waitersOf, isEntryOf } from './wait-queue.js';
 import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
+import { FREED, ownerHash } from '../tables.js';
 
 /** Both are read after the row was locked, not when the statement began. */
 const LEASE_END = "clock_timestamp() + p_ttl * interval '1 millisecond'";

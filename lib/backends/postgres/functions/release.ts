@@ -1,6 +1,5 @@
 /** The PostgreSQL functions that release, abandon and evict, and that notify the next waiters. */
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
-import { FREED, ownerHash } from '../freed.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import { LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
 import type { PostgresNames } from '../postgres-names.js';
@@ -8,6 +7,7 @@ import { presence } from '../../../sql/postgres/presence.js';
 import { summaryWithout } from './holder-count.js';
 import { frontOf, waitersOf, isEntryOf } from './wait-queue.js';
 import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
+import { FREED, ownerHash } from '../tables.js';
 
 /**
  * Releases a lock and notifies the next waiter. Returns '1' if released, '0' if the owner held nothing.
@@ -113,16 +113,8 @@ END $$;
  * Removes an owner's queue entry and grant, leaves a tombstone, and notifies the next waiter. Creates the lock row if
  * needed, so that an in-flight claim waits for it and then sees the tombstone.
  */
-export function abandon({
-  lock,
-  holder,
-  waiter,
-  line,
-  gone,
-  floor,
-  free,
-  abandon: name,
-}: PostgresNames): string {
+export function abandon(names: PostgresNames): string {
+  const { lock, holder, waiter, line, gone, floor, free, abandon: name } = names;
   return `
 CREATE OR REPLACE FUNCTION ${name}(p_key text, p_owner text, p_keep integer) RETURNS text LANGUAGE plpgsql ${BY_INDEX} AS $$
 #variable_conflict use_column

@@ -37,10 +37,7 @@ const NEXT = '!';
 /** Sorts above every key character. */
 const LAST = '\x7f';
 
-const RENEWALS = new Map<string, RenewOutcome>([
-  ['0', 'gone'],
-  ['1', 'renewed'],
-]);
+const RENEWALS: Readonly<Record<string, RenewOutcome>> = { 0: 'gone', 1: 'renewed' };
 
 const POLL_MS = 300;
 /** A queue entry expires a second after its heartbeat time, which may be at most a second in the future. */
@@ -117,7 +114,7 @@ export class SqlBackend implements LockBackend {
     for (const batch of batchesOf(grants)) {
       const claims = batch.map(({ claim }) => claim);
       const [digits = ''] = await this.execute({ verb: 'renew', claims });
-      outcomes.push(...batch.map((_, nth) => RENEWALS.get(digits[nth] ?? '') ?? 'unknown'));
+      outcomes.push(...batch.map((_, nth) => RENEWALS[digits[nth] ?? ''] ?? 'unknown'));
     }
     return outcomes;
   }

@@ -27,6 +27,9 @@ export const REFUSALS = {
 } as const;
 
 export type Refusal = keyof typeof REFUSALS;
+export type RetryingCall = <T>(what: string, call: () => Promise<T>) => Promise<T>;
+
+const MAX_ATTEMPTS = 4;
 
 const ERROR_CODES: Partial<Record<Refusal | 'other', RemedyCode>> = {
   schema: 'SQL_SCHEMA_MISSING',
@@ -124,4 +127,22 @@ export function cannotStart(
     code,
     said: serverMessageOf(cause),
   });
+}
+
+/** Returns a function that retries statements that had no effect, and describes the final error. */
+export function retrying(
+  server: string,
+  isRetryable: (error: unknown) => boolean,
+  refusalOf: (error: unknown) => Refusal | 'other' | undefined,
+): RetryingCall {
+  return async (what, call) => {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await call();
+      } catch (error) {
+        if (!isRetryable(error) || attempt === MAX_ATTEMPTS)
+          throw sqlError(server, what, error, refusalOf(error));
+      }
+    }
+  };
 }

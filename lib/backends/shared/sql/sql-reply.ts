@@ -9,11 +9,7 @@ import type {
 } from '../../../spi/lock-backend.js';
 
 const LETTERS: Readonly<Record<LockMode, string>> = { exclusive: 'e', shared: 's', permits: 'p' };
-const MODES = new Map<string, LockMode>([
-  ['e', 'exclusive'],
-  ['s', 'shared'],
-  ['p', 'permits'],
-]);
+const MODES = new Map(Object.entries(LETTERS).map(([mode, letter]) => [letter, mode as LockMode]));
 
 /** Returns the mode's code in SQL. */
 export function letterOf({ mode }: Claim): string {
