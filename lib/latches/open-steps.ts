@@ -3,7 +3,7 @@ import type { Bells } from './bells.js';
 import { CellSteps } from './stores/documents/cell-steps.js';
 import { MemoryCells } from './stores/memory/memory-cells.js';
 import { RedisSteps } from './stores/redis/redis-steps.js';
-import { SqlCells } from './stores/sql/sql-cells.js';
+import { SqlDocumentStore } from './stores/sql/sql-document-store.js';
 import type { Steps } from './steps.js';
 
 /** The servers that keep latches, barriers and counters. */
@@ -21,6 +21,6 @@ export async function openSteps(server: ServerAccess, bells: Bells): Promise<Ste
       return new RedisSteps(link, bells);
     case 'postgres':
     case 'mysql':
-      return new CellSteps(await SqlCells.open(link, server.settings.clock, bells));
+      return new CellSteps(await SqlDocumentStore.open(link, server.settings.clock, bells));
   }
 }

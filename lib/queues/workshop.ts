@@ -13,7 +13,7 @@ import type { QueuePlan, ResolvedQueue } from './queue-settings.js';
 import type { QueueEar, QueueStore } from './queue-store.js';
 import { RedisQueues } from './stores/redis/redis-queues.js';
 import type { Office } from './sender.js';
-import { SqlQueues } from './stores/sql/sql-queues.js';
+import { SqlQueueStore } from './stores/sql/sql-queue-store.js';
 
 const PAUSE_MS = 100;
 
@@ -36,7 +36,7 @@ export function storeOn(
     return link.intercept?.(store) ?? store;
   }
   if (link.kind === 'redis') return new RedisQueues(link, prefix, ear);
-  return new SqlQueues(link, prefix, ear);
+  return new SqlQueueStore(link, prefix, ear);
 }
 
 /** One queue, as this process uses it. */

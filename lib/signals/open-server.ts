@@ -3,7 +3,7 @@ import type { MessageListener, ServerLink } from '../spi/server-link.js';
 import { MemorySignals } from './stores/memory/memory-signals.js';
 import { RedisSignals } from './stores/redis/redis-signals.js';
 import type { SignalServer } from './signal-server.js';
-import { SqlSignals } from './stores/sql/sql-signals.js';
+import { SqlSignalStore } from './stores/sql/sql-signal-store.js';
 
 /** The servers that have signals. */
 export const KINDS = [
@@ -30,6 +30,6 @@ export async function openServer(
       return new RedisSignals(link, prefix, clock, mail);
     case 'postgres':
     case 'mysql':
-      return SqlSignals.open(link, prefix, clock, mail);
+      return SqlSignalStore.open(link, prefix, clock, mail);
   }
 }

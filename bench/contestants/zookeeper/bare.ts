@@ -1,11 +1,11 @@
 import {
-  ANYBODY,
+  OPEN_ACL,
   create,
   getChildren,
   getData,
   remove,
 } from '../../../lib/backends/zookeeper/client/requests.js';
-import { Code, isRefusal } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
+import { Code, isRejection } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import type { OpenLocks } from '../contestant.js';
 import { eventOf, openSession } from './session.js';
 
@@ -14,7 +14,7 @@ export const openBare: OpenLocks = async (url, ttlMs) => {
   const session = await openSession(url, ttlMs);
   const enter = async (folder: string): Promise<{ path: string; names: string[] }> => {
     const [{ path }, names] = await Promise.all([
-      session.call(create(`${folder}/`, 'ephemeral-sequential', ANYBODY)),
+      session.call(create(`${folder}/`, 'ephemeral-sequential', OPEN_ACL)),
       session.call(getChildren(folder)),
     ]);
     return { path, names };
@@ -23,10 +23,10 @@ export const openBare: OpenLocks = async (url, ttlMs) => {
     async acquire(key) {
       const folder = `/bare-${key}`;
       const { path, names } = await enter(folder).catch(async (error: unknown) => {
-        if (!isRefusal(error, Code.noNode)) throw error;
-        await session.call(create(folder, 'container', ANYBODY)).catch((cause: unknown) => {
+        if (!isRejection(error, Code.noNode)) throw error;
+        await session.call(create(folder, 'container', OPEN_ACL)).catch((cause: unknown) => {
           // another client created it first
-          if (!isRefusal(cause, Code.nodeExists)) throw cause;
+          if (!isRejection(cause, Code.nodeExists)) throw cause;
         });
         return enter(folder);
       });

@@ -13,7 +13,7 @@ export function openSession(url: string, timeoutMs: number): Promise<Session> {
       tls: undefined,
       login: undefined,
     },
-    { onReturn: () => undefined, onExpired: () => undefined },
+    { onResumed: () => undefined, onExpired: () => undefined },
   );
 }
 

@@ -1,4 +1,4 @@
-import { ANYBODY, create, getData, remove } from '../../../lib/backends/zookeeper/client/requests.js';
+import { OPEN_ACL, create, getData, remove } from '../../../lib/backends/zookeeper/client/requests.js';
 import type { OpenLocks } from '../contestant.js';
 import { eventOf, openSession } from './session.js';
 
@@ -8,7 +8,7 @@ export const openWatch: OpenLocks = async (url, ttlMs) => {
   return {
     async acquire(key) {
       const path = `/watch-${key}`;
-      const made = await session.call(create(path, 'ephemeral', ANYBODY)).catch(() => undefined);
+      const made = await session.call(create(path, 'ephemeral', OPEN_ACL)).catch(() => undefined);
       if (made) return () => session.call(remove(path));
       const gone = eventOf(session, path);
       const isThere = await session.call(getData(path, true)).catch(() => undefined);

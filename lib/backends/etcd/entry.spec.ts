@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { EntryNames, entryOf, lineOf, valueOf } from './entry.js';
+import { EntryNames, entryOf, queueOf, valueOf } from './entry.js';
 
 const names = new EntryNames('interlock');
 const place = { createRevision: '7', modRevision: '9', lease: '12' };
@@ -10,16 +10,16 @@ it.each(['app:a', 'app:a/b', 'app://', 'app:.', 'app:a-b'])(
     const name = names.of(key, 'web%2F1~x');
     expect(names.keyOf(name)).toBe(key);
     expect(entryOf({ ...place, key: name, value: '' }).owner).toBe('web/1~x');
-    const { key: from, rangeEnd } = names.lineOf(key);
+    const { key: from, rangeEnd } = names.rangeOf(key);
     expect(name > from && name < rangeEnd).toBe(true);
   },
 );
 
 it('the lines of keys of which one begins with the other have nothing in common', () => {
-  const line = names.lineOf('app:a');
+  const waitQueue = names.rangeOf('app:a');
   for (const key of ['app:a/b', 'app:a-b', 'app:a0', 'app:a~']) {
     const name = names.of(key, 'x');
-    expect(name > line.key && name < line.rangeEnd).toBe(false);
+    expect(name > waitQueue.key && name < waitQueue.rangeEnd).toBe(false);
   }
 });
 
@@ -46,12 +46,12 @@ it.each(['', 'null', '7', '{"mode":"huge","ttlMs":1}', '{"mode":"exclusive"}', '
 );
 
 it('a line is in the order of creation, without what has no lease', () => {
-  const kvs = ['9', '10', '8'].map((createRevision, nth) => ({
+  const kvs = ['9', '10', '8'].map((createRevision, index) => ({
     ...place,
-    key: `interlock/app:a/${nth}`,
+    key: `interlock/app:a/${index}`,
     value: '',
     createRevision,
     lease: createRevision === '8' ? '0' : '1',
   }));
-  expect(lineOf(kvs).map(({ owner }) => owner)).toEqual(['0', '1']);
+  expect(queueOf(kvs).map(({ owner }) => owner)).toEqual(['0', '1']);
 });

@@ -1,6 +1,6 @@
 import type { Claim, LockMode } from '../../spi/lock-backend.js';
 import { Memo } from '../../common/memo.js';
-import type { Share } from '../shared/company.js';
+import type { Share } from '../shared/holder-group.js';
 import type { Compare, KeyValue } from './client/messages.js';
 
 /**
@@ -33,7 +33,7 @@ const MODES: readonly unknown[] = ['exclusive', 'shared', 'permits'] satisfies L
 
 /** The keys in etcd, below one folder. */
 export class EntryNames {
-  private readonly lines = new Memo((key) => {
+  private readonly queues = new Memo((key) => {
     const path = `${this.folder}/${escaped(key)}`;
     return { key: `${path}/`, rangeEnd: `${path}0` };
   });
@@ -41,12 +41,12 @@ export class EntryNames {
   constructor(readonly folder: string) {}
 
   of(key: string, name: string): string {
-    return this.lineOf(key).key + name;
+    return this.rangeOf(key).key + name;
   }
 
   /** All entries of a key. */
-  lineOf(key: string): { readonly key: string; readonly rangeEnd: string } {
-    return this.lines.of(key);
+  rangeOf(key: string): { readonly key: string; readonly rangeEnd: string } {
+    return this.queues.of(key);
   }
 
   /** All keys that begin with this. */
@@ -63,14 +63,14 @@ export class EntryNames {
 }
 
 /** First come, first. */
-export function lineOf(kvs: readonly KeyValue[]): Entry[] {
+export function queueOf(kvs: readonly KeyValue[]): Entry[] {
   const entries = kvs.filter(({ lease }) => lease !== '0').map(entryOf);
   return entries.sort((a, b) => (a.created < b.created ? -1 : 1));
 }
 
 export function entryOf({ key, value, createRevision, modRevision, lease }: KeyValue): Entry {
-  const words = wordsOf(value);
-  const { owner = unescaped(key.slice(key.lastIndexOf('/') + 1)), mode, take, of, ttlMs, timed } = words;
+  const fields = parseValue(value);
+  const { owner = unescaped(key.slice(key.lastIndexOf('/') + 1)), mode, take, of, ttlMs, timed } = fields;
   const created = BigInt(createRevision);
   return { name: key, owner, created, modified: modRevision, lease, mode, take, of, ttlMs, timed };
 }
@@ -81,14 +81,14 @@ export function unchanged({ name, modified }: Entry): Compare {
 }
 
 /** Without an owner, the name stands for it. */
-type Words = Pick<Entry, 'mode' | 'take' | 'of' | 'ttlMs' | 'timed'> & {
+type EntryValue = Pick<Entry, 'mode' | 'take' | 'of' | 'ttlMs' | 'timed'> & {
   readonly owner?: string | undefined;
 };
 
 /** Of somebody else, whose lease says how long it lasts. */
-const FOREIGN: Words = { mode: 'exclusive', take: 1, of: 1, ttlMs: Infinity, timed: 'lasting' };
+const FOREIGN: EntryValue = { mode: 'exclusive', take: 1, of: 1, ttlMs: Infinity, timed: 'lasting' };
 
-function wordsOf(value: string): Words {
+function parseValue(value: string): EntryValue {
   try {
     const {
       owner,
@@ -97,7 +97,7 @@ function wordsOf(value: string): Words {
       of = mode === 'shared' ? 0 : 1,
       ttlMs,
       timed,
-    } = JSON.parse(value) as Partial<Words>;
+    } = JSON.parse(value) as Partial<EntryValue>;
     if (!MODES.includes(mode) || ![take, of, ttlMs].every(Number.isFinite)) return FOREIGN;
     return {
       owner: typeof owner === 'string' ? owner : undefined,

@@ -14,19 +14,19 @@ import type {
 } from '../../spi/lock-backend.js';
 import { BackendUsers } from '../shared/backend-users.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
-import { Departed } from '../shared/departed.js';
+import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { PendingReleases } from '../shared/pending-releases.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
-import { isRefusal, Said } from './client/etcd-failure.js';
-import { isAboutSettings, stepFailed } from './etcd-error.js';
+import { isRejection, ServerError } from './client/etcd-failure.js';
+import { isConfigurationError, toBackendError } from './etcd-error.js';
 import type { ResolvedEtcdSettings } from './etcd-settings.js';
-import { Parting } from './parting.js';
-import { Site } from './site.js';
+import { PiggybackedRelease } from './piggybacked-release.js';
+import { EtcdRuntime } from './etcd-runtime.js';
 
-const HEALTH_LIMIT_MS = 1_000;
+const HEALTH_TIMEOUT_MS = 1_000;
 
 /** The owners who gave up of late: an owner comes from one process, though perhaps by several backends. */
-const departed = new Departed();
+const tombstones = new OwnerTombstones();
 
 /** Locks on etcd: an entry for each that holds or waits, and leases that end with the process. */
 export class EtcdBackend implements LockBackend {
@@ -43,8 +43,8 @@ export class EtcdBackend implements LockBackend {
   private readonly users = new BackendUsers('etcd');
   private readonly releases = new PendingReleases();
   private readonly where: { readonly servers: string; readonly folder: string };
-  private site: Site | undefined;
-  private starting: Promise<Site> | undefined;
+  private runtime: EtcdRuntime | undefined;
+  private starting: Promise<EtcdRuntime> | undefined;
 
   constructor(private readonly settings: ResolvedEtcdSettings) {
     const { addresses, folder } = settings;
@@ -55,42 +55,42 @@ export class EtcdBackend implements LockBackend {
     this.users.add(context);
     try {
       this.starting ??= this.settings.diagnostics.connect(context, () =>
-        this.begin(this.users.asOne(context)),
+        this.connect(this.users.combinedContext(context)),
       );
-      this.site = await this.starting;
+      this.runtime = await this.starting;
     } catch (error) {
       this.starting = undefined;
-      this.users.leave();
+      this.users.remove();
       throw error;
     }
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
-    return this.ask(claim);
+    return this.acquire(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
-    departed.markAbandoned(claim, systemClock.now());
-    await this.step(`abandon ${quote(claim.key)}`, async ({ stakes, holdings }) => {
-      const stake = stakes.find(claim) ?? stakes.ending(claim);
-      if (!(await stake?.end())) await holdings.remove(claim);
+    tombstones.markAbandoned(claim, systemClock.now());
+    await this.execute(`abandon ${quote(claim.key)}`, async ({ registry, grantManager }) => {
+      const claimState = registry.find(claim) ?? registry.findEnding(claim);
+      if (!(await claimState?.end())) await grantManager.remove(claim);
     });
   }
 
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     if (grants.length === 0) return [];
-    return this.step('renew', ({ holdings }) => holdings.renew(grants));
+    return this.execute('renew', ({ grantManager }) => grantManager.renew(grants));
   }
 
   async stay(claims: readonly Claim[]): Promise<readonly boolean[]> {
-    return this.step('refresh the wait queue entries', ({ stakes }) => stakes.stay(claims));
+    return this.execute('refresh the wait queue entries', ({ registry }) => registry.heartbeat(claims));
   }
 
   release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
     const { claim } = grant;
-    return this.step(`release ${quote(claim.key)}`, ({ holdings }) => {
+    return this.execute(`release ${quote(claim.key)}`, ({ grantManager }) => {
       const send = async (): Promise<'released' | 'gone'> =>
-        (await holdings.release(grant, lingerMs)) ? 'released' : 'gone';
+        (await grantManager.release(grant, lingerMs)) ? 'released' : 'gone';
       return followed && claim.mode === 'exclusive' && lingerMs === 0
         ? this.releases.defer(claim, send)
         : send();
@@ -98,88 +98,88 @@ export class EtcdBackend implements LockBackend {
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.step(`inspect ${quote(key)}`, ({ overview }) => overview.inspect(key));
+    return this.execute(`inspect ${quote(key)}`, ({ admin }) => admin.inspect(key));
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
     const what = 'list the locks';
-    const list = await this.step(what, async ({ overview }) => ({ next: overview.list(prefix) }));
+    const list = await this.execute(what, async ({ admin }) => ({ next: admin.list(prefix) }));
     for (;;) {
-      const { value, done } = await this.step(what, () => list.next.next());
+      const { value, done } = await this.execute(what, () => list.next.next());
       if (done) return;
       yield value;
     }
   }
 
   async evict(key: string): Promise<boolean> {
-    const owners = await this.step(`force-release ${quote(key)}`, ({ overview }) => overview.evict(key));
+    const owners = await this.execute(`force-release ${quote(key)}`, ({ admin }) => admin.evict(key));
     for (const owner of owners) this.users.doubt(owner);
     return owners.length > 0;
   }
 
-  async nodes(limitMs = HEALTH_LIMIT_MS): Promise<readonly NodeHealth[]> {
+  async nodes(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
     const error = 'The etcd backend is not running.';
-    if (this.site) return this.site.health(limitMs);
+    if (this.runtime) return this.runtime.health(limitMs);
     return this.settings.addresses.map((node) => ({ node, role: 'unknown', state: 'down', error }));
   }
 
   async stop(): Promise<void> {
-    if (!this.users.leave()) return;
+    if (!this.users.remove()) return;
     this.releases.flush();
-    const { site } = this;
-    this.site = undefined;
+    const { runtime } = this;
+    this.runtime = undefined;
     this.starting = undefined;
-    await site?.stop();
+    await runtime?.stop();
   }
 
-  private ask(claim: Claim): Promise<Grant | Place> {
+  private acquire(claim: Claim): Promise<Grant | Place> {
     const what = `acquire ${quote(claim.key)}`;
-    const parting = Parting.of(this.releases.takeFor(claim), this.site?.stakes);
-    const answer = this.step(what, async ({ stakes }) => {
+    const piggyback = PiggybackedRelease.of(this.releases.takeFor(claim), this.runtime?.registry);
+    const response = this.execute(what, async ({ registry }) => {
       assertPossible(claim);
       // what it had is being removed, by its name: that must not take away what it gets now
-      await stakes
-        .ending(claim)
+      await registry
+        .findEnding(claim)
         ?.end()
         .catch((error: unknown) => {
-          throw stepFailed(this.where, what, error, true);
+          throw toBackendError(this.where, what, error, true);
         });
-      if (departed.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
-      const stake = stakes.of(claim);
+      if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
+      const claimState = registry.getOrCreate(claim);
       try {
-        return await stake.ask(parting);
+        return await claimState.acquire(piggyback);
       } catch (error) {
-        const failure = stepFailed(this.where, what, error, stake.foothold.mayBeThere);
-        if (!isRefusal(error, Said.noSpace) || stake.foothold.entry) throw failure;
+        const failure = toBackendError(this.where, what, error, claimState.writer.mayExist);
+        if (!isRejection(error, ServerError.noSpace) || claimState.writer.entry) throw failure;
         // etcd applies the write that exceeds its quota, so the claim is denied only once it is removed.
-        const isRemoved = await stake.end().then(
+        const isRemoved = await claimState.end().then(
           () => true,
           () => false,
         );
         throw isRemoved ? new BackendError(failure.message, 'denied', { cause: error }) : failure;
       }
     });
-    return parting ? answer.finally(() => parting.end()) : answer;
+    return piggyback ? response.finally(() => piggyback.end()) : response;
   }
 
-  private async step<T>(what: string, work: (site: Site) => Promise<T>): Promise<T> {
-    const { site } = this;
-    if (!site)
+  private async execute<T>(what: string, work: (runtime: EtcdRuntime) => Promise<T>): Promise<T> {
+    const { runtime } = this;
+    if (!runtime)
       throw new BackendError('The etcd backend is not running: call start() before using it.', 'denied');
     try {
-      return await work(site);
+      return await work(runtime);
     } catch (error) {
-      throw stepFailed(this.where, what, error);
+      throw toBackendError(this.where, what, error);
     }
   }
 
-  private async begin(context: BackendContext): Promise<Site> {
+  private async connect(context: BackendContext): Promise<EtcdRuntime> {
     try {
-      return await Site.open(this.settings, context, (claim) => this.ask(claim));
+      return await EtcdRuntime.open(this.settings, context, (claim) => this.acquire(claim));
     } catch (error) {
-      const { message, cause, certainty } = stepFailed(this.where, 'accept the connection', error);
+      const { message, cause, certainty } = toBackendError(this.where, 'accept the connection', error);
       // whatever else is wrong may be put right while the service waits for it
-      const isFinal = error instanceof BackendError ? certainty === 'denied' : isAboutSettings(error);
+      const isFinal = error instanceof BackendError ? certainty === 'denied' : isConfigurationError(error);
       const isUntrusted = this.settings.addresses.length === 1 && isCertificateError(message);
       throw new BackendError(message, isFinal || isUntrusted ? 'denied' : 'unknown', { cause });
     }

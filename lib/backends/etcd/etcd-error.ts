@@ -1,28 +1,29 @@
 import { BackendError } from '../../spi/backend-error.js';
-import { EtcdFailure, Said } from './client/etcd-failure.js';
+import { EtcdFailure, ServerError } from './client/etcd-failure.js';
 
 /** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(failure: EtcdFailure, folder: string): string {
-  if (failure.says(Said.noSpace))
+  if (failure.matches(ServerError.noSpace))
     return ', so no new locks are granted: compact and defragment etcd, then run `etcdctl alarm disarm`. Held locks can still be renewed and released';
-  if (failure.says(Said.noRight))
+  if (failure.matches(ServerError.noRight))
     return `: grant the user read and write access to the key prefix ${folder}/`;
-  if (failure.says(Said.noUser)) return ': pass a username and password to etcd()';
-  if (failure.says(Said.wrongPassword)) return ': check the username and password passed to etcd()';
-  if (failure.says(Said.noAuth)) return ': remove the username and password from etcd()';
-  if (failure.says(Said.noLeader)) return ': the cluster has lost its quorum or is electing a leader';
-  if (failure.says(Said.learner)) return ': pass the address of a running voting member to etcd()';
-  if (failure.says(Said.tooManyOps)) return ': start etcd with a --max-txn-ops of at least 4';
-  if (failure.says(Said.corrupt)) return ': replace the member that `etcdctl alarm list` names';
+  if (failure.matches(ServerError.noUser)) return ': pass a username and password to etcd()';
+  if (failure.matches(ServerError.wrongPassword)) return ': check the username and password passed to etcd()';
+  if (failure.matches(ServerError.noAuth)) return ': remove the username and password from etcd()';
+  if (failure.matches(ServerError.noLeader))
+    return ': the cluster has lost its quorum or is electing a leader';
+  if (failure.matches(ServerError.learner)) return ': pass the address of a running voting member to etcd()';
+  if (failure.matches(ServerError.tooManyOps)) return ': start etcd with a --max-txn-ops of at least 4';
+  if (failure.matches(ServerError.corrupt)) return ': replace the member that `etcdctl alarm list` names';
   return '';
 }
 
 /** Whether it stays so until somebody changes a setting. */
-export function isAboutSettings(error: unknown): boolean {
-  const { noRight, noUser, wrongPassword, noAuth } = Said;
+export function isConfigurationError(error: unknown): boolean {
+  const { noRight, noUser, wrongPassword, noAuth } = ServerError;
   return (
     error instanceof EtcdFailure &&
-    [noRight, noUser, wrongPassword, noAuth].some((words) => error.says(words))
+    [noRight, noUser, wrongPassword, noAuth].some((words) => error.matches(words))
   );
 }
 
@@ -31,18 +32,18 @@ export function isAboutSettings(error: unknown): boolean {
  *
  * @param servers as in "etcd at etcd1:2379"
  * @param what was attempted, as in `claim "app:a"`
- * @param mayBeDone something of the step may be on the servers all the same
+ * @param mayBeApplied something of the step may be on the servers all the same
  */
-export function stepFailed(
+export function toBackendError(
   { servers, folder }: { readonly servers: string; readonly folder: string },
   what: string,
   cause: unknown,
-  mayBeDone = false,
+  mayBeApplied = false,
 ): BackendError {
   if (cause instanceof BackendError) return cause;
   const failure = EtcdFailure.of(cause);
   const message = `${servers} did not ${what}: ${failure.message}${remedyOf(failure, folder)}.`;
-  return new BackendError(message, failure.isDenied && !mayBeDone ? 'denied' : 'unknown', { cause });
+  return new BackendError(message, failure.isDenied && !mayBeApplied ? 'denied' : 'unknown', { cause });
 }
 
 export function rollbackWarning(from: number, to: number): BackendError {

@@ -28,8 +28,8 @@ export interface ResolvedEtcdSettings {
 
 const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'folder']);
 const CERTIFICATES: ReadonlySet<string> = new Set(['ca', 'cert', 'key']);
-const USUAL_PORT = 2379;
-const USUAL_FOLDER = 'interlock';
+const DEFAULT_PORT = 2379;
+const DEFAULT_FOLDER = 'interlock';
 export const EXAMPLE = 'http://etcd1:2379,http://etcd2:2379';
 const ADDRESS = /^(?:(https?|etcds?):\/\/)?(?:([^/]*)@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+)(?::(\d{1,5}))?(\/.*)?$/;
 const FOLDER = /^\/?[\w.@~-]+(?:\/[\w.@~-]+)*$/;
@@ -56,7 +56,7 @@ export function settingsOf(
   if (!first) throw new LockConfigurationError(`etcd() needs an address, such as ${EXAMPLE}.`);
   const all = [first, ...others];
   const path = all.at(-1)?.path ?? '';
-  const folder = options.folder ?? (path === '' ? USUAL_FOLDER : path);
+  const folder = options.folder ?? (path === '' ? DEFAULT_FOLDER : path);
   if (!FOLDER.test(folder))
     throw new LockConfigurationError(
       `etcd() received the invalid folder ${folder === path ? quotePart(path, list) : show(folder)}; use a name such as interlock or /locks/shop, without a trailing slash.`,
@@ -71,7 +71,7 @@ export function settingsOf(
 }
 
 function partsOf(text: string, list: string): Parts {
-  const [, scheme = '', credentials, host, port = USUAL_PORT, path = ''] = ADDRESS.exec(text.trim()) ?? [];
+  const [, scheme = '', credentials, host, port = DEFAULT_PORT, path = ''] = ADDRESS.exec(text.trim()) ?? [];
   if (host === undefined || Number(port) < 1 || Number(port) > 65_535)
     throw new LockConfigurationError(
       `etcd() cannot parse the address ${quotePart(text.trim(), list)}; use the form ${EXAMPLE}.`,

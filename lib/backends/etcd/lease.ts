@@ -6,9 +6,9 @@ import { EtcdFailure } from './client/etcd-failure.js';
 export class Lease {
   /** When the request was sent that was answered last: the servers count from then, or from later. */
   private aliveAtMs: number;
-  private asking: Promise<void> | undefined;
+  private pendingKeepAlive: Promise<void> | undefined;
   /** The servers say that there is no such lease. */
-  isOver = false;
+  hasEnded = false;
   /** A lock was moved into it with an unknown outcome, so revoking it at shutdown could end a valid lock. */
   mayHoldUntrackedLock = false;
   /** When it was needed last. */
@@ -31,42 +31,42 @@ export class Lease {
   /** Makes sure that it lasts for so long from now; undefined when it does, and nothing has to be asked. */
   cover(ttlMs: number): Promise<void> | undefined {
     const untilMs = this.clock.now() + ttlMs;
-    return this.lastsUntil(untilMs) ? undefined : this.prolong(untilMs);
+    return this.lastsUntil(untilMs) ? undefined : this.extend(untilMs);
   }
 
   /** The latest moment so far from which on it is known to last for so long; undefined when it is over. */
   coveredFrom(ttlMs: number): number | undefined {
-    if (this.isOver) return undefined;
+    if (this.hasEnded) return undefined;
     return Math.min(this.clock.now(), this.aliveAtMs + this.ms - this.marginMs - ttlMs);
   }
 
   /** A sign of life, where the last one is so old. */
-  async keep(everyMs: number): Promise<void> {
-    if (this.clock.now() - this.aliveAtMs >= everyMs) await this.ask();
+  async keepAliveIfDue(everyMs: number): Promise<void> {
+    if (this.clock.now() - this.aliveAtMs >= everyMs) await this.keepAlive();
   }
 
   private lastsUntil(atMs: number): boolean {
-    return !this.isOver && this.aliveAtMs + this.ms - this.marginMs >= atMs;
+    return !this.hasEnded && this.aliveAtMs + this.ms - this.marginMs >= atMs;
   }
 
-  private async prolong(untilMs: number): Promise<void> {
+  private async extend(untilMs: number): Promise<void> {
     // one that is under way may have been sent too early
-    await this.asking;
-    if (!this.lastsUntil(untilMs)) await this.ask();
+    await this.pendingKeepAlive;
+    if (!this.lastsUntil(untilMs)) await this.keepAlive();
     if (!this.lastsUntil(untilMs)) throw new EtcdFailure('its lease expired', true, false);
   }
 
-  private ask(): Promise<void> {
-    this.asking ??= this.send().finally(() => {
-      this.asking = undefined;
+  private keepAlive(): Promise<void> {
+    this.pendingKeepAlive ??= this.send().finally(() => {
+      this.pendingKeepAlive = undefined;
     });
-    return this.asking;
+    return this.pendingKeepAlive;
   }
 
   private async send(): Promise<void> {
     const sentAtMs = this.clock.now();
     const { TTL } = await this.client.call('Lease/LeaseKeepAlive', { ID: this.id });
-    if (TTL === '0') this.isOver = true;
+    if (TTL === '0') this.hasEnded = true;
     else this.aliveAtMs = sentAtMs;
   }
 }

@@ -2,7 +2,7 @@ import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
 import { within } from '../shared/time-limit.js';
 import type { EtcdClient } from './client/etcd-client.js';
-import { EtcdFailure, isRefusal, Said } from './client/etcd-failure.js';
+import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
 import type { Member } from './client/member.js';
 
 const ALARMS: Readonly<Record<string, string>> = {
@@ -32,7 +32,7 @@ export async function healthOf(
   const node = member.address;
   const sentAtMs = clock.now();
   try {
-    const answers = Promise.all([
+    const responses = Promise.all([
       statusOf(client, member, readableKey).then((status) => ({
         ...status,
         latencyMs: clock.now() - sentAtMs,
@@ -40,15 +40,15 @@ export async function healthOf(
       // not everybody may know
       client.callAt(member, 'Maintenance/Alarm', { action: 'GET' }).catch(() => ({ alarms: [] })),
     ]);
-    const [{ memberId, ...status }, { alarms }] = await within(clock, limitMs, answers);
-    const told = { node, ...status, ...(status.role === 'learner' && { spare: true }) };
+    const [{ memberId, ...status }, { alarms }] = await within(clock, limitMs, responses);
+    const health = { node, ...status, ...(status.role === 'learner' && { spare: true }) };
     // one that is full keeps all of them from writing
     const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === memberId);
     const error = alarm && (ALARMS[alarm.alarm] ?? `it has raised the alarm ${alarm.alarm}`);
-    return error === undefined ? { ...told, state: 'up' } : { ...told, state: 'down', error };
+    return error === undefined ? { ...health, state: 'up' } : { ...health, state: 'down', error };
   } catch (error) {
     const failure = EtcdFailure.of(error);
-    const message = failure.says(Said.noLeader)
+    const message = failure.matches(ServerError.noLeader)
       ? 'it has no leader: too few members are up'
       : failure.message;
     return { node, role: 'unknown', state: 'down', error: message };
@@ -62,13 +62,13 @@ async function statusOf(client: EtcdClient, member: Member, readableKey: string)
     const { memberId } = header;
     return { role: isLearner ? 'learner' : leader === memberId ? 'leader' : 'follower', memberId, version };
   } catch (error) {
-    if (!isRefusal(error, Said.noRight)) throw error;
+    if (!isRejection(error, ServerError.noRight)) throw error;
   }
   try {
     await client.callAt(member, 'KV/Range', { key: readableKey, countOnly: true });
     return { role: 'unknown' };
   } catch (error) {
-    if (isRefusal(error, Said.learner)) return { role: 'learner' };
+    if (isRejection(error, ServerError.learner)) return { role: 'learner' };
     throw error;
   }
 }

@@ -3,7 +3,7 @@ import type { BackendContext, Claim } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { entryOf, type Entry } from './entry.js';
 import type { Lease } from './lease.js';
-import type { Stakes } from './stakes.js';
+import type { EtcdClaimRegistry } from './etcd-claim-registry.js';
 
 const SCAN_INTERVAL_MS = 60_000;
 
@@ -23,10 +23,10 @@ export class Reconciler {
   private timer: Timer | undefined;
 
   constructor(
-    private readonly stakes: Stakes,
+    private readonly registry: EtcdClaimRegistry,
     private readonly context: BackendContext,
   ) {
-    this.rest();
+    this.scheduleScan();
   }
 
   /** Has all held locks revalidated as soon as the cluster responds, then scans. */
@@ -45,7 +45,7 @@ export class Reconciler {
     this.timer?.clear();
   }
 
-  private rest(): void {
+  private scheduleScan(): void {
     this.state = 'idle';
     this.timer = this.context.clock.setTimer(() => this.requestScan(), SCAN_INTERVAL_MS, true);
   }
@@ -60,34 +60,34 @@ export class Reconciler {
     try {
       if (this.needsRevalidation) await this.revalidate();
       if (this.needsScan) await this.scan();
-      await this.stakes.lines.batcher.run([...this.unchecked], (batch) => this.check(batch));
+      await this.registry.queues.batcher.run([...this.unchecked], (batch) => this.check(batch));
     } catch {
       // Retried below. Lock requests and health checks report the outage.
       this.needsScan = true;
     }
     if (this.state === 'closed') return;
     if (this.needsScan || this.unchecked.size > 0) this.schedule(attempt + 1);
-    else this.rest();
+    else this.scheduleScan();
   }
 
   private async revalidate(): Promise<void> {
-    const { lines, gate } = this.stakes;
-    await lines.client.call('KV/Range', { key: gate.name, countOnly: true });
+    const { queues, epochKey } = this.registry;
+    await queues.client.call('KV/Range', { key: epochKey.name, countOnly: true });
     this.needsRevalidation = false;
     this.context.doubt();
   }
 
   private async scan(): Promise<void> {
-    const { lines, leases } = this.stakes;
+    const { queues, leases } = this.registry;
     this.needsScan = false;
     for (const lease of leases.keptAlive) {
-      const { keys } = await lines.client.call('Lease/LeaseTimeToLive', { ID: lease.id, keys: true });
-      for (const name of keys) if (lines.names.keyOf(name) !== undefined) this.unchecked.set(name, lease);
+      const { keys } = await queues.client.call('Lease/LeaseTimeToLive', { ID: lease.id, keys: true });
+      for (const name of keys) if (queues.names.keyOf(name) !== undefined) this.unchecked.set(name, lease);
     }
   }
 
   private async check(batch: readonly (readonly [string, Lease])[]): Promise<void> {
-    const { responses } = await this.stakes.lines.client.txn({
+    const { responses } = await this.registry.queues.client.txn({
       success: batch.map(([key]) => ({ requestRange: { key } })),
     });
     for (const [at, [name, lease]] of batch.entries()) {
@@ -98,14 +98,22 @@ export class Reconciler {
 
   /** Ensures that a claim accounts for the entry. False if that depends on a request still in flight. */
   private track(entry: Entry, lease: Lease): boolean {
-    const { stakes } = this;
+    const { registry } = this;
     const { name, owner, mode, take, of, ttlMs } = entry;
-    const claim: Claim = { key: stakes.lines.names.keyOf(name)!, owner, mode, take, of, ttlMs, queue: false };
-    const stake = stakes.find(claim) ?? stakes.ending(claim);
-    if (stake)
-      return stake.foothold.entry?.created === entry.created && stake.foothold.entry.lease === lease.id;
+    const claim: Claim = {
+      key: registry.queues.names.keyOf(name)!,
+      owner,
+      mode,
+      take,
+      of,
+      ttlMs,
+      queue: false,
+    };
+    const claimState = registry.find(claim) ?? registry.findEnding(claim);
+    if (claimState)
+      return claimState.writer.entry?.created === entry.created && claimState.writer.entry.lease === lease.id;
     // Not removed at once: after an adoption with an unknown outcome, a holder may still rely on it.
-    stakes.of(claim).expireOrphan(entry, lease);
+    registry.getOrCreate(claim).expireOrphan(entry, lease);
     return true;
   }
 }

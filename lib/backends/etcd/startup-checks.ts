@@ -1,6 +1,6 @@
 import { BackendError } from '../../spi/backend-error.js';
 import type { EtcdClient } from './client/etcd-client.js';
-import { isRefusal, Said } from './client/etcd-failure.js';
+import { isRejection, ServerError } from './client/etcd-failure.js';
 import { EntryNames } from './entry.js';
 
 /** By minor version of etcd 3, the first patch that ignores lease revocations from a deposed leader. */
@@ -55,7 +55,7 @@ async function checkTwinFolder(client: EtcdClient, folder: string): Promise<Back
 }
 
 async function isInUse(client: EtcdClient, names: EntryNames): Promise<boolean> {
-  const processes = await client.call('KV/Range', { ...names.lineOf('processes'), limit: 1 });
+  const processes = await client.call('KV/Range', { ...names.rangeOf('processes'), limit: 1 });
   if (processes.kvs.some(({ lease }) => lease !== '0')) return true;
   const { kvs } = await client.call('KV/Range', { ...names.startingWith(''), limit: TWIN_SAMPLE });
   return kvs.some(({ key, lease }) => lease !== '0' && names.keyOf(key) !== undefined);
@@ -65,7 +65,7 @@ async function ifPermitted<T>(request: Promise<T>): Promise<T | undefined> {
   try {
     return await request;
   } catch (error) {
-    if (isRefusal(error, Said.noRight)) return undefined;
+    if (isRejection(error, ServerError.noRight)) return undefined;
     throw error;
   }
 }

@@ -1,11 +1,11 @@
 import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
-import { Company } from '../shared/company.js';
+import { HolderGroup } from '../shared/holder-group.js';
 import type { Waker } from '../shared/waker.js';
 
 /** How often a waiting place is retried without a hint. */
 export const POLL_MS = 300;
 /** A place that was silent for that long is dropped from the line: three polls, and a little. */
-const SILENCE_LIMIT_MS = 1_000;
+const WAITER_TIMEOUT_MS = 1_000;
 
 export interface Holder {
   readonly claim: Claim;
@@ -35,15 +35,15 @@ export class Lock {
   /** By owner, in the order of their grants. */
   readonly holders = new Map<string, Holder>();
   /** By owner, first come first. */
-  readonly line = new Map<string, Waiter>();
-  private company = new Company();
+  readonly queue = new Map<string, Waiter>();
+  private group = new HolderGroup();
   /** Nothing expires and nobody falls silent before that; a lower bound. */
   private dueAtMs = Infinity;
 
   constructor(readonly key: string) {}
 
   get idle(): boolean {
-    return this.holders.size === 0 && this.line.size === 0;
+    return this.holders.size === 0 && this.queue.size === 0;
   }
 
   /** The lease of that owner, unless it is over. */
@@ -53,33 +53,33 @@ export class Lock {
   }
 
   admits(claim: Claim): boolean {
-    if (this.line.size === 0) return this.company.admits(claim);
-    const company = this.company.copy();
-    for (const [owner, waiter] of this.line) {
+    if (this.queue.size === 0) return this.group.admits(claim);
+    const group = this.group.copy();
+    for (const [owner, waiter] of this.queue) {
       if (owner === claim.owner) break;
-      if (!company.join(waiter.claim)) return false;
+      if (!group.tryAdd(waiter.claim)) return false;
     }
-    return company.admits(claim);
+    return group.admits(claim);
   }
 
-  enter(claim: Claim, fence: bigint, delayMs: number, nowMs: number): Holder {
-    this.line.get(claim.owner)?.waker.close();
-    this.line.delete(claim.owner);
+  grant(claim: Claim, fence: bigint, delayMs: number, nowMs: number): Holder {
+    this.queue.get(claim.owner)?.waker.close();
+    this.queue.delete(claim.owner);
     const holder: Holder = { claim, fence, expiresAtMs: 0, delayMs, lingering: false };
     this.holders.set(claim.owner, holder);
-    this.company.add(claim);
+    this.group.add(claim);
     this.keepUntil(holder, nowMs + claim.ttlMs);
     return holder;
   }
 
   keepUntil(holder: Holder, expiresAtMs: number): void {
     holder.expiresAtMs = expiresAtMs;
-    this.dueAtMs = Math.min(this.dueAtMs, goneAtMs(holder));
+    this.dueAtMs = Math.min(this.dueAtMs, freeAtMs(holder));
   }
 
   /** Takes a place at the end of the line, or shows a sign of life in the one that it has. */
-  standInLine(claim: Claim, waker: Waker, nowMs: number): Waiter {
-    const known = this.line.get(claim.owner);
+  enqueue(claim: Claim, waker: Waker, nowMs: number): Waiter {
+    const known = this.queue.get(claim.owner);
     if (known) {
       known.lastSeenMs = nowMs;
       known.waker.reset();
@@ -87,29 +87,29 @@ export class Lock {
     }
     waker.reset();
     const waiter: Waiter = { claim, waker, lastSeenMs: nowMs };
-    this.line.set(claim.owner, waiter);
-    this.dueAtMs = Math.min(this.dueAtMs, nowMs + SILENCE_LIMIT_MS);
+    this.queue.set(claim.owner, waiter);
+    this.dueAtMs = Math.min(this.dueAtMs, nowMs + WAITER_TIMEOUT_MS);
     return waiter;
   }
 
   /** A sign of life of a waiter; true when it is not in the line, or could hold the key beside its holders. */
-  stay(claim: Claim, nowMs: number): boolean {
-    const waiter = this.line.get(claim.owner);
+  heartbeat(claim: Claim, nowMs: number): boolean {
+    const waiter = this.queue.get(claim.owner);
     if (!waiter) return true;
     waiter.lastSeenMs = nowMs;
-    return this.company.admits(claim);
+    return this.group.admits(claim);
   }
 
-  leave(holders: Iterable<Holder>): void {
+  removeHolders(holders: Iterable<Holder>): void {
     for (const holder of holders) this.holders.delete(holder.claim.owner);
     this.changed();
   }
 
-  leaveLine(owner: string): void {
-    const waiter = this.line.get(owner);
+  dequeue(owner: string): void {
+    const waiter = this.queue.get(owner);
     if (!waiter) return;
     waiter.waker.close();
-    this.line.delete(owner);
+    this.queue.delete(owner);
     this.wakeNext();
   }
 
@@ -120,13 +120,13 @@ export class Lock {
     let dropped = false;
     this.dueAtMs = Infinity;
     for (const [owner, holder] of this.holders) {
-      const atMs = goneAtMs(holder);
+      const atMs = freeAtMs(holder);
       if (atMs <= nowMs) dropped = this.holders.delete(owner);
       else this.dueAtMs = Math.min(this.dueAtMs, atMs);
     }
-    for (const [owner, { lastSeenMs }] of this.line) {
-      if (lastSeenMs + SILENCE_LIMIT_MS <= nowMs) dropped = this.line.delete(owner);
-      else this.dueAtMs = Math.min(this.dueAtMs, lastSeenMs + SILENCE_LIMIT_MS);
+    for (const [owner, { lastSeenMs }] of this.queue) {
+      if (lastSeenMs + WAITER_TIMEOUT_MS <= nowMs) dropped = this.queue.delete(owner);
+      else this.dueAtMs = Math.min(this.dueAtMs, lastSeenMs + WAITER_TIMEOUT_MS);
     }
     if (dropped) this.changed();
   }
@@ -135,44 +135,44 @@ export class Lock {
   busy(claim: Claim, nowMs: number): Busy {
     const ahead = this.ahead(claim.owner);
     const own = this.holders.get(claim.owner);
-    if (own) return { expiresInMs: goneAtMs(own) - nowMs, ahead };
-    if (this.company.admits(claim)) return { expiresInMs: this.headSkippedInMs(nowMs), ahead };
+    if (own) return { expiresInMs: freeAtMs(own) - nowMs, ahead };
+    if (this.group.admits(claim)) return { expiresInMs: this.headSkippedInMs(nowMs), ahead };
     const first = [...this.holders.values()].find((holder) => holder.lingering || nowMs < holder.expiresAtMs);
-    const ends = [...this.holders.values()].map(goneAtMs);
+    const ends = [...this.holders.values()].map(freeAtMs);
     // Permits may be enough when the first comes back; anything else waits for the last.
-    const endMs = this.company.mode === claim.mode ? Math.min(...ends) : Math.max(...ends);
+    const endMs = this.group.mode === claim.mode ? Math.min(...ends) : Math.max(...ends);
     return { ...(first && { holder: first.claim.owner }), expiresInMs: endMs - nowMs, ahead };
   }
 
   snapshot(nowMs: number): LockSnapshot | null {
-    const [first] = this.line.values();
-    const mode = this.company.mode ?? first?.claim.mode;
+    const [first] = this.queue.values();
+    const mode = this.group.mode ?? first?.claim.mode;
     if (mode === undefined) return null;
     return {
       key: this.key,
       mode,
-      of: this.company.mode === undefined ? (first?.claim.of ?? 0) : this.company.of,
+      of: this.group.mode === undefined ? (first?.claim.of ?? 0) : this.group.of,
       holders: [...this.holders.values()].map((holder) => snapshotOf(holder, nowMs)),
-      waiting: this.line.size,
+      waiting: this.queue.size,
     };
   }
 
   private changed(): void {
-    this.company = Company.of([...this.holders.values()].map((holder) => holder.claim));
+    this.group = HolderGroup.of([...this.holders.values()].map((holder) => holder.claim));
     this.wakeNext();
   }
 
   private wakeNext(): void {
-    const company = this.company.copy();
-    for (const waiter of this.line.values()) {
-      if (!company.join(waiter.claim)) return;
-      waiter.waker.hint();
+    const group = this.group.copy();
+    for (const waiter of this.queue.values()) {
+      if (!group.tryAdd(waiter.claim)) return;
+      waiter.waker.notify();
     }
   }
 
   private ahead(owner: string): number {
     let ahead = 0;
-    for (const other of this.line.keys()) {
+    for (const other of this.queue.keys()) {
       if (other === owner) break;
       ahead++;
     }
@@ -180,13 +180,13 @@ export class Lock {
   }
 
   private headSkippedInMs(nowMs: number): number {
-    const [head] = this.line.values();
-    return head ? head.lastSeenMs + SILENCE_LIMIT_MS - nowMs : 0;
+    const [head] = this.queue.values();
+    return head ? head.lastSeenMs + WAITER_TIMEOUT_MS - nowMs : 0;
   }
 }
 
 /** When the key, or the holder's share of it, is free. */
-function goneAtMs({ expiresAtMs, delayMs, lingering }: Holder): number {
+function freeAtMs({ expiresAtMs, delayMs, lingering }: Holder): number {
   return lingering ? expiresAtMs : expiresAtMs + delayMs;
 }
 
@@ -195,5 +195,5 @@ function snapshotOf(holder: Holder, nowMs: number): HolderSnapshot {
   const snapshot = { owner: claim.owner, take: claim.take, fence };
   if (lingering) return { ...snapshot, expiresInMs: expiresAtMs - nowMs, state: 'lingering' };
   if (nowMs < expiresAtMs) return { ...snapshot, expiresInMs: expiresAtMs - nowMs };
-  return { ...snapshot, expiresInMs: goneAtMs(holder) - nowMs, state: 'delayed' };
+  return { ...snapshot, expiresInMs: freeAtMs(holder) - nowMs, state: 'delayed' };
 }

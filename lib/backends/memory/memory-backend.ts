@@ -50,7 +50,7 @@ export class MemoryBackend implements LockBackend {
   }
 
   async claim(claim: Claim): Promise<Grant | Place> {
-    return this.ask(claim);
+    return this.acquire(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
@@ -125,7 +125,7 @@ export class MemoryBackend implements LockBackend {
 
   /** What is held stays held until its ttl has passed, as on any other server. */
   async stop(): Promise<void> {
-    if (this.users.leave()) this.server.disconnect(this);
+    if (this.users.remove()) this.server.disconnect(this);
   }
 
   /** @internal */
@@ -138,18 +138,18 @@ export class MemoryBackend implements LockBackend {
     this.users.report(error);
   }
 
-  private ask(claim: Claim, waker?: Waker): Grant | Place {
+  private acquire(claim: Claim, waker?: Waker): Grant | Place {
     const sentAtMs = this.checkStarted().clock.now();
-    const answer = this.server.claim(claim, this.lockDelayMs, waker);
-    if ('fence' in answer) return { claim, fence: answer.fence, sentAtMs };
-    return this.place(claim, answer.busy, answer.waiter?.waker ?? waker);
+    const result = this.server.claim(claim, this.lockDelayMs, waker);
+    if ('fence' in result) return { claim, fence: result.fence, sentAtMs };
+    return this.place(claim, result.busy, result.waiter?.waker ?? waker);
   }
 
   private place(claim: Claim, busy: Busy, waker: Waker | undefined): Place {
     return {
       busy,
       onHint: (wake) => waker?.listen(wake),
-      retry: async () => this.ask(claim, waker),
+      retry: async () => this.acquire(claim, waker),
     };
   }
 

@@ -2,14 +2,14 @@ import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import type { Busy, Claim, Grant, LockSnapshot, RenewOutcome } from '../../spi/lock-backend.js';
-import { Departed } from '../shared/departed.js';
+import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { Waker } from '../shared/waker.js';
 import { Lock, type Holder, type Waiter } from './lock.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
 import type { MemoryLink } from '../../spi/server-link.js';
 
 /** How many other keys each claim looks at, so that what expired unseen does not stay for ever. */
-const SWEPT_BY_CLAIM = 2;
+const KEYS_SWEPT_PER_CLAIM = 2;
 
 /** Receives notifications from a server. */
 export interface MemoryClient {
@@ -18,7 +18,7 @@ export interface MemoryClient {
 }
 
 /** Result of a claim: the lease, or the current holder and, if queued, the queue entry. */
-export type Answer = Holder | { readonly busy: Busy; readonly waiter?: Waiter };
+export type ClaimResult = Holder | { readonly busy: Busy; readonly waiter?: Waiter };
 
 /**
  * An in-process lock server. Its operations are synchronous and therefore atomic.
@@ -29,7 +29,7 @@ export type Answer = Holder | { readonly busy: Busy; readonly waiter?: Waiter };
 export class MemoryServer {
   private readonly locks = new Map<string, Lock>();
   private sweeper = this.locks.values();
-  private readonly departed = new Departed();
+  private readonly tombstones = new OwnerTombstones();
   private readonly clients = new Set<MemoryClient>();
   /** One counter for all keys, so tokens increase per key without keeping state for free keys. */
   private lastFence = 0n;
@@ -46,7 +46,7 @@ export class MemoryServer {
 
   /** Number of keys with holders or waiters (`keys`) and of owner tombstones (`marks`). */
   get size(): { readonly keys: number; readonly marks: number } {
-    return { keys: this.locks.size, marks: this.departed.size };
+    return { keys: this.locks.size, marks: this.tombstones.size };
   }
 
   /** @internal */
@@ -66,9 +66,9 @@ export class MemoryServer {
   }
 
   /** @internal */
-  claim(claim: Claim, delayMs: number, waker?: Waker): Answer {
+  claim(claim: Claim, delayMs: number, waker?: Waker): ClaimResult {
     const nowMs = this.now();
-    if (this.departed.hasAbandoned(claim, nowMs)) throw abandoned(claim);
+    if (this.tombstones.hasAbandoned(claim, nowMs)) throw abandoned(claim);
     assertPossible(claim);
     this.sweep(nowMs);
     const lock = this.find(claim.key, nowMs) ?? new Lock(claim.key);
@@ -80,10 +80,10 @@ export class MemoryServer {
     // a lease of its own that ran out: the lockDelay is for it as well
     if (!lock.holders.has(claim.owner) && lock.admits(claim)) {
       this.locks.set(claim.key, lock);
-      return lock.enter(claim, ++this.lastFence, delayMs, nowMs);
+      return lock.grant(claim, ++this.lastFence, delayMs, nowMs);
     }
     if (!claim.queue) return { busy: lock.busy(claim, nowMs) };
-    const waiter = lock.standInLine(claim, waker ?? new Waker((error) => this.report(error)), nowMs);
+    const waiter = lock.enqueue(claim, waker ?? new Waker((error) => this.report(error)), nowMs);
     return { busy: lock.busy(claim, nowMs), waiter };
   }
 
@@ -94,18 +94,18 @@ export class MemoryServer {
    */
   stay(claim: Claim): boolean {
     const nowMs = this.now();
-    return this.find(claim.key, nowMs)?.stay(claim, nowMs) ?? true;
+    return this.find(claim.key, nowMs)?.heartbeat(claim, nowMs) ?? true;
   }
 
   /** @internal */
   abandon(claim: Claim): void {
     const nowMs = this.now();
-    this.departed.markAbandoned(claim, nowMs);
+    this.tombstones.markAbandoned(claim, nowMs);
     const lock = this.find(claim.key, nowMs);
     if (!lock) return;
-    lock.leaveLine(claim.owner);
+    lock.dequeue(claim.owner);
     const held = lock.heldBy(claim.owner, nowMs);
-    if (held) lock.leave([held]);
+    if (held) lock.removeHolders([held]);
     this.forgetIfIdle(lock);
   }
 
@@ -124,13 +124,13 @@ export class MemoryServer {
     const nowMs = this.now();
     const lock = this.find(claim.key, nowMs);
     const held = lock?.heldBy(claim.owner, nowMs);
-    if (!lock || !held) return this.departed.hasReleased(claim, nowMs) ? 'released' : 'gone';
-    this.departed.markReleased(claim, nowMs);
+    if (!lock || !held) return this.tombstones.hasReleased(claim, nowMs) ? 'released' : 'gone';
+    this.tombstones.markReleased(claim, nowMs);
     if (lingerMs > 0) {
       held.lingering = true;
       lock.keepUntil(held, nowMs + lingerMs);
     } else {
-      lock.leave([held]);
+      lock.removeHolders([held]);
       this.forgetIfIdle(lock);
     }
     return 'released';
@@ -150,7 +150,7 @@ export class MemoryServer {
     const lock = this.find(key, this.now());
     if (!lock || lock.holders.size === 0) return false;
     const holders = [...lock.holders.values()];
-    lock.leave(holders);
+    lock.removeHolders(holders);
     this.forgetIfIdle(lock);
     for (const { claim, lingering } of holders) if (!lingering) this.doubt(claim.owner);
     return true;
@@ -164,7 +164,7 @@ export class MemoryServer {
 
   /** @internal */
   lineOf(key: string): string[] {
-    return [...(this.find(key, this.now())?.line.keys() ?? [])];
+    return [...(this.find(key, this.now())?.queue.keys() ?? [])];
   }
 
   /** @internal */
@@ -207,7 +207,7 @@ export class MemoryServer {
   }
 
   private sweep(nowMs: number): void {
-    for (let looked = 0; looked < SWEPT_BY_CLAIM; looked++) {
+    for (let swept = 0; swept < KEYS_SWEPT_PER_CLAIM; swept++) {
       const { value: lock, done } = this.sweeper.next();
       if (done) {
         this.sweeper = this.locks.values();

@@ -1,7 +1,7 @@
 /** Executes lock requests on MySQL or MariaDB and owns the connections. */
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { Hints } from '../shared/hints.js';
+import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth, Claim } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, retrying, type RetryingCall } from '../shared/sql/sql-error.js';
@@ -72,7 +72,7 @@ export class MysqlSession implements SqlSession {
   readonly channel = '';
   /** Any non-empty string tells the procedures that the claim accepts a direct handoff. */
   readonly handoffChannel = 'heir';
-  readonly hints: Hints;
+  readonly hints: NotificationRouter;
   private readonly server: string;
   readonly address: string;
   /** Only on an owned pool: other connections may wait for a row lock beyond the request's timeout. */
@@ -116,7 +116,7 @@ export class MysqlSession implements SqlSession {
     this.address = socketPath || `${host}:${port}`;
     this.server = `MySQL at ${this.address}`;
     this.withRetries = retrying(this.server, isConflict, refusalOf);
-    this.hints = new Hints(context);
+    this.hints = new NotificationRouter(context);
   }
 
   static async open(
@@ -157,7 +157,7 @@ export class MysqlSession implements SqlSession {
     return {
       kind: 'mysql',
       creates: create,
-      listen: (mail) => this.hints.openMail('', mail),
+      listen: (mail) => this.hints.openSubscription('', mail),
       nameOf: (part) => namedIn(this.names, part),
       ask: ({ what, text, values }) =>
         this.withRetries(what, async () =>

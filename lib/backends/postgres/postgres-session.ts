@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import { Hints } from '../shared/hints.js';
+import { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext, NodeHealth } from '../../spi/lock-backend.js';
 import type { SqlLink } from '../../spi/server-link.js';
 import {
@@ -25,7 +25,7 @@ import { RESPONSE_TIMEOUT_MS, PostgresConnections, type PoolSource } from './con
 import { STEADY_PLANS } from '../../sql/postgres/planner-settings.js';
 import type { PostgresClient, PostgresConnection, PostgresPool } from './postgres-client.js';
 import { handoffChannelOf, PostgresSubscription } from './postgres-subscription.js';
-import { SET_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
+import { SET_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
 import {
   type SqlValue,
   type SqlVerb,
@@ -62,7 +62,7 @@ const WARM_UP_LIMIT_MS = 2_000;
 
 /** The PostgreSQL implementation of {@link SqlSession}. Changes session settings only on its own direct connections. */
 export class PostgresSession implements SqlSession {
-  readonly hints: Hints;
+  readonly hints: NotificationRouter;
   readonly address: string;
   readonly server: string;
   channel = '';
@@ -87,7 +87,7 @@ export class PostgresSession implements SqlSession {
       return isLostStatement(error) || isConflict(error);
     };
     this.withRetries = retrying(this.server, isRetryable, refusalOf);
-    this.hints = new Hints(context);
+    this.hints = new NotificationRouter(context);
     this.statements = statementsOf(settings.names, false);
     const { page, anchor } = rowStatementsOf(settings.names);
     this.rows = new RowVersionMonitor({
@@ -150,7 +150,7 @@ export class PostgresSession implements SqlSession {
     return {
       kind: 'postgres',
       creates: create,
-      listen: (mail) => this.hints.openMail(this.channel, mail),
+      listen: (mail) => this.hints.openSubscription(this.channel, mail),
       nameOf: (part) => namedIn(names, part),
       ask: ({ what, text, values, name = '' }) =>
         this.withRetries(what, () =>
@@ -263,7 +263,7 @@ export class PostgresSession implements SqlSession {
     const { own, options } = this.connections;
     if (!own) return;
     const isLimited = options.lock_timeout === undefined;
-    const settings = [STEADY_PLANS, ...(isLimited ? [SET_LOCK_LIMIT] : [])].join('; ');
+    const settings = [STEADY_PLANS, ...(isLimited ? [SET_LOCK_TIMEOUT] : [])].join('; ');
     await first.query(settings);
     this.connections.runOnConnect(settings);
     if (!isLimited) return;

@@ -1,7 +1,7 @@
 /** The LISTEN connection, which receives wake-up, handoff and eviction notifications. */
 import type { Timer } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
-import type { Hints } from '../shared/hints.js';
+import type { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
@@ -36,7 +36,7 @@ export class PostgresSubscription {
   constructor(
     private readonly createClient: () => PostgresClient,
     private readonly channel: string,
-    private readonly hints: Hints,
+    private readonly hints: NotificationRouter,
     private readonly context: BackendContext,
     private readonly server: string,
     /** Replaces the driver's errors, if they could reveal a password. */

@@ -1,8 +1,8 @@
 /** The PostgreSQL statement for each lock request. */
 import { createHash } from 'node:crypto';
 import type { FastVerb } from '../shared/sql/fast-path.js';
-import { MICROS } from '../../sql/postgres/moments.js';
-import { SET_LOCAL_LOCK_LIMIT, WITH_LOCK_LIMIT } from '../../sql/postgres/lock-limit.js';
+import { MICROS } from '../../sql/postgres/timestamps.js';
+import { SET_LOCAL_LOCK_TIMEOUT, WITH_LOCK_TIMEOUT } from '../../sql/postgres/lock-timeout.js';
 import { anchor, latest } from '../../sql/postgres/latest.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
@@ -39,7 +39,7 @@ export function statementsOf(names: PostgresNames, limited: boolean): Readonly<R
   const calls = Object.entries(CALLS).map(([verb, count]) => {
     const values = Array.from({ length: count }, (_, nth) => `$${nth + 1}`);
     const call = `SELECT ${names[verb as keyof typeof CALLS]}(${values.join(', ')})`;
-    return [verb, limited || !UNLIMITED.has(verb) ? call : `${call} ${WITH_LOCK_LIMIT}`];
+    return [verb, limited || !UNLIMITED.has(verb) ? call : `${call} ${WITH_LOCK_TIMEOUT}`];
   });
   return named(
     Object.fromEntries([
@@ -95,7 +95,7 @@ export function warmUp({ claim, pass, release, renew, stay, abandon }: PostgresN
     // Last, because it leaves a short lock timeout in the transaction.
     `${renew}(ARRAY['${key}'], ARRAY['a'], ARRAY[1000])`,
   ];
-  return `BEGIN; ${SET_LOCAL_LOCK_LIMIT}; ${calls.map((call) => `SELECT ${call};`).join(' ')} ROLLBACK`;
+  return `BEGIN; ${SET_LOCAL_LOCK_TIMEOUT}; ${calls.map((call) => `SELECT ${call};`).join(' ')} ROLLBACK`;
 }
 
 /** Reserves nothing if the row is locked; the caller then releases the lock. */

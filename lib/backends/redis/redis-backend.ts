@@ -13,10 +13,10 @@ import type {
 } from '../../spi/lock-backend.js';
 import type { RedisLink } from '../../spi/server-link.js';
 import { BackendUsers } from '../shared/backend-users.js';
-import { takenOver } from '../shared/hand-over.js';
-import type { HintListener } from '../shared/hints.js';
+import { handoffGrant } from '../shared/handoff.js';
+import type { WakeupListener } from '../shared/notification-router.js';
 import { PendingReleases } from '../shared/pending-releases.js';
-import type { Asking, WaitingPlace } from '../shared/waiting-place.js';
+import type { QueueEntryHost, QueueEntry } from '../shared/queue-entry.js';
 import { RedisConnection, type RedisTarget } from './client/redis-connection.js';
 import { notRunning } from './redis-error.js';
 import { linkBy } from './redis-link.js';
@@ -53,7 +53,7 @@ interface Running {
 }
 
 /** Locks on one Redis server. Each verb is one script, so one atomic step. */
-export class RedisBackend implements LockBackend, Asking {
+export class RedisBackend implements LockBackend, QueueEntryHost {
   readonly traits: BackendTraits;
 
   private readonly users = new BackendUsers('redis');
@@ -80,11 +80,15 @@ export class RedisBackend implements LockBackend, Asking {
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
     try {
-      this.opening ??= RedisConnection.open(this.target, this.users.asOne(context), this.settings.replicas);
+      this.opening ??= RedisConnection.open(
+        this.target,
+        this.users.combinedContext(context),
+        this.settings.replicas,
+      );
       this.use(await this.opening);
     } catch (error) {
       this.opening = undefined;
-      this.users.leave();
+      this.users.remove();
       throw error;
     }
   }
@@ -205,7 +209,7 @@ export class RedisBackend implements LockBackend, Asking {
   }
 
   async stop(): Promise<void> {
-    if (!this.users.leave()) return;
+    if (!this.users.remove()) return;
     this.releases.flush();
     this.opening = undefined;
     const { running } = this;
@@ -214,12 +218,12 @@ export class RedisBackend implements LockBackend, Asking {
   }
 
   /** @internal One step of a claim. */
-  ask(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+  ask(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     return this.opened.claims.claim(claim, place);
   }
 
   /** @internal */
-  listen(claim: Claim, listener: HintListener): void {
+  listen(claim: Claim, listener: WakeupListener): void {
     if (claim.queue) this.running?.connection.hints.listen(claim.owner, listener);
   }
 
@@ -231,7 +235,7 @@ export class RedisBackend implements LockBackend, Asking {
   /** @internal */
   takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
     const connection = this.running?.connection;
-    const grant = connection && takenOver(claim, fence, stoodAtMs, connection.clock.now());
+    const grant = connection && handoffGrant(claim, fence, stoodAtMs, connection.clock.now());
     if (grant) connection.hints.forget(claim.owner);
     return grant;
   }

@@ -30,7 +30,7 @@ export function linkBy(connection: RedisConnection, replication?: Replication): 
     kind: 'redis',
     isDivided: servers.isDivided,
     names: (beginning, ending) => scanNames(connection, beginning, ending),
-    listen: (mail) => hints.openMail(hints.channel, mail),
+    listen: (mail) => hints.openSubscription(hints.channel, mail),
     run: async ({ what, script, keys, given, replicated = false, tells = false }) => {
       connection.assertOpen();
       const confirm = replicated ? replication?.ofStep(what, keys) : undefined;

@@ -98,7 +98,7 @@ export class Claims {
         giveBack(vote, nth);
       },
     );
-    release?.pass(this.endings.release(release.claim, (_, nth) => released[nth]));
+    release?.combine(this.endings.release(release.claim, (_, nth) => released[nth]));
     const result = await counting;
     this.learn(poll.answers, fence);
     if (result.kind === 'won') {

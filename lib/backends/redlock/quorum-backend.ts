@@ -76,11 +76,11 @@ export class QuorumBackend implements LockBackend {
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
     try {
-      this.opening ??= this.open(this.users.asOne(context));
+      this.opening ??= this.open(this.users.combinedContext(context));
       this.running = await this.opening;
     } catch (error) {
       this.opening = undefined;
-      this.users.leave();
+      this.users.remove();
       throw error;
     }
   }
@@ -158,7 +158,7 @@ export class QuorumBackend implements LockBackend {
   }
 
   async stop(): Promise<void> {
-    if (!this.users.leave()) return;
+    if (!this.users.remove()) return;
     this.releases.flush();
     const { running } = this;
     this.opening = undefined;

@@ -1,7 +1,7 @@
 import type { Timer } from '../../common/clock.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { takenOver } from '../shared/hand-over.js';
-import type { HandedOver } from '../shared/hints.js';
+import { handoffGrant } from '../shared/handoff.js';
+import type { Handoff } from '../shared/notification-router.js';
 import type { Assembly } from './poll.js';
 import type { Refusal, Vote } from './voter.js';
 
@@ -32,7 +32,7 @@ export class QuorumPlace implements Place {
   private ticket = '';
   private readonly refusedBy = new Map<number, Refused>();
   /** The nodes that keep the key for it, as far as it was told since it asked last, and the votes that came with that. */
-  private readonly hinted = new Map<number, HandedOver | undefined>();
+  private readonly hinted = new Map<number, Handoff | undefined>();
   private timer: Timer | undefined;
   private splits = 0;
 
@@ -51,8 +51,8 @@ export class QuorumPlace implements Place {
     this.wake = wake;
     const { voters } = this.assembly.panel;
     voters.forEach((voter, nth) => {
-      const hint = (handedOver?: HandedOver): void => this.hear(nth, handedOver);
-      voter.listen(this.claim.owner, { hint, stoodAt: () => undefined });
+      const hint = (handedOver?: Handoff): void => this.hear(nth, handedOver);
+      voter.listen(this.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     });
   }
 
@@ -68,7 +68,7 @@ export class QuorumPlace implements Place {
     for (const given of this.hinted.values()) {
       const stoodAtMs = given && this.majoritySinceMs(given.fence);
       if (!given || stoodAtMs === undefined) continue;
-      const grant = takenOver(this.claim, given.fence, stoodAtMs, this.assembly.clock.now());
+      const grant = handoffGrant(this.claim, given.fence, stoodAtMs, this.assembly.clock.now());
       if (grant) this.win();
       return grant;
     }
@@ -149,7 +149,7 @@ export class QuorumPlace implements Place {
   }
 
   /** One node alone is not enough; the others say the same in a moment, unless they keep the key for somebody else. */
-  private hear(nth: number, handedOver: HandedOver | undefined): void {
+  private hear(nth: number, handedOver: Handoff | undefined): void {
     const { panel, clock } = this.assembly;
     const isNew = !this.hinted.has(nth);
     this.hinted.set(nth, handedOver);

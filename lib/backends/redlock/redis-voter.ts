@@ -1,8 +1,8 @@
 import { BackendError } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../spi/lock-backend.js';
-import { takesOver } from '../shared/hand-over.js';
-import type { HintListener } from '../shared/hints.js';
+import { acceptsHandoff } from '../shared/handoff.js';
+import type { WakeupListener } from '../shared/notification-router.js';
 import { keyPrefixOf } from '../redis/client/redis-client.js';
 import type { RedisScript } from '../redis/scripts/redis-script.js';
 import { batchesOf } from '../redis/steps/batches.js';
@@ -223,7 +223,7 @@ export class RedisVoter implements Voter {
     return stateOf(this.name, this.seat, this.trouble, limitMs);
   }
 
-  listen(owner: string, listener: HintListener): void {
+  listen(owner: string, listener: WakeupListener): void {
     this.seat?.connection.hints.listen(owner, listener);
   }
 
@@ -293,7 +293,7 @@ export class RedisVoter implements Voter {
   /** Where this process hears of its turn; with a `=` where the lock may come with the message. */
   private earOf(claim: Claim): string {
     const { channel } = this;
-    return this.seat?.handsOver && takesOver(claim, 0) ? `=${channel}` : channel;
+    return this.seat?.handsOver && acceptsHandoff(claim, 0) ? `=${channel}` : channel;
   }
 
   private get channel(): string {

@@ -1,4 +1,4 @@
-import type { HintListener } from '../shared/hints.js';
+import type { WakeupListener } from '../shared/notification-router.js';
 import type { Claim, Grant, NodeHealth } from '../../spi/lock-backend.js';
 
 /** One of several tries of a claim. */
@@ -88,7 +88,7 @@ export interface Voter {
   list(prefix: string): AsyncIterable<readonly string[]>;
   health(limitMs?: number): Promise<NodeHealth>;
 
-  listen(owner: string, listener: HintListener): void;
+  listen(owner: string, listener: WakeupListener): void;
   forget(owner: string): void;
 }
 

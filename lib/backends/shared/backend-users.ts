@@ -2,7 +2,7 @@ import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 
 /** Clocks that read further apart than that are taken for different ones. */
-const CLOCK_GRAIN_MS = 1;
+const CLOCK_TOLERANCE_MS = 1;
 
 /**
  * The services that work with one backend. Two applications made from one module class share it; they have the
@@ -27,7 +27,7 @@ export class BackendUsers {
   }
 
   /** What the connection sees of them all. */
-  asOne(first: BackendContext): BackendContext {
+  combinedContext(first: BackendContext): BackendContext {
     return {
       clock: first.clock,
       identity: first.identity,
@@ -51,7 +51,11 @@ export class BackendUsers {
   /** @throws BackendError when its time is another than that of those who are here already */
   add(context: BackendContext): void {
     const first = this.first?.clock;
-    if (first && first !== context.clock && Math.abs(first.now() - context.clock.now()) > CLOCK_GRAIN_MS) {
+    if (
+      first &&
+      first !== context.clock &&
+      Math.abs(first.now() - context.clock.now()) > CLOCK_TOLERANCE_MS
+    ) {
       throw new BackendError(
         `One ${this.backend}() backend is shared by two services with different clocks; ${this.advice}.`,
         'denied',
@@ -62,7 +66,7 @@ export class BackendUsers {
   }
 
   /** One of them leaves; true when it was the last. */
-  leave(): boolean {
+  remove(): boolean {
     if (this.count > 0) this.count--;
     if (this.count > 0) return false;
     this.contexts.length = 0;

@@ -5,12 +5,12 @@ import type { Claim } from '../../spi/lock-backend.js';
 type Outcome = 'released' | 'gone';
 
 /** Whoever awaits it goes on when all that is being done now has been done. */
-const END_OF_TURN = Promise.resolve();
+const NEXT_MICROTASK = Promise.resolve();
 
 /** An exclusive lock that is about to be given back. */
 export class PendingRelease {
   /** True when it was handed on to a claim, in one step with the release. */
-  passed = false;
+  isCombined = false;
   private outcome: Promise<Outcome> | undefined;
 
   constructor(
@@ -23,13 +23,13 @@ export class PendingRelease {
   }
 
   /** Whether one step can do for both. */
-  isFor({ key, mode }: Claim): boolean {
+  canCombineWith({ key, mode }: Claim): boolean {
     return !this.outcome && key === this.claim.key && mode === 'exclusive';
   }
 
   /** @param outcome of the release as a part of that step */
-  pass(outcome: Promise<Outcome>): void {
-    this.passed = true;
+  combine(outcome: Promise<Outcome>): void {
+    this.isCombined = true;
     this.outcome = outcome;
   }
 
@@ -52,14 +52,14 @@ export class PendingReleases {
     this.flush();
     const release = new PendingRelease(claim, send);
     this.pending = release;
-    return END_OF_TURN.then(() => this.sendNow(release));
+    return NEXT_MICROTASK.then(() => this.sendNow(release));
   }
 
   private sendNow(release: PendingRelease): Promise<Outcome> {
     if (this.pending === release) this.pending = undefined;
     return release.send().catch((error: unknown) => {
       // of both together; a release alone needs less
-      if (!release.passed || !isDenied(error)) throw error;
+      if (!release.isCombined || !isDenied(error)) throw error;
       return release.sendAlone();
     });
   }
@@ -67,7 +67,7 @@ export class PendingReleases {
   /** The release that this claim can be made one step with; any other is sent now, ahead of it. */
   takeFor(claim: Claim): PendingRelease | undefined {
     const release = this.pending;
-    if (!release?.isFor(claim)) {
+    if (!release?.canCombineWith(claim)) {
       this.flush();
       return undefined;
     }

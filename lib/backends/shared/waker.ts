@@ -7,7 +7,7 @@ import { queueMicrotask } from '../../common/native-scheduling.js';
 export class Waker {
   private wake: (() => void) | undefined;
   /** A hint was given, and nothing was asked since. */
-  private hinted = false;
+  private isNotified = false;
   private closed = false;
 
   constructor(private readonly report: (error: Error) => void) {}
@@ -15,19 +15,19 @@ export class Waker {
   /** A hint that came before anybody listened is not lost. */
   listen(wake: () => void): void {
     this.wake = wake;
-    if (this.hinted) this.deliverSoon();
+    if (this.isNotified) this.deliverSoon();
   }
 
   /** One hint for each time that the claim asked: more would only cost the server questions. */
-  hint(): void {
-    if (this.hinted || this.closed) return;
-    this.hinted = true;
+  notify(): void {
+    if (this.isNotified || this.closed) return;
+    this.isNotified = true;
     if (this.wake) this.deliverSoon();
   }
 
   /** The claim has just asked, so whatever was hinted before is known. */
   reset(): void {
-    this.hinted = false;
+    this.isNotified = false;
   }
 
   /** Nothing is heard after a grant or an abandonment. */
@@ -39,7 +39,7 @@ export class Waker {
   /** Never inside somebody else's call: what `wake` does must not run in the middle of a step. */
   private deliverSoon(): void {
     queueMicrotask(() => {
-      if (!this.hinted || this.closed) return;
+      if (!this.isNotified || this.closed) return;
       try {
         this.wake?.();
       } catch (thrown) {

@@ -1,8 +1,8 @@
 import type { Claim } from '../../spi/lock-backend.js';
-import { ZookeeperSilence } from './client/zookeeper-failure.js';
-import { fenceOf, JoinedUnseen, type LockTree } from './lock-tree.js';
+import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
+import { fenceOf, QueueReadError, type LockTree } from './lock-tree.js';
 import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
-import { holdersOf } from '../shared/standing.js';
+import { holdersOf } from '../shared/queue-order.js';
 
 /** The node of one claim, found again when the answer to its making was lost. */
 export class ClaimedNode {
@@ -26,7 +26,7 @@ export class ClaimedNode {
     return this.node?.fence ?? 0n;
   }
 
-  get mayBeThere(): boolean {
+  get mayExist(): boolean {
     return this.node !== undefined || this.isUncertain;
   }
 
@@ -36,21 +36,21 @@ export class ClaimedNode {
   }
 
   /** The line with this node in it, which is made if need be; undefined when somebody removed it. */
-  async standInLine(): Promise<LockNode[] | undefined> {
+  async ensureQueued(): Promise<LockNode[] | undefined> {
     if (this.isUncertain) await this.find();
     const { key, owner } = this.claim;
-    const line = this.node ? await this.tree.line(key) : await this.join();
-    if (line.some((node) => node.name === this.name && isExhausted(node))) {
+    const waitQueue = this.node ? await this.tree.waitQueue(key) : await this.join();
+    if (waitQueue.some((node) => node.name === this.name && isExhausted(node))) {
       this.awaitsReset = true;
       await this.remove();
       return undefined;
     }
-    const isThere = !this.node || line.some(({ name }) => name === this.name);
-    const older = line.find(
+    const exists = !this.node || waitQueue.some(({ name }) => name === this.name);
+    const older = waitQueue.find(
       (one) => one.timed === 'lasting' && one.name !== this.name && one.ownerId === ownerIdOf(owner),
     );
-    if (isThere && !older) return line;
-    if (older) await this.returnTo(older);
+    if (exists && !older) return waitQueue;
+    if (older) await this.resumeWith(older);
     else this.node = undefined;
     return undefined;
   }
@@ -69,21 +69,21 @@ export class ClaimedNode {
 
   /** Puts one that goes at its time in its place; undefined when it has gone. */
   replace(timed: Timed, ttlMs: number): Promise<string | undefined> {
-    return this.follow(parseNode(this.name ?? ''), timed, ttlMs, this.fence);
+    return this.replaceNode(parseNode(this.name ?? ''), timed, ttlMs, this.fence);
   }
 
   /** Puts one of this session in the place of whichever holds the key for this owner; undefined when none does. */
   async takeOver(timed: Timed | undefined, ttlMs: number, fence: bigint): Promise<string | undefined> {
     const { tree, claim } = this;
     const ownerId = ownerIdOf(claim.owner);
-    const holders = holdersOf(await tree.line(claim.key));
+    const holders = holdersOf(await tree.waitQueue(claim.key));
     const own = holders.find((one) => one.ownerId === ownerId && one.timed !== 'lingering');
     const found = own?.timed && (await tree.read(claim.key, own.name));
-    const isOver = own?.timed !== undefined && (!found || tree.wasExpired(found));
-    return this.follow(isOver ? undefined : own, timed, ttlMs, fence);
+    const hasEnded = own?.timed !== undefined && (!found || tree.wasExpired(found));
+    return this.replaceNode(hasEnded ? undefined : own, timed, ttlMs, fence);
   }
 
-  private async follow(
+  private async replaceNode(
     old: LockNode | undefined,
     timed: Timed | undefined,
     ttlMs: number,
@@ -107,18 +107,18 @@ export class ClaimedNode {
     }
     const data = { owner: claim.owner, ttlMs: claim.ttlMs };
     try {
-      const { created, line } = await tree.join(claim.key, stemOf(claim, tree.sessionId), data);
+      const { created, waitQueue } = await tree.join(claim.key, stemOf(claim, tree.sessionId), data);
       this.node = created && nodeOf(created);
-      return line;
+      return waitQueue;
     } catch (error) {
-      if (error instanceof JoinedUnseen) this.node = nodeOf(error.created);
-      else if (error instanceof ZookeeperSilence && error.wasSent) this.isUncertain = true;
-      throw error instanceof JoinedUnseen ? error.cause : error;
+      if (error instanceof QueueReadError) this.node = nodeOf(error.created);
+      else if (error instanceof ZookeeperConnectionLoss && error.wasSent) this.isUncertain = true;
+      throw error instanceof QueueReadError ? error.cause : error;
     }
   }
 
   /** Goes on with one that outlived the session in which its answer was lost. */
-  private async returnTo({ name }: LockNode): Promise<void> {
+  private async resumeWith({ name }: LockNode): Promise<void> {
     const { tree, claim } = this;
     const found = await tree.read(claim.key, name);
     await this.remove();
@@ -139,9 +139,11 @@ export class ClaimedNode {
     const { tree, claim } = this;
     const stem = stemOf(claim, tree.sessionId);
     // a leader that was deposed may not have heard of it
-    await tree.isThere(claim.key, stem);
-    const line = await tree.line(claim.key);
-    return line.filter(({ name, timed }) => timed !== 'lingering' && name.replace(/^t/, '').startsWith(stem));
+    await tree.exists(claim.key, stem);
+    const waitQueue = await tree.waitQueue(claim.key);
+    return waitQueue.filter(
+      ({ name, timed }) => timed !== 'lingering' && name.replace(/^t/, '').startsWith(stem),
+    );
   }
 }
 

@@ -7,24 +7,32 @@ import {
   create,
   getChildren,
   getData,
-  isUnknown,
+  isUnimplemented,
   multi,
   remove,
   setData,
   sync,
-  type Access,
+  type Acl,
   type Created,
   type Node,
   type Request,
 } from './client/requests.js';
-import { Code, isRefusal, ZookeeperSilence } from './client/zookeeper-failure.js';
-import { GATE, lineOf, nameOfKey, sessionIdOf, successorOf, type LockNode, type Timed } from './node-name.js';
+import { Code, isRejection, ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
+import {
+  MUTEX_NODE,
+  queueOf,
+  nameOfKey,
+  sessionIdOf,
+  successorOf,
+  type LockNode,
+  type Timed,
+} from './node-name.js';
 
 /** An empty container is removed by the servers after a minute; until then the node of a key is taken to be there. */
-const KEY_LASTS_MS = 20_000;
-const MOST_KEYS = 10_000;
+const KEY_CACHE_MS = 20_000;
+const MAX_KEYS = 10_000;
 /** One break may be anything; two in a row are the answer of a server that has no containers. */
-const MOST_HANG_UPS = 2;
+const MAX_DISCONNECTS = 2;
 /** Upper bound for the name of a lock node, with the separator and the length prefix of its path. */
 const MAX_NAME_BYTES = 80;
 
@@ -55,27 +63,27 @@ export interface NodeState {
 export interface Joined {
   /** Undefined when one has to wait without a node, behind all who are in the line. */
   readonly created: Created | undefined;
-  readonly line: LockNode[];
+  readonly waitQueue: LockNode[];
 }
 
 /** The nodes of the locks, as one session works on them: `<folder>/<key>/<who holds or waits>`. */
 export class LockTree {
   readonly sessionId: string;
-  private readonly keys = new ExpiringSet(KEY_LASTS_MS, MOST_KEYS);
-  private isShowingLife = false;
+  private readonly keys = new ExpiringSet(KEY_CACHE_MS, MAX_KEYS);
+  private isHeartbeatInFlight = false;
 
   constructor(
     readonly session: Session,
     private readonly clock: Clock,
     readonly folder: string,
-    protected readonly access: Access,
+    protected readonly access: Acl,
     private readonly servers: KnownServers,
   ) {
     this.sessionId = sessionIdOf(session.id);
   }
 
   /** Whether the servers end a watch when they are asked to: those that know containers do. */
-  get canForget(): boolean {
+  get canRemoveWatches(): boolean {
     return this.servers.hasContainers;
   }
 
@@ -92,14 +100,14 @@ export class LockTree {
   /**
    * Tries what a lock needs.
    *
-   * @param makes the folder as well, where it is missing
+   * @param mayCreate the folder as well, where it is missing
    */
-  async prepare(makes: boolean): Promise<void> {
+  async prepare(mayCreate: boolean): Promise<void> {
     await this.session.call(getData(this.folder)).catch((error: unknown) => {
-      if (!makes || !isRefusal(error, Code.noNode)) throw error;
-      return this.makeFolder(this.folder);
+      if (!mayCreate || !isRejection(error, Code.noNode)) throw error;
+      return this.createFolder(this.folder);
     });
-    const { path } = await this.made(
+    const { path } = await this.recordClockOffset(
       this.session.call(create(`${this.folder}/.try-`, 'ephemeral-sequential', this.access)),
     );
     await this.session.call(remove(path));
@@ -111,12 +119,12 @@ export class LockTree {
    * network failure later on is not mistaken for it. The folder exists, so nothing is created.
    */
   private async supportsContainers(): Promise<boolean> {
-    for (let hangUps = 0; hangUps < MOST_HANG_UPS; hangUps++) {
+    for (let hangUps = 0; hangUps < MAX_DISCONNECTS; hangUps++) {
       try {
         await this.session.call(create(this.folder, 'container', this.access));
         return true;
       } catch (error) {
-        if (!(error instanceof ZookeeperSilence)) return !isUnknown(error);
+        if (!(error instanceof ZookeeperConnectionLoss)) return !isUnimplemented(error);
         if (!error.wasSent) throw error;
       }
     }
@@ -128,50 +136,53 @@ export class LockTree {
    */
   async join(key: string, stem: string, data: LockData): Promise<Joined> {
     for (let isNew = !this.keys.has(key, this.clock.now()); ; isNew = true) {
-      const parent = isNew ? this.makeKey(key) : undefined;
-      const created = this.made(this.enter(key, stem, data));
-      const line = this.session.call(getChildren(this.pathOf(key)));
-      const [made, seen, named] = await Promise.allSettled([created, line, parent]);
-      if (made.status === 'rejected') {
+      const parent = isNew ? this.createKey(key) : undefined;
+      const created = this.recordClockOffset(this.createNode(key, stem, data));
+      const waitQueue = this.session.call(getChildren(this.pathOf(key)));
+      const [creation, seen, named] = await Promise.allSettled([created, waitQueue, parent]);
+      if (creation.status === 'rejected') {
         // the node of the key was removed meanwhile; it is made anew
-        if (isRefusal(made.reason, Code.noNode) && !(isNew && named.status === 'rejected')) continue;
+        if (isRejection(creation.reason, Code.noNode) && !(isNew && named.status === 'rejected')) continue;
         // only then the one is the reason for the other; else it may be there
-        const isWithoutKey = isRefusal(made.reason, Code.noNode) && named.status === 'rejected';
-        throw isWithoutKey ? named.reason : made.reason;
+        const isWithoutKey = isRejection(creation.reason, Code.noNode) && named.status === 'rejected';
+        throw isWithoutKey ? named.reason : creation.reason;
       }
       this.keys.add(key, this.clock.now());
-      if (seen.status === 'rejected') throw new JoinedUnseen(made.value, seen.reason);
-      return { created: made.value, line: lineOf(seen.value) };
+      if (seen.status === 'rejected') throw new QueueReadError(creation.value, seen.reason);
+      return { created: creation.value, waitQueue: queueOf(seen.value) };
     }
   }
 
-  protected enter(key: string, stem: string, data: LockData): Promise<Created> {
+  protected createNode(key: string, stem: string, data: LockData): Promise<Created> {
     return this.session.call(
       create(this.pathOf(key, stem), 'ephemeral-sequential', this.access, textOf(data)),
     );
   }
 
   /** The line of a key, by the leader's word: a follower may lag behind. Empty where there is none. */
-  async line(key: string): Promise<LockNode[]> {
-    const [, line] = await Promise.all([this.session.call(sync(this.pathOf(key))), this.lineHere(key)]);
-    return line;
+  async waitQueue(key: string): Promise<LockNode[]> {
+    const [, waitQueue] = await Promise.all([
+      this.session.call(sync(this.pathOf(key))),
+      this.localQueue(key),
+    ]);
+    return waitQueue;
   }
 
   /** The same by the word of the server that we are connected to: it knows of all that it has told us. */
-  async lineHere(key: string): Promise<LockNode[]> {
-    return lineOf(await this.session.call(getChildren(this.pathOf(key))).catch(emptyWithout));
+  async localQueue(key: string): Promise<LockNode[]> {
+    return queueOf(await this.session.call(getChildren(this.pathOf(key))).catch(emptyIfMissing));
   }
 
   /** Whether a node is there, by the word of a majority. */
-  async isThere(key: string, name: string): Promise<boolean> {
+  async exists(key: string, name: string): Promise<boolean> {
     return (await this.session.call(multi([check(this.pathOf(key, name))]))) === undefined;
   }
 
   /** Has a majority hear of the session, unless it has of late. */
-  showLife(everyMs: number): void {
-    if (this.isShowingLife || this.clock.now() - this.session.agreedAtMs < everyMs) return;
-    this.isShowingLife = true;
-    const settle = (): void => void (this.isShowingLife = false);
+  heartbeat(everyMs: number): void {
+    if (this.isHeartbeatInFlight || this.clock.now() - this.session.committedAtMs < everyMs) return;
+    this.isHeartbeatInFlight = true;
+    const settle = (): void => void (this.isHeartbeatInFlight = false);
     this.session.call(multi([check(this.folder)])).then(settle, settle);
   }
 
@@ -185,20 +196,20 @@ export class LockTree {
       return { node, data: dataOf(node.data), sentAtMs };
     } catch (error) {
       if (watch) this.session.unwatch(path, watch);
-      if (isRefusal(error, Code.noNode)) return undefined;
+      if (isRejection(error, Code.noNode)) return undefined;
       throw error;
     }
   }
 
   /** Tells of the next child of a key that comes or goes. */
-  async watchLine(key: string, listener: WatchListener): Promise<LockNode[]> {
+  async watchQueue(key: string, listener: WatchListener): Promise<LockNode[]> {
     const path = this.pathOf(key);
     this.session.watch(path, listener);
     try {
-      return lineOf(await this.session.call(getChildren(path, true)));
+      return queueOf(await this.session.call(getChildren(path, true)));
     } catch (error) {
       this.session.unwatch(path, listener);
-      return emptyWithout(error);
+      return emptyIfMissing(error);
     }
   }
 
@@ -210,7 +221,7 @@ export class LockTree {
     return removed.then(
       () => true,
       (error: unknown) => {
-        if (isRefusal(error, Code.noNode) || isRefusal(error, Code.badVersion)) return false;
+        if (isRejection(error, Code.noNode) || isRejection(error, Code.badVersion)) return false;
         throw error;
       },
     );
@@ -224,7 +235,7 @@ export class LockTree {
   /** Deletes the node of a key, unless it has children. */
   async removeKey(key: string): Promise<void> {
     await this.session.call(remove(this.pathOf(key))).catch((error: unknown) => {
-      if (!isRefusal(error, Code.notEmpty) && !isRefusal(error, Code.noNode)) throw error;
+      if (!isRejection(error, Code.notEmpty) && !isRejection(error, Code.noNode)) throw error;
     });
   }
 
@@ -236,15 +247,15 @@ export class LockTree {
   async resetCounter(key: string): Promise<LockNode[]> {
     await this.removeKey(key);
     const path = this.pathOf(key);
-    const names = await this.session.call(getChildren(path)).catch(emptyWithout);
-    const line = lineOf(names);
-    const foreign = line.length === 0 ? names.find((name) => name !== GATE) : undefined;
+    const names = await this.session.call(getChildren(path)).catch(emptyIfMissing);
+    const waitQueue = queueOf(names);
+    const foreign = waitQueue.length === 0 ? names.find((name) => name !== MUTEX_NODE) : undefined;
     if (foreign !== undefined)
       throw new Error(
         `the sequence counter of ${path} is exhausted, and its child ${quote(foreign)} prevents a reset; delete that node`,
       );
     // a new counter is far below half of its range
-    return line.some(({ sequence }) => sequence < 0 || sequence > 2 ** 30) ? line : [];
+    return waitQueue.some(({ sequence }) => sequence < 0 || sequence > 2 ** 30) ? waitQueue : [];
   }
 
   /** Changes what is written in a node, by which those who watch it are told. */
@@ -269,10 +280,10 @@ export class LockTree {
     // recreating a node under its own name would reset the version that conditional deletes rely on
     if (name !== node.name)
       parts.push(remove(oldPath), create(this.pathOf(key, name), kind, this.access, textOf(data)));
-    const refused = await this.session.call(multi(parts));
-    if (!refused) return name;
-    if (refused.refusal.code === Code.noNode) return undefined;
-    throw refused.refusal;
+    const rejected = await this.session.call(multi(parts));
+    if (!rejected) return name;
+    if (rejected.refusal.code === Code.noNode) return undefined;
+    throw rejected.refusal;
   }
 
   /** How long a node that goes at its time has left, by the servers' clock. */
@@ -286,46 +297,46 @@ export class LockTree {
   }
 
   /** Each node that is made tells the time. */
-  private async made(creation: Promise<Created>): Promise<Created> {
+  private async recordClockOffset(creation: Promise<Created>): Promise<Created> {
     const created = await creation;
     this.servers.aheadMs = created.stat.createdAtMs - this.clock.now();
     return created;
   }
 
-  private async makeKey(key: string): Promise<void> {
+  private async createKey(key: string): Promise<void> {
     const { servers } = this;
     const path = this.pathOf(key);
     const kind = servers.hasContainers ? 'container' : 'persistent';
     try {
       await this.session.call(create(path, kind, this.access));
     } catch (error) {
-      if (isRefusal(error, Code.nodeExists)) return;
+      if (isRejection(error, Code.nodeExists)) return;
       // somebody removed everything
-      if (isRefusal(error, Code.noNode)) return this.makeFolder(this.folder);
-      if (kind !== 'container' || !isUnknown(error)) throw error;
+      if (isRejection(error, Code.noNode)) return this.createFolder(this.folder);
+      if (kind !== 'container' || !isUnimplemented(error)) throw error;
       servers.hasContainers = false;
-      await this.makeKey(key);
+      await this.createKey(key);
     }
   }
 
   /** With all that it is in. */
-  private async makeFolder(path: string): Promise<void> {
+  private async createFolder(path: string): Promise<void> {
     const make = (): Promise<unknown> => this.session.call(create(path, 'persistent', this.access));
     try {
       await make().catch(async (error: unknown) => {
         const parent = path.slice(0, path.lastIndexOf('/'));
-        if (!isRefusal(error, Code.noNode) || parent === '') throw error;
-        await this.makeFolder(parent);
+        if (!isRejection(error, Code.noNode) || parent === '') throw error;
+        await this.createFolder(parent);
         await make();
       });
     } catch (error) {
-      if (!isRefusal(error, Code.nodeExists)) throw error;
+      if (!isRejection(error, Code.nodeExists)) throw error;
     }
   }
 }
 
 /** The node was made, and its line could not be read. */
-export class JoinedUnseen extends Error {
+export class QueueReadError extends Error {
   constructor(
     readonly created: Created,
     cause: unknown,
@@ -339,8 +350,8 @@ export function fenceOf({ node, data }: NodeState): bigint {
   return data.fence === undefined ? node.stat.czxid : BigInt(data.fence);
 }
 
-function emptyWithout(error: unknown): [] {
-  if (isRefusal(error, Code.noNode)) return [];
+function emptyIfMissing(error: unknown): [] {
+  if (isRejection(error, Code.noNode)) return [];
   throw error;
 }
 

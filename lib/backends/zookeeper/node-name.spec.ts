@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { keyOfName, lineOf, nameOfKey, parseNode, stemOf, successorOf } from './node-name.js';
+import { keyOfName, queueOf, nameOfKey, parseNode, stemOf, successorOf } from './node-name.js';
 
 const claim = { key: 'app:k', owner: 'o', mode: 'permits', take: 2, of: 5, ttlMs: 1, queue: true } as const;
 
@@ -7,7 +7,7 @@ it('keeps the order of the line when the numbers of the server overflow', () => 
   const stem = stemOf(claim, 'a1');
   const numbers = ['2147483646', '2147483647', '-2147483648', '-2147483647', '-999999999', '-000000005'];
   const names = numbers.map((number) => stem + number);
-  expect(lineOf([...names].reverse()).map(({ name }) => name)).toEqual(names);
+  expect(queueOf([...names].reverse()).map(({ name }) => name)).toEqual(names);
 });
 
 it('says the share in the name, and keeps it when another node takes the place', () => {

@@ -28,7 +28,7 @@ export type Timed = 'lasting' | 'lingering';
 const NAME = /^([tl]?)(?:([xs])|p(\d+)\.(\d+))-([\w-]{16})-([0-9a-f]{1,16})-(\d{10}|-\d{9,10})$/;
 
 /** The child of a key that the claims of the simple recipe compete for. */
-export const GATE = 'lock';
+export const MUTEX_NODE = 'lock';
 
 const LETTERS = { exclusive: 'x', shared: 's' } as const;
 
@@ -49,7 +49,7 @@ export function parseNode(name: string): LockNode | undefined {
 }
 
 /** The nodes among these children, first come first. */
-export function lineOf(children: readonly string[]): LockNode[] {
+export function queueOf(children: readonly string[]): LockNode[] {
   const nodes = children.flatMap((name) => parseNode(name) ?? []);
   // the difference of 32 bits keeps the order over the overflow
   return nodes.sort((a, b) => (a.sequence - b.sequence) | 0);

@@ -1,8 +1,8 @@
 import type { Timer } from '../../common/clock.js';
-import { getEphemerals, isUnknown } from './client/requests.js';
-import { ZookeeperSilence } from './client/zookeeper-failure.js';
+import { getEphemerals, isUnimplemented } from './client/requests.js';
+import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { keyOfName, ownerIdOf, parseNode } from './node-name.js';
-import type { Stakes } from './stakes.js';
+import type { SessionClaimRegistry } from './session-claim-registry.js';
 
 const MIN_RETRY_MS = 250;
 const MAX_RETRY_MS = 600_000;
@@ -17,7 +17,7 @@ export class OrphanCleaner {
   private failures = 0;
   private isStopped = false;
 
-  constructor(private readonly stakes: Stakes) {}
+  constructor(private readonly registry: SessionClaimRegistry) {}
 
   /** Never rejects. Respects a pending backoff, because the request may be what closes the connection. */
   async run(): Promise<void> {
@@ -27,9 +27,9 @@ export class OrphanCleaner {
       else this.retryLater();
     } catch (error) {
       // ZooKeeper 3.5 cannot list the nodes of a session
-      if (isUnknown(error)) this.stop();
+      if (isUnimplemented(error)) this.stop();
       // without a connection, the next reconnection starts another run
-      else if (!(error instanceof ZookeeperSilence) || error.wasSent) this.retryLater();
+      else if (!(error instanceof ZookeeperConnectionLoss) || error.wasSent) this.retryLater();
     }
   }
 
@@ -40,12 +40,12 @@ export class OrphanCleaner {
 
   /** Returns false if a request in flight leaves the ownership of a node undecided. */
   private async clean(): Promise<boolean> {
-    const { tree } = this.stakes;
+    const { tree } = this.registry;
     const paths = await tree.session.call(getEphemerals(tree.folder));
     // no await between this lookup and the deletions: a later claim must reach the server after them
     const owned = new Set<string>();
     const undecided = new Set<string>();
-    for (const { claim, nodeName, isBusy, isUncertain } of this.stakes.values()) {
+    for (const { claim, nodeName, isBusy, isUncertain } of this.registry.values()) {
       if (nodeName !== undefined) owned.add(tree.pathOf(claim.key, nodeName));
       if (isBusy || isUncertain) undecided.add(`${claim.key} ${ownerIdOf(claim.owner)}`);
     }
@@ -70,6 +70,6 @@ export class OrphanCleaner {
       this.retry = undefined;
       void this.run();
     };
-    this.retry ??= this.stakes.clock.setTimer(run, delayMs, true);
+    this.retry ??= this.registry.clock.setTimer(run, delayMs, true);
   }
 }

@@ -14,17 +14,17 @@ import type {
 } from '../../spi/lock-backend.js';
 import { BackendUsers } from '../shared/backend-users.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
-import { Departed } from '../shared/departed.js';
+import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
 import { nameOf } from './client/session.js';
-import { Code, isRefusal } from './client/zookeeper-failure.js';
-import { healthOf } from './server-words.js';
-import { Visits, type Visit } from './visits.js';
-import { stepFailed } from './zookeeper-error.js';
+import { Code, isRejection } from './client/zookeeper-failure.js';
+import { healthOf } from './srvr-health.js';
+import { SessionPool, type PooledSession } from './session-pool.js';
+import { toBackendError } from './zookeeper-error.js';
 import type { ResolvedZookeeperSettings } from './zookeeper-settings.js';
 
 const POLL_MS = 300;
-const HEALTH_LIMIT_MS = 1_000;
+const HEALTH_TIMEOUT_MS = 1_000;
 
 const SEQUENTIAL: BackendTraits = {
   name: 'zookeeper',
@@ -45,15 +45,15 @@ const SIMPLE: BackendTraits = {
  * The owners who gave up of late. An owner comes from one process, and within a session nothing overtakes anything; what is
  * left are claims by another session of this process.
  */
-const departed = new Departed();
+const tombstones = new OwnerTombstones();
 
 /** Locks on ZooKeeper: a node for each that holds or waits, and sessions that end with the process. */
 export class ZookeeperBackend implements LockBackend {
   readonly traits: BackendTraits;
   private readonly users = new BackendUsers('zookeeper');
   private readonly where: { readonly servers: string; readonly folder: string };
-  private visits: Visits | undefined;
-  private starting: Promise<Visits> | undefined;
+  private pool: SessionPool | undefined;
+  private starting: Promise<SessionPool> | undefined;
 
   constructor(private readonly settings: ResolvedZookeeperSettings) {
     const { hosts, folder, recipe } = settings;
@@ -65,42 +65,42 @@ export class ZookeeperBackend implements LockBackend {
     this.users.add(context);
     try {
       this.starting ??= this.settings.diagnostics.connect(context, () =>
-        this.begin(this.users.asOne(context)),
+        this.connect(this.users.combinedContext(context)),
       );
-      this.visits = await this.starting;
+      this.pool = await this.starting;
     } catch (error) {
       this.starting = undefined;
-      this.users.leave();
+      this.users.remove();
       throw error;
     }
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
-    return this.ask(claim);
+    return this.acquire(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
-    departed.markAbandoned(claim, systemClock.now());
-    await this.step(`abandon ${quote(claim.key)}`, async (visits) => {
-      const stake = visits.of(claim)?.stakes.find(claim);
-      if (stake) await stake.end();
-      else await (await visits.some()).holdings.remove(claim);
+    tombstones.markAbandoned(claim, systemClock.now());
+    await this.execute(`abandon ${quote(claim.key)}`, async (pool) => {
+      const claimState = pool.of(claim)?.registry.find(claim);
+      if (claimState) await claimState.end();
+      else await (await pool.anySession()).grantManager.remove(claim);
     });
   }
 
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     if (grants.length === 0) return [];
-    return this.step('renew', async (visits) => {
+    return this.execute('renew', async (pool) => {
       const outcomes = grants.map((): RenewOutcome => 'unknown');
-      const parts = await partsOf(visits, grants);
-      const renewals = [...parts].map(async ([{ holdings }, part]) => {
-        const answers = await holdings.renew(
+      const parts = await groupBySession(pool, grants);
+      const renewals = [...parts].map(async ([{ grantManager }, part]) => {
+        const responses = await grantManager.renew(
           part.map(({ grant }) => grant),
-          ({ claim }) => visits.isTooLong(claim.ttlMs),
+          ({ claim }) => pool.isTooLong(claim.ttlMs),
         );
-        for (const [at, { nth, leave }] of part.entries()) {
-          const outcome = answers[at] ?? 'unknown';
-          outcomes[nth] = outcome;
+        for (const [at, { index, leave }] of part.entries()) {
+          const outcome = responses[at] ?? 'unknown';
+          outcomes[index] = outcome;
           if (outcome === 'renewed') leave?.();
         }
       });
@@ -110,135 +110,142 @@ export class ZookeeperBackend implements LockBackend {
   }
 
   async stay(claims: readonly Claim[]): Promise<readonly boolean[]> {
-    return this.step('refresh the wait queue entries', async (visits) =>
-      claims.map((claim) => visits.of(claim)?.stakes.find(claim)?.stay() ?? true),
+    return this.execute('refresh the wait queue entries', async (pool) =>
+      claims.map((claim) => pool.of(claim)?.registry.find(claim)?.heartbeat() ?? true),
     );
   }
 
   async release(grant: Grant, lingerMs = 0): Promise<'released' | 'gone'> {
     const { claim } = grant;
-    const wasHeld = await this.step(`release ${quote(claim.key)}`, async (visits) => {
-      const { stakes, holdings } = visits.of(claim) ?? (await visits.some());
-      const stake = stakes.find(claim);
-      if (stake?.held === undefined) return holdings.release(grant, lingerMs);
-      if (lingerMs === 0) return (await stake.end()) || holdings.release(grant, 0);
-      const name = await stake.linger(lingerMs);
-      if (name === undefined) return holdings.release(grant, lingerMs);
-      stakes.linger(claim.key, name, lingerMs);
+    const wasHeld = await this.execute(`release ${quote(claim.key)}`, async (pool) => {
+      const { registry, grantManager } = pool.of(claim) ?? (await pool.anySession());
+      const claimState = registry.find(claim);
+      if (claimState?.held === undefined) return grantManager.release(grant, lingerMs);
+      if (lingerMs === 0) return (await claimState.end()) || grantManager.release(grant, 0);
+      const name = await claimState.linger(lingerMs);
+      if (name === undefined) return grantManager.release(grant, lingerMs);
+      registry.linger(claim.key, name, lingerMs);
       return true;
     });
     return wasHeld ? 'released' : 'gone';
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.step(`inspect ${quote(key)}`, async (visits) => (await visits.some()).overview.inspect(key));
+    return this.execute(`inspect ${quote(key)}`, async (pool) =>
+      (await pool.anySession()).admin.inspect(key),
+    );
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
     const what = 'list the locks';
-    const { overview } = await this.step(what, (visits) => visits.some());
-    const list = overview.list(prefix);
+    const { admin } = await this.execute(what, (pool) => pool.anySession());
+    const list = admin.list(prefix);
     for (;;) {
-      const { value, done } = await this.step(what, () => list.next());
+      const { value, done } = await this.execute(what, () => list.next());
       if (done) return;
       yield value;
     }
   }
 
   async evict(key: string): Promise<boolean> {
-    const evict = async (visits: Visits): Promise<string[]> => (await visits.some()).overview.evict(key);
-    const owners = await this.step(`force-release ${quote(key)}`, evict);
+    const evict = async (pool: SessionPool): Promise<string[]> => (await pool.anySession()).admin.evict(key);
+    const owners = await this.execute(`force-release ${quote(key)}`, evict);
     for (const owner of owners) this.users.doubt(owner);
     return owners.length > 0;
   }
 
-  async nodes(limitMs = HEALTH_LIMIT_MS): Promise<readonly NodeHealth[]> {
+  async nodes(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
     const { hosts, tls } = this.settings;
     const clock = this.users.first?.clock;
     const error = 'The ZooKeeper backend is not running.';
     if (!clock) return hosts.map((host) => ({ node: nameOf(host), role: 'unknown', state: 'down', error }));
-    const connected = this.visits?.hosts.map(nameOf) ?? [];
-    const way = { clock, tls, login: undefined };
-    return Promise.all(hosts.map((host) => healthOf(host, way, limitMs, connected.includes(nameOf(host)))));
+    const connected = this.pool?.hosts.map(nameOf) ?? [];
+    const transport = { clock, tls, login: undefined };
+    return Promise.all(
+      hosts.map((host) => healthOf(host, transport, limitMs, connected.includes(nameOf(host)))),
+    );
   }
 
   async stop(): Promise<void> {
-    if (!this.users.leave()) return;
-    const { visits } = this;
-    this.visits = undefined;
+    if (!this.users.remove()) return;
+    const { pool } = this;
+    this.pool = undefined;
     this.starting = undefined;
-    await visits?.stop();
+    await pool?.stop();
   }
 
   /** One step of a claim, by whatever session there is for it now. */
-  private ask(claim: Claim): Promise<Grant | Place> {
+  private acquire(claim: Claim): Promise<Grant | Place> {
     const what = `acquire ${quote(claim.key)}`;
-    return this.step(what, async (visits) => {
+    return this.execute(what, async (pool) => {
       assertPossible(claim);
       const { modes, whyNoOthers = '' } = this.traits;
       if (!modes.includes(claim.mode))
         throw new BackendError(`This backend does not support ${claim.mode} locks. ${whyNoOthers}`, 'denied');
-      let { stakes } = visits.of(claim) ?? (await visits.for(claim.ttlMs));
-      while (!stakes.accepts(claim)) ({ stakes } = await visits.for(claim.ttlMs));
-      if (departed.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
-      const stake = stakes.of(claim);
+      let { registry } = pool.of(claim) ?? (await pool.for(claim.ttlMs));
+      while (!registry.accepts(claim)) ({ registry } = await pool.for(claim.ttlMs));
+      if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
+      const claimState = registry.getOrCreate(claim);
       try {
-        return await stake.ask(visits.isTooLong(claim.ttlMs));
+        return await claimState.acquire(pool.isTooLong(claim.ttlMs));
       } catch (error) {
-        throw stepFailed(this.where, what, error, stake.hasNode);
+        throw toBackendError(this.where, what, error, claimState.hasNode);
       }
     });
   }
 
-  private async step<T>(what: string, work: (visits: Visits) => Promise<T>): Promise<T> {
-    const { visits } = this;
-    if (!visits)
+  private async execute<T>(what: string, work: (pool: SessionPool) => Promise<T>): Promise<T> {
+    const { pool } = this;
+    if (!pool)
       throw new BackendError('The ZooKeeper backend is not running: call start() before using it.', 'denied');
     try {
-      return await work(visits);
+      return await work(pool);
     } catch (error) {
-      throw stepFailed(this.where, what, error);
+      throw toBackendError(this.where, what, error);
     }
   }
 
-  private async begin(context: BackendContext): Promise<Visits> {
-    const visits = new Visits(this.settings, context, (claim) => this.ask(claim));
+  private async connect(context: BackendContext): Promise<SessionPool> {
+    const pool = new SessionPool(this.settings, context, (claim) => this.acquire(claim));
     try {
-      await visits.start();
-      return visits;
+      await pool.start();
+      return pool;
     } catch (error) {
-      void visits.stop();
-      const { message, cause } = stepFailed(this.where, 'open a session', error);
+      void pool.stop();
+      const { message, cause } = toBackendError(this.where, 'open a session', error);
       // whatever else is wrong may be put right while the service waits for it
-      const isAboutSettings = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
-        isRefusal(error, code),
+      const isConfigurationError = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
+        isRejection(error, code),
       );
       const isUntrusted = this.settings.hosts.length === 1 && isCertificateError(message);
-      throw new BackendError(message, isAboutSettings || isUntrusted ? 'denied' : 'unknown', { cause });
+      throw new BackendError(message, isConfigurationError || isUntrusted ? 'denied' : 'unknown', { cause });
     }
   }
 }
 
 interface Renewal {
-  readonly nth: number;
+  readonly index: number;
   readonly grant: Grant;
   /** When it has moved to another session. */
   readonly leave: (() => void) | undefined;
 }
 
 /** Each lease stays where it is, unless it is to last longer than its session. */
-async function partsOf(visits: Visits, grants: readonly Grant[]): Promise<Map<Visit, Renewal[]>> {
-  const parts = new Map<Visit, Renewal[]>();
-  for (const [nth, grant] of grants.entries()) {
+async function groupBySession(
+  pool: SessionPool,
+  grants: readonly Grant[],
+): Promise<Map<PooledSession, Renewal[]>> {
+  const parts = new Map<PooledSession, Renewal[]>();
+  for (const [index, grant] of grants.entries()) {
     const { claim } = grant;
-    const home = visits.of(claim);
-    const stake = home?.stakes.find(claim);
-    const stays = home !== undefined && visits.allows(home, claim.ttlMs);
-    const visit = stays ? home : await visits.for(claim.ttlMs);
-    const leave = home && stake && visit !== home ? () => home.stakes.forget(stake) : undefined;
-    const part = parts.get(visit);
-    if (part) part.push({ nth, grant, leave });
-    else parts.set(visit, [{ nth, grant, leave }]);
+    const home = pool.of(claim);
+    const claimState = home?.registry.find(claim);
+    const stays = home !== undefined && pool.allows(home, claim.ttlMs);
+    const pooled = stays ? home : await pool.for(claim.ttlMs);
+    const leave = home && claimState && pooled !== home ? () => home.registry.forget(claimState) : undefined;
+    const part = parts.get(pooled);
+    if (part) part.push({ index, grant, leave });
+    else parts.set(pooled, [{ index, grant, leave }]);
   }
   return parts;
 }

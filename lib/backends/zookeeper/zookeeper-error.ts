@@ -1,20 +1,20 @@
 import { BackendError } from '../../spi/backend-error.js';
 import {
   Code,
-  isRefusal,
+  isRejection,
   messageOf,
-  ZookeeperRefusal,
-  ZookeeperSilence,
+  ZookeeperRejection,
+  ZookeeperConnectionLoss,
 } from './client/zookeeper-failure.js';
 
 /** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(error: unknown, folder: string): string {
-  if (isRefusal(error, Code.noAuth))
+  if (isRejection(error, Code.noAuth))
     return `: pass zookeeper() the username and password that created ${folder}, or grant this user access to it`;
-  if (isRefusal(error, Code.noNode))
+  if (isRejection(error, Code.noNode))
     return `: ${folder} is created when an application starts; check the path in the address`;
-  if (isRefusal(error, Code.authFailed)) return ': check the username and password passed to zookeeper()';
-  if (isRefusal(error, Code.sessionExpired))
+  if (isRejection(error, Code.authFailed)) return ': check the username and password passed to zookeeper()';
+  if (isRejection(error, Code.sessionExpired))
     return ': no heartbeat arrived within the session timeout, so this process lost its locks and wait queue entries';
   return '';
 }
@@ -24,16 +24,17 @@ function remedyOf(error: unknown, folder: string): string {
  *
  * @param servers as in "ZooKeeper at zk1:2181"
  * @param what was attempted, as in `claim "app:a"`
- * @param mayBeDone something of the step may be on the servers all the same
+ * @param mayBeApplied something of the step may be on the servers all the same
  */
-export function stepFailed(
+export function toBackendError(
   { servers, folder }: { readonly servers: string; readonly folder: string },
   what: string,
   cause: unknown,
-  mayBeDone = false,
+  mayBeApplied = false,
 ): BackendError {
   if (cause instanceof BackendError) return cause;
   const message = `${servers} did not ${what}: ${messageOf(cause)}${remedyOf(cause, folder)}.`;
-  const isDenied = cause instanceof ZookeeperRefusal || (cause instanceof ZookeeperSilence && !cause.wasSent);
-  return new BackendError(message, isDenied && !mayBeDone ? 'denied' : 'unknown', { cause });
+  const isDenied =
+    cause instanceof ZookeeperRejection || (cause instanceof ZookeeperConnectionLoss && !cause.wasSent);
+  return new BackendError(message, isDenied && !mayBeApplied ? 'denied' : 'unknown', { cause });
 }

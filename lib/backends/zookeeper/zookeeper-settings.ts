@@ -36,7 +36,7 @@ export interface ResolvedZookeeperSettings {
 }
 
 const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'recipe', 'create']);
-const USUAL_PORT = 2181;
+const DEFAULT_PORT = 2181;
 /** Of the first format of the nodes; another one would have another folder. */
 const FOLDER = '/interlock';
 export const EXAMPLE = 'zk1:2181,zk2:2181,zk3:2181/app';
@@ -80,7 +80,7 @@ export function settingsOf(
 function hostsOf(text: string, address: string): Host[] {
   const hosts = new Map<string, Host>();
   for (const part of text.split(',')) {
-    const [, ipv6, name = ipv6, port = USUAL_PORT] = HOST.exec(part.trim()) ?? [];
+    const [, ipv6, name = ipv6, port = DEFAULT_PORT] = HOST.exec(part.trim()) ?? [];
     if (name === undefined || Number(port) < 1 || Number(port) > 65_535)
       throw new LockConfigurationError(
         `zookeeper() cannot parse the server ${quotePart(part, address)}; use the form ${EXAMPLE}.`,

@@ -2,7 +2,7 @@ import type { ServerLink } from '../../spi/server-link.js';
 import type { Journal } from './journal.js';
 import { MemoryJournal } from '../stores/memory/memory-journal.js';
 import { RedisJournal } from '../stores/redis/redis-journal.js';
-import { SqlJournal } from '../stores/sql/sql-journal.js';
+import { SqlJobLogStore } from '../stores/sql/sql-job-log-store.js';
 
 /** The records beside the locks of that prefix. */
 export function journalAt(link: ServerLink, prefix: string): Journal {
@@ -15,6 +15,6 @@ export function journalAt(link: ServerLink, prefix: string): Journal {
       return new RedisJournal(link, prefix);
     case 'postgres':
     case 'mysql':
-      return new SqlJournal(link, prefix);
+      return new SqlJobLogStore(link, prefix);
   }
 }

@@ -27,13 +27,13 @@ export function tableText(name: string, { columns }: FeatureTable, kind: SqlLink
 }
 
 /** Something that a feature needs in the database. */
-export interface Provided {
+export interface RequiredObject {
   /** For people, as in `the table "public"."interlock_cell_v1"`. */
   readonly what: string;
   /** Makes it, and does no harm where it is. */
   readonly definition: string;
   /** Fails when it is missing. */
-  look(): Promise<unknown>;
+  probe(): Promise<unknown>;
 }
 
 /**
@@ -44,15 +44,15 @@ export interface Provided {
  */
 export async function provideTable(link: SqlLink, table: FeatureTable): Promise<string> {
   const name = link.nameOf(table.part);
-  const ask = (what: string, text: string): Promise<unknown> => link.ask({ what, text, values: [] });
+  const query = (what: string, text: string): Promise<unknown> => link.ask({ what, text, values: [] });
   await provide(link, {
     what: `the table ${name}`,
     definition: tableText(name, table, link.kind),
-    look: () => ask(`read the table ${name}`, `SELECT '' FROM ${name} WHERE FALSE`),
+    probe: () => query(`read the table ${name}`, `SELECT '' FROM ${name} WHERE FALSE`),
   });
   const what = `write to the table ${name}`;
-  await ask(what, `INSERT INTO ${name} SELECT * FROM ${name} WHERE FALSE`);
-  await ask(what, `DELETE FROM ${name} WHERE FALSE`);
+  await query(what, `INSERT INTO ${name} SELECT * FROM ${name} WHERE FALSE`);
+  await query(what, `DELETE FROM ${name} WHERE FALSE`);
   return name;
 }
 
@@ -61,16 +61,16 @@ export async function provideTable(link: SqlLink, table: FeatureTable): Promise<
  *
  * @throws BackendError that says what to do
  */
-export function provide(link: RecoveringLink, provided: Provided): Promise<void> {
+export function provide(link: RecoveringLink, provided: RequiredObject): Promise<void> {
   if (!link.maintain) return createIfMissing(link, provided);
   return link.maintain(provided.what, (create) =>
-    create ? createIfMissing(link, provided) : provided.look(),
+    create ? createIfMissing(link, provided) : provided.probe(),
   );
 }
 
-async function createIfMissing(link: SqlLink, { what, definition, look }: Provided): Promise<void> {
+async function createIfMissing(link: SqlLink, { what, definition, probe }: RequiredObject): Promise<void> {
   try {
-    await look();
+    await probe();
   } catch (error) {
     if (!(error instanceof BackendError) || error.certainty === 'unknown') throw error;
     if (!link.creates)
@@ -79,12 +79,12 @@ async function createIfMissing(link: SqlLink, { what, definition, look }: Provid
         code: error.code,
       });
     // of several who make it at the same time only one may succeed
-    const obstacle = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(
+    const failure = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(
       () => error,
       (reason: unknown) => reason,
     );
-    await look().catch(() => {
-      throw obstacle;
+    await probe().catch(() => {
+      throw failure;
     });
   }
 }

@@ -5,7 +5,7 @@
 import { CELLS } from './cell-table.js';
 import { tableText, type FeatureTable } from './feature-table.js';
 import { JOBS } from './job-table.js';
-import { QUEUE_TABLES, queueRoutines, type Place } from './queues/definitions.js';
+import { QUEUE_TABLES, queueRoutines, type SqlNamespace } from './queues/definitions.js';
 import { SIGNAL_TABLES } from './signal-tables.js';
 
 /** A table or routine. */
@@ -19,7 +19,7 @@ export interface SchemaObject {
 const TABLES: readonly FeatureTable[] = [JOBS, CELLS, ...Object.values(SIGNAL_TABLES), ...QUEUE_TABLES];
 
 /** Returns the objects in creation order. */
-export function featureObjects(place: Place): readonly SchemaObject[] {
+export function featureObjects(place: SqlNamespace): readonly SchemaObject[] {
   const tables = TABLES.map((table) => {
     const name = place.nameOf(table.part);
     return { name, definition: tableText(name, table, place.kind) };

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
-import { LineWatch } from '../../../lib/backends/etcd/line-watch.js';
-import { Stake } from '../../../lib/backends/etcd/stake.js';
+import { QueueWatch } from '../../../lib/backends/etcd/queue-watch.js';
+import { ClaimState } from '../../../lib/backends/etcd/claim-state.js';
 import { Locks } from '../../../lib/core/locks.js';
 import {
   isGrant,
@@ -131,8 +131,8 @@ describe('whoever waits behind few others', () => {
     const first = granted(await holder.backend.claim(trial.claim()));
     // A stopped clock keeps the waiter queued without heartbeats.
     stopClock(trial.clock);
-    const begins = jest.spyOn(LineWatch.prototype, 'onBegin').mock.calls;
-    const reads = jest.spyOn(Stake.prototype, 'stir').mock.results;
+    const begins = jest.spyOn(QueueWatch.prototype, 'onBegin').mock.calls;
+    const reads = jest.spyOn(ClaimState.prototype, 'stir').mock.results;
     const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
     // Any write before the watch starts makes the waiter read the queue again.
     await until(() => begins.length > 0, 'the watch starts');

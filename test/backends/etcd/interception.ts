@@ -4,7 +4,7 @@ import type { Method } from '../../../lib/backends/etcd/client/grpc.js';
 import { Member } from '../../../lib/backends/etcd/client/member.js';
 import type { Clock } from '../../../lib/common/clock.js';
 
-const { ask } = Member.prototype;
+const { send: ask } = Member.prototype;
 
 type Handler = (send: () => Promise<object>) => Promise<object>;
 

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { etcd } from '../../../lib/backends/etcd/index.js';
-import { LineWatch } from '../../../lib/backends/etcd/line-watch.js';
+import { QueueWatch } from '../../../lib/backends/etcd/queue-watch.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { isClaim } from '../../support/network/etcd-line.js';
@@ -66,7 +66,7 @@ describe('after a restore from backup', () => {
     await server.saveSnapshot();
     // A stopped clock keeps the waiter queued without heartbeats, which would reveal the loss.
     stopClock(trial.clock);
-    const begins = jest.spyOn(LineWatch.prototype, 'onBegin').mock.calls;
+    const begins = jest.spyOn(QueueWatch.prototype, 'onBegin').mock.calls;
     const place = await busy(waiter.backend, trial.claim({ queue: true, ttlMs: 50_000 }));
     const heard = listenTo(place);
     await eventually(() => begins.length > 0, 'the watch starts');

@@ -1,6 +1,6 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { createConnection } from 'mysql2/promise';
-import { SqlJournal } from '../../../lib/jobs/stores/sql/sql-journal.js';
+import { SqlJobLogStore } from '../../../lib/jobs/stores/sql/sql-job-log-store.js';
 import { JOBS } from '../../../lib/sql/schema/job-table.js';
 import type { SqlLink } from '../../../lib/spi/server-link.js';
 import { tableText } from '../../../lib/sql/schema/feature-table.js';
@@ -24,7 +24,7 @@ it('job records tell the two passes of a repeated hour apart', async () => {
       ${tableText('jobs', JOBS, 'mysql')}`);
     const ask: SqlLink['ask'] = async ({ text, values }) =>
       ((await connection.query(text, [...values]))[0] as unknown as string[][]).flat();
-    const journal = new SqlJournal({ kind: 'mysql', nameOf: (part) => part, ask } as SqlLink, 'app');
+    const journal = new SqlJobLogStore({ kind: 'mysql', nameOf: (part) => part, ask } as SqlLink, 'app');
     for (const seconds of [CLOCKS_GO_BACK - 1_800, CLOCKS_GO_BACK + 1_800]) {
       await connection.query(`SET timestamp = ${seconds}`);
       expect((await journal.exchange(undefined, [])).nowMs).toBe(seconds * 1_000);

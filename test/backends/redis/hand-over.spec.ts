@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
-import { WaitingPlace } from '../../../lib/backends/shared/waiting-place.js';
+import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
 import { handOverSuite } from '../../conformance/hand-over-suite.js';
 import { busy, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
 
@@ -164,7 +164,7 @@ function secondLineOf(client: Redis): () => Redis['stream'] {
 describe('a place that hears that the lock is its own', () => {
   const claim: Claim = { key: 'k', owner: 'o', mode: 'exclusive', take: 1, of: 1, ttlMs: 1, queue: true };
   const grant: Grant = { claim, fence: 1n, sentAtMs: 0 };
-  let place: WaitingPlace;
+  let place: QueueEntry;
   let stoodAtMs: number | undefined;
   beforeEach(() => {
     stoodAtMs = undefined;
@@ -176,21 +176,21 @@ describe('a place that hears that the lock is its own', () => {
         return grant;
       },
     };
-    place = new WaitingPlace(backend, claim, {}, { sentAtMs: 3, aliveUntil: 1_000 });
+    place = new QueueEntry(backend, claim, {}, { sentAtMs: 3, aliveUntil: 1_000 });
   });
 
   it('counts from the sign of life that the message names', async () => {
-    place.stoodAt({ sentAtMs: 5, aliveUntil: 1_002 });
-    place.hint({ fence: 1n, aliveUntil: 1_002 });
+    place.recordHeartbeat({ sentAtMs: 5, aliveUntil: 1_002 });
+    place.notify({ fence: 1n, aliveUntil: 1_002 });
     expect(await place.retry()).toBe(grant);
     expect(stoodAtMs).toBe(5);
   });
 
   it('asks when that is another than the last that was answered', async () => {
-    place.hint({ fence: 1n, aliveUntil: 1_000 });
-    place.goesOn({}, { sentAtMs: 5, aliveUntil: 1_002 });
+    place.notify({ fence: 1n, aliveUntil: 1_000 });
+    place.update({}, { sentAtMs: 5, aliveUntil: 1_002 });
     expect(await place.retry()).toBe(place);
-    place.hint({ fence: 1n, aliveUntil: 1_004 });
+    place.notify({ fence: 1n, aliveUntil: 1_004 });
     expect(await place.retry()).toBe(place);
     expect(stoodAtMs).toBeUndefined();
   });

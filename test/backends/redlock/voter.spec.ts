@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { HandedOver } from '../../../lib/backends/shared/hints.js';
+import type { Handoff } from '../../../lib/backends/shared/notification-router.js';
 import { SystemClock } from '../../../lib/common/clock.js';
 import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
 import { redlockOf } from '../../../lib/backends/redlock/quorum-settings.js';
@@ -172,9 +172,9 @@ describe.each([
     const second = tryOf({ key, ttlMs: 15_000 });
     const refusal = await two.vote(second, '');
     assert(refusal.kind === 'no');
-    const heard: (HandedOver | undefined)[] = [];
-    const hint = (handedOver?: HandedOver): void => void heard.push(handedOver);
-    two.listen(second.claim.owner, { hint, stoodAt: () => undefined });
+    const heard: (Handoff | undefined)[] = [];
+    const hint = (handedOver?: Handoff): void => void heard.push(handedOver);
+    two.listen(second.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     expect(await one.release(first.claim, 0, fence)).toBe(true);
     await until(() => heard.length > 0, 'the hint');
     expect(heard).toEqual([{ fence: BigInt(fence), aliveUntil: expect.any(Number) }]);
@@ -230,9 +230,9 @@ describe.each([
     const second = { ...tryOf({ key }), fence };
     expect(await one.pass(first.claim, fence + 1, second, String(fence + 900)).vote).toMatchObject({ fence });
     expect(await one.inspect(key)).toMatchObject({ holder: second.claim.owner, waiting: 1 });
-    const heard: (HandedOver | undefined)[] = [];
-    const hint = (handedOver?: HandedOver): void => void heard.push(handedOver);
-    two.listen(waiter.claim.owner, { hint, stoodAt: () => undefined });
+    const heard: (Handoff | undefined)[] = [];
+    const hint = (handedOver?: Handoff): void => void heard.push(handedOver);
+    two.listen(waiter.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     const third = { ...tryOf({ key }), fence: fence + 2 };
     const { released, vote } = one.pass(second.claim, fence + 3, third, String(fence + 1_100));
     expect(await released).toBe(true);
@@ -298,8 +298,14 @@ describe.each([
       expect(refusal).toMatchObject({ kind: 'no', ticket: expect.stringMatching(/\d/) });
     expect(await one.inspect(key)).toMatchObject({ waiting: 2 });
     const heard: string[] = [];
-    two.listen(second.claim.owner, { hint: () => void heard.push('second'), stoodAt: () => undefined });
-    one.listen(third.claim.owner, { hint: () => void heard.push('third'), stoodAt: () => undefined });
+    two.listen(second.claim.owner, {
+      notify: () => void heard.push('second'),
+      recordHeartbeat: () => undefined,
+    });
+    one.listen(third.claim.owner, {
+      notify: () => void heard.push('third'),
+      recordHeartbeat: () => undefined,
+    });
     await one.release(first.claim, 0, 0);
     expect(await one.vote(tryOf({ key }), undefined)).toMatchObject({
       kind: 'no',

@@ -57,10 +57,10 @@ describe('a server', () => {
     const hosts = [{ host: '127.0.0.1', port: await portOf(moody) }];
     const session = await Session.begin(
       { clock: systemClock, tls: undefined, login: undefined, hosts, timeoutMs: 30_000 },
-      { onReturn: () => undefined, onExpired: () => undefined },
+      { onResumed: () => undefined, onExpired: () => undefined },
     );
     await sleep(1_000);
-    session.leave();
+    session.disconnect();
     moody.close();
     expect(greetings).toBeGreaterThan(2);
     expect(greetings).toBeLessThan(20);
@@ -87,11 +87,11 @@ describe('a server', () => {
     const hosts = [{ host: '127.0.0.1', port: wire.port }];
     const session = await Session.begin(
       { clock, tls: undefined, login: undefined, hosts, timeoutMs: 1_500 },
-      { onReturn: () => undefined, onExpired: () => undefined },
+      { onResumed: () => undefined, onExpired: () => undefined },
     );
     wire.silent();
     await until(() => session.host === undefined, 'it notices', 10_000);
-    session.leave();
+    session.disconnect();
   });
 
   it('that does not know the way to log in is left alone until somebody asks again', async () => {

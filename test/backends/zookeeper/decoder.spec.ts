@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Connection } from '../../../lib/backends/zookeeper/client/connection.js';
 import { JuteReader, JuteWriter } from '../../../lib/backends/zookeeper/client/jute.js';
 import {
-  ANYBODY,
+  OPEN_ACL,
   check,
   create,
   getChildren,
@@ -16,10 +16,10 @@ import {
   type Request,
 } from '../../../lib/backends/zookeeper/client/requests.js';
 import {
-  ZookeeperRefusal,
-  ZookeeperSilence,
+  ZookeeperRejection,
+  ZookeeperConnectionLoss,
 } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
-import { healthOf } from '../../../lib/backends/zookeeper/server-words.js';
+import { healthOf } from '../../../lib/backends/zookeeper/srvr-health.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { IS_SAMPLED } from '../../support/variants.js';
 
@@ -44,7 +44,7 @@ const samples = fc.constantFrom<Sample>(
     value: { data: Buffer.from('b'), stat: STAT },
   },
   {
-    request: create('/a', 'ephemeral', ANYBODY),
+    request: create('/a', 'ephemeral', OPEN_ACL),
     frame: withStat(header().text('/a')),
     value: { path: '/a', stat: STAT },
   },
@@ -104,7 +104,7 @@ async function exchange(
   };
   const connection = await Connection.open(host, WAY, TICKET, 0n, 10_000, {
     onEvent: (path) => void seen.events.push(path),
-    onAgreed: () => void (seen.isAgreed = true),
+    onCommitted: () => void (seen.isAgreed = true),
     onEnd: () => undefined,
   });
   seen.value = await connection.send(request).catch((error: unknown) => void (seen.error = error));
@@ -145,7 +145,7 @@ describe('the response decoder', () => {
     fc.assert(
       fc.asyncProperty(samples, fc.nat(), extremes, async ({ request, frame }, offset, value) => {
         const { error } = await exchange(request, withInt(Buffer.concat([EVENT, frame]), offset, value));
-        expect([undefined, ZookeeperSilence, ZookeeperRefusal]).toContain(error?.constructor);
+        expect([undefined, ZookeeperConnectionLoss, ZookeeperRejection]).toContain(error?.constructor);
       }),
       RUNS,
     ));
@@ -165,7 +165,7 @@ describe('the response decoder', () => {
       multi([check('/a')]),
       header().int(-1).bool(false).int(0).int(0).frame(),
     );
-    expect(error).toBeInstanceOf(ZookeeperSilence);
+    expect(error).toBeInstanceOf(ZookeeperConnectionLoss);
   });
 
   it('allocates no list that is longer than its frame', () => {

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { appendFile } from 'node:fs/promises';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { ANYBODY, create, getData, setData } from '../../../lib/backends/zookeeper/client/requests.js';
+import { OPEN_ACL, create, getData, setData } from '../../../lib/backends/zookeeper/client/requests.js';
 import { LockTree } from '../../../lib/backends/zookeeper/lock-tree.js';
-import { Overview } from '../../../lib/backends/zookeeper/overview.js';
+import { LockAdmin } from '../../../lib/backends/zookeeper/lock-admin.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { runAttemptMix } from '../../support/backends/attempt-mix.js';
@@ -72,7 +72,7 @@ describe('a key whose sequence counter is exhausted', () => {
   it('names a foreign node that prevents the reset', async () => {
     await using trial = new ZookeeperTrial(server);
     await using visitor = await ZookeeperVisitor.connect(server.port);
-    await visitor.call(create('/interlock/full:foreign/note', 'persistent', ANYBODY));
+    await visitor.call(create('/interlock/full:foreign/note', 'persistent', OPEN_ACL));
     const { backend } = await trial.client();
     await expect(backend.claim(trial.claim({ key: 'full:foreign' }))).rejects.toThrow(/exhausted.*"note"/);
   });
@@ -166,11 +166,11 @@ describe('server-side objects', () => {
   it('are swept if they are empty key nodes that the server would keep', async () => {
     await using trial = new ZookeeperTrial(server);
     await using visitor = await ZookeeperVisitor.connect(server.port);
-    await visitor.call(create('/swept', 'persistent', ANYBODY));
+    await visitor.call(create('/swept', 'persistent', OPEN_ACL));
     for (const kind of ['persistent', 'container'] as const)
-      await visitor.call(create(`/swept/app:${kind}`, kind, ANYBODY));
+      await visitor.call(create(`/swept/app:${kind}`, kind, OPEN_ACL));
     const servers = { aheadMs: 0, hasContainers: true };
-    await new Overview(new LockTree(visitor.session, trial.clock, '/swept', ANYBODY, servers)).sweep(10);
+    await new LockAdmin(new LockTree(visitor.session, trial.clock, '/swept', OPEN_ACL, servers)).sweep(10);
     expect(await visitor.paths('/swept')).toEqual([]);
   });
 

@@ -6,7 +6,7 @@ import {
   getData,
   remove,
   setData,
-  ANYBODY,
+  OPEN_ACL,
 } from '../../../lib/backends/zookeeper/client/requests.js';
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
 import { Locks } from '../../../lib/core/locks.js';
@@ -460,7 +460,7 @@ describe('the simple recipe', () => {
     const gate = `/interlock/${trial.key}/lock`;
     const replaceGate = async (): Promise<void> => {
       await visitor.call(remove(gate));
-      await visitor.call(create(gate, 'ephemeral', ANYBODY));
+      await visitor.call(create(gate, 'ephemeral', OPEN_ACL));
     };
     using _ = interleave([READS_NODE, replaceGate]);
     const { fence } = granted(await backend.claim(trial.claim()));
@@ -540,7 +540,7 @@ describe('the nodes of a key', () => {
     const { backend } = await trial.client();
     await backend.release(granted(await backend.claim(trial.claim())));
     const foreign = ['note', '_c_1234-lock-0000000000'].map((name) => `/interlock/${trial.key}/${name}`);
-    for (const path of foreign) await visitor.call(create(path, 'persistent', ANYBODY));
+    for (const path of foreign) await visitor.call(create(path, 'persistent', OPEN_ACL));
     const grant = granted(await backend.claim(trial.claim()));
     expect(await backend.inspect(trial.key)).toMatchObject({
       holders: [{ fence: grant.fence }],

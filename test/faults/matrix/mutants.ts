@@ -170,7 +170,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['27R'],
     patches: [
       {
-        file: 'backends/shared/waiting-place.ts',
+        file: 'backends/shared/queue-entry.ts',
         find: 'aliveUntil === stood.aliveUntil',
         replace: 'true',
       },

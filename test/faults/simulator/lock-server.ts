@@ -12,7 +12,7 @@ import type {
   Place,
   RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
-import type { HandedOver } from '../../../lib/backends/shared/hints.js';
+import type { Handoff } from '../../../lib/backends/shared/notification-router.js';
 import type { Host } from './host.js';
 
 /** What the server gets wrong on purpose. */
@@ -35,7 +35,7 @@ interface Waiter {
 }
 
 /** @param handedOver when the lock comes with the hint */
-type Wake = (handedOver?: HandedOver) => void;
+type Wake = (handedOver?: Handoff) => void;
 
 /** What the server of the simulator says beyond the contract, as one that hands locks over with the hint. */
 export interface HandingOver extends LockBackend {

@@ -93,7 +93,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a lock taken over by a message without a look at its lease',
     patches: [
       {
-        file: 'backends/shared/waiting-place.ts',
+        file: 'backends/shared/queue-entry.ts',
         find: 'aliveUntil === stood.aliveUntil',
         replace: 'true',
       },

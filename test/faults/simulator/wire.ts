@@ -11,9 +11,9 @@ import {
   type Place,
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
-import { takenOver } from '../../../lib/backends/shared/hand-over.js';
-import type { HandedOver, SignOfLife } from '../../../lib/backends/shared/hints.js';
-import { WaitingPlace } from '../../../lib/backends/shared/waiting-place.js';
+import { handoffGrant } from '../../../lib/backends/shared/handoff.js';
+import type { Handoff, Heartbeat } from '../../../lib/backends/shared/notification-router.js';
+import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
 import type { Host } from './host.js';
 import type { HandingOver } from './lock-server.js';
 import type { Random } from './random.js';
@@ -73,7 +73,7 @@ export interface Watcher {
 /** Where the hints for one owner go. */
 interface Station {
   /** From its first answer on. */
-  place: WaitingPlace | undefined;
+  place: QueueEntry | undefined;
   /** A hint came after the server had seen it last. */
   heard: boolean;
   /** How it asks again. */
@@ -242,20 +242,20 @@ export class Wire implements LockBackend {
     const answers = await this.exchange(`stay ${claims.map(nameOf).join(', ')}`, step);
     claims.forEach(({ owner }, at) => {
       const sign = signOf(sentAtMs, answers[at]?.[1]);
-      if (sign) this.stations.get(owner)?.place?.stoodAt(sign);
+      if (sign) this.stations.get(owner)?.place?.recordHeartbeat(sign);
     });
     return answers.map(([asks]) => asks);
   }
 
   /** @internal */
-  async ask(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+  async ask(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     const station = this.stations.get(claim.owner);
     return place && station ? this.send('retry', claim, station.retry) : this.claim(claim);
   }
 
   /** @internal */
   takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
-    const grant = takenOver(claim, fence, stoodAtMs, this.client.now());
+    const grant = handoffGrant(claim, fence, stoodAtMs, this.client.now());
     if (grant) this.stations.delete(claim.owner);
     return grant;
   }
@@ -284,16 +284,16 @@ export class Wire implements LockBackend {
     const busy = expiresInMs === undefined || this.flaw === 'hints only' ? others : answer.busy;
     const station = this.stations.get(claim.owner);
     const sign = signOf(sentAtMs, aliveUntil);
-    const place = station?.place ?? new WaitingPlace(this, claim, busy, sign);
-    place.goesOn(busy, sign);
+    const place = station?.place ?? new QueueEntry(this, claim, busy, sign);
+    place.update(busy, sign);
     if (station) Object.assign(station, { place, retry: () => answer.retry() });
     return place;
   }
 
   /** @internal The place is about to be told of hints. */
-  listen({ owner }: Claim, place: WaitingPlace): void {
+  listen({ owner }: Claim, place: QueueEntry): void {
     const station = this.stations.get(owner);
-    if (station?.heard) queueMicrotask(() => place.hint());
+    if (station?.heard) queueMicrotask(() => place.notify());
     if (station && this.random.chance(this.weather.needlessHints)) this.push(() => this.wake(owner));
   }
 
@@ -308,17 +308,17 @@ export class Wire implements LockBackend {
   }
 
   private hear({ owner }: Claim, place: Place): void {
-    place.onHint((handedOver?: HandedOver) => this.push(() => this.wake(owner, handedOver)));
+    place.onHint((handedOver?: Handoff) => this.push(() => this.wake(owner, handedOver)));
   }
 
-  private wake(owner: string, handedOver?: HandedOver): void {
+  private wake(owner: string, handedOver?: Handoff): void {
     const station = this.stations.get(owner);
     if (!station) return;
     station.heard = true;
     this.watcher.trace?.(
       `${this.client.name} hears a hint for ${short(owner)}${handedOver ? `, with fence ${handedOver.fence}` : ''}`,
     );
-    station.place?.hint(handedOver);
+    station.place?.notify(handedOver);
   }
 
   /** From the server to the process, by a connection of its own. */
@@ -430,7 +430,7 @@ export class Wire implements LockBackend {
 }
 
 /** Of a request that was answered with a place. */
-function signOf(sentAtMs: number, aliveUntil: number | undefined): SignOfLife | undefined {
+function signOf(sentAtMs: number, aliveUntil: number | undefined): Heartbeat | undefined {
   return aliveUntil === undefined ? undefined : { sentAtMs, aliveUntil };
 }
 

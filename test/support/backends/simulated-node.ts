@@ -1,8 +1,8 @@
 import { BackendError } from '../../../lib/spi/backend-error.js';
 import type { Clock } from '../../../lib/common/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
-import { takesOver } from '../../../lib/backends/shared/hand-over.js';
-import type { HandedOver, HintListener } from '../../../lib/backends/shared/hints.js';
+import { acceptsHandoff } from '../../../lib/backends/shared/handoff.js';
+import type { Handoff, WakeupListener } from '../../../lib/backends/shared/notification-router.js';
 import type { Passing, Sight, Try, Vote, Voter } from '../../../lib/backends/redlock/voter.js';
 
 interface Given {
@@ -219,7 +219,7 @@ export class SimulatedNode {
     line.set(owner, {
       voter,
       ticket: number,
-      takesOver: takesOver(claim, 0),
+      takesOver: acceptsHandoff(claim, 0),
       seenAtMs: this.clock.now(),
       ttlMs,
     });
@@ -256,7 +256,7 @@ export class SimulatedVoter implements Voter {
   private unread: (() => void)[] | undefined;
   /** Messages wait on their way. */
   private unheard: (() => void)[] | undefined;
-  private readonly listeners = new Map<string, HintListener>();
+  private readonly listeners = new Map<string, WakeupListener>();
   /** A message may come before the answer that it belongs to. */
   private readonly early = new Set<string>();
 
@@ -288,10 +288,10 @@ export class SimulatedVoter implements Voter {
   }
 
   /** Messages come over a connection of their own. */
-  hint(owner: string, handedOver?: HandedOver): void {
+  hint(owner: string, handedOver?: Handoff): void {
     const tell = (): void => {
       const listener = this.listeners.get(owner);
-      if (listener) listener.hint(handedOver);
+      if (listener) listener.notify(handedOver);
       else this.early.add(owner);
     };
     if (this.unheard) this.unheard.push(tell);
@@ -357,9 +357,9 @@ export class SimulatedVoter implements Voter {
     return Promise.resolve({ node: this.name, role: 'primary', state: this.isDown ? 'down' : 'up' });
   }
 
-  listen(owner: string, listener: HintListener): void {
+  listen(owner: string, listener: WakeupListener): void {
     this.listeners.set(owner, listener);
-    if (this.early.delete(owner)) queueMicrotask(() => listener.hint());
+    if (this.early.delete(owner)) queueMicrotask(() => listener.notify());
   }
 
   forget(owner: string): void {

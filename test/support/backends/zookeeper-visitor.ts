@@ -1,7 +1,7 @@
 import { Connection, type SessionTicket } from '../../../lib/backends/zookeeper/client/connection.js';
 import { Session } from '../../../lib/backends/zookeeper/client/session.js';
 import { closeSession, getChildren, type Request } from '../../../lib/backends/zookeeper/client/requests.js';
-import { Code, isRefusal } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
+import { Code, isRejection } from '../../../lib/backends/zookeeper/client/zookeeper-failure.js';
 import { systemClock } from '../../../lib/common/clock.js';
 
 /** Ends somebody's session, as an administrator, or a second connection by mistake, would. */
@@ -32,7 +32,7 @@ export class ZookeeperVisitor implements AsyncDisposable {
         hosts: [{ host: '127.0.0.1', port }],
         timeoutMs: 10_000,
       },
-      { onReturn: () => undefined, onExpired: () => undefined },
+      { onResumed: () => undefined, onExpired: () => undefined },
     );
     return new ZookeeperVisitor(session);
   }
@@ -45,7 +45,7 @@ export class ZookeeperVisitor implements AsyncDisposable {
   async paths(folder: string): Promise<string[]> {
     const names = await this.call(getChildren(folder)).catch((error: unknown) => {
       // gone meanwhile, or private
-      if (isRefusal(error, Code.noNode) || isRefusal(error, Code.noAuth)) return [];
+      if (isRejection(error, Code.noNode) || isRejection(error, Code.noAuth)) return [];
       throw error;
     });
     const found = names.map((name) => `${folder}/${name}`);

@@ -1,10 +1,17 @@
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock } from '../../../common/clock.js';
-import { EtcdFailure, isRefusal, Said } from './etcd-failure.js';
-import { loadSpeech, type Method, type Speech } from './grpc.js';
+import { EtcdFailure, isRejection, ServerError } from './etcd-failure.js';
+import { loadGrpc, type Method, type GrpcDriver } from './grpc.js';
 import { Member } from './member.js';
-import type { Answer, Methods, TxnRequest, TxnResponse, WatchRequest, WatchResponse } from './messages.js';
-import { Terms } from './terms.js';
+import type {
+  AnyResponse,
+  Methods,
+  TxnRequest,
+  TxnResponse,
+  WatchRequest,
+  WatchResponse,
+} from './messages.js';
+import { RaftTermTracker } from './raft-term-tracker.js';
 
 export interface Login {
   readonly name: string;
@@ -18,7 +25,7 @@ export interface EtcdCertificates {
   readonly key?: string | Buffer;
 }
 
-export interface Way {
+export interface TransportOptions {
   /** Each as `host:port`. */
   readonly addresses: readonly [string, ...string[]];
   readonly tls: EtcdCertificates | undefined;
@@ -34,18 +41,18 @@ export class EtcdClient {
   /** Called when the revision has decreased, which proves a wipe or restore. */
   onRollback: ((from: number, to: number) => void) | undefined;
   private readonly login: Login | undefined;
-  private readonly terms = new Terms();
-  private at: number;
+  private readonly termTracker = new RaftTermTracker();
+  private memberIndex: number;
   private metadata: Promise<Metadata> | undefined;
   private hasAuthenticated = false;
   /** The highest revision seen so far. */
   private revision = 0;
 
   private constructor(
-    private readonly speech: Speech,
-    { addresses, tls, login, clock }: Way,
+    private readonly driver: GrpcDriver,
+    { addresses, tls, login, clock }: TransportOptions,
   ) {
-    const { credentials } = speech.grpc;
+    const { credentials } = driver.grpc;
     const pem = (text?: string | Buffer): Buffer | null => (text === undefined ? null : Buffer.from(text));
     const security = tls
       ? credentials.createSsl(pem(tls.ca), pem(tls.key), pem(tls.cert))
@@ -53,21 +60,21 @@ export class EtcdClient {
     this.login = login;
     this.members = addresses.map(
       (address) =>
-        new Member(address, speech, security, clock, addresses.length > 1, this.terms, () =>
+        new Member(address, driver, security, clock, addresses.length > 1, this.termTracker, () =>
           this.interrupt(),
         ),
     );
     // so replicas are spread over the members
-    this.at = Math.floor(Math.random() * addresses.length);
+    this.memberIndex = Math.floor(Math.random() * addresses.length);
   }
 
-  static async open(way: Way): Promise<EtcdClient> {
-    return new EtcdClient(await loadSpeech(), way);
+  static async open(transport: TransportOptions): Promise<EtcdClient> {
+    return new EtcdClient(await loadGrpc(), transport);
   }
 
   /** The one that is asked now. */
   get member(): Member {
-    return this.members[this.at % this.members.length]!;
+    return this.members[this.memberIndex % this.members.length]!;
   }
 
   txn(request: TxnRequest): Promise<TxnResponse> {
@@ -80,26 +87,26 @@ export class EtcdClient {
    * @throws EtcdFailure
    */
   async call<M extends Method>(method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
-    const [revision, term] = [this.revision, this.terms.current];
+    const [revision, term] = [this.revision, this.termTracker.current];
     const response = await this.withLogin((metadata) => this.withFailover(method, request, metadata));
-    if (method.startsWith('KV/')) this.detectRollback(response as Answer, revision, term);
+    if (method.startsWith('KV/')) this.detectRollback(response as AnyResponse, revision, term);
     return response;
   }
 
   /** Of one member, whichever is asked otherwise. */
   callAt<M extends Method>(member: Member, method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
-    return this.withLogin((metadata) => member.ask(method, request, metadata));
+    return this.withLogin((metadata) => member.send(method, request, metadata));
   }
 
   /** It ends when the member has lost its leader. */
   async watch(): Promise<ClientDuplexStream<WatchRequest, WatchResponse>> {
-    const metadata = await this.introduction();
+    const metadata = await this.getMetadata();
     return this.member.stream('Watch/Watch', metadata);
   }
 
   /** The next ones go to another member. */
-  leave(member: Member): void {
-    if (member === this.member) this.at++;
+  failOver(member: Member): void {
+    if (member === this.member) this.memberIndex++;
   }
 
   forgetLogin(): void {
@@ -112,14 +119,14 @@ export class EtcdClient {
 
   /** Repeats the request once if its auth token is outdated. */
   private async withLogin<T>(send: (metadata: Metadata) => Promise<T>): Promise<T> {
-    const used = this.introduction();
+    const used = this.getMetadata();
     try {
       return await send(await used);
     } catch (error) {
       if (!this.login || !EtcdFailure.of(error).isStaleLogin) throw error;
       // Concurrent requests share one new login.
       if (this.metadata === used) this.forgetLogin();
-      return send(await this.introduction());
+      return send(await this.getMetadata());
     }
   }
 
@@ -131,11 +138,11 @@ export class EtcdClient {
     for (let tries = 1; ; tries++) {
       const { member } = this;
       try {
-        return await member.ask(method, request, metadata);
+        return await member.send(method, request, metadata);
       } catch (error) {
         const failure = EtcdFailure.of(error);
-        if (failure.isOfMember) this.leave(member);
-        if (!failure.isDenied || !failure.isOfMember || tries >= this.members.length) throw failure;
+        if (failure.shouldFailOver) this.failOver(member);
+        if (!failure.isDenied || !failure.shouldFailOver || tries >= this.members.length) throw failure;
       }
     }
   }
@@ -144,9 +151,9 @@ export class EtcdClient {
    * A linearizable response is never older than one that arrived before its request was sent, unless the
    * data was replaced. Behind a proxy that keeps the connection open, this may be the only sign.
    */
-  private detectRollback({ header }: Answer, revisionBefore: number, termBefore: number): void {
+  private detectRollback({ header }: AnyResponse, revisionBefore: number, termBefore: number): void {
     if (!header?.revision) return;
-    if (header.raftTerm && header.raftTerm < termBefore) this.terms.rewind(header.raftTerm);
+    if (header.raftTerm && header.raftTerm < termBefore) this.termTracker.rewind(header.raftTerm);
     const revision = Number(header.revision);
     // Concurrent requests report one rollback once.
     const isRollback = revision < revisionBefore && revisionBefore <= this.revision;
@@ -163,9 +170,9 @@ export class EtcdClient {
   }
 
   /** What goes with each call: that a member without a leader is to say so at once, and who we are. */
-  private introduction(): Promise<Metadata> {
+  private getMetadata(): Promise<Metadata> {
     if (!this.metadata) {
-      const metadata = this.introduce();
+      const metadata = this.createMetadata();
       this.metadata = metadata;
       metadata.catch(() => {
         if (this.metadata === metadata) this.metadata = undefined;
@@ -174,8 +181,8 @@ export class EtcdClient {
     return this.metadata;
   }
 
-  private async introduce(): Promise<Metadata> {
-    const metadata = new this.speech.grpc.Metadata();
+  private async createMetadata(): Promise<Metadata> {
+    const metadata = new this.driver.grpc.Metadata();
     metadata.set('hasleader', 'true');
     if (!this.login) return metadata;
     try {
@@ -184,7 +191,7 @@ export class EtcdClient {
       this.hasAuthenticated = true;
     } catch (error) {
       // At startup this is a configuration error. Later, the cluster was wiped or had authentication disabled.
-      if (!this.hasAuthenticated || !isRefusal(error, Said.noAuth)) throw error;
+      if (!this.hasAuthenticated || !isRejection(error, ServerError.noAuth)) throw error;
     }
     return metadata;
   }

@@ -1,7 +1,7 @@
 import { errorMessage } from '../../../common/errors.js';
 
 /** What servers refuse by, as they say it. */
-export const Said = {
+export const ServerError = {
   noLease: 'requested lease not found',
   noSpace: 'database space exceeded',
   noKey: 'key not found',
@@ -24,18 +24,18 @@ const STALE_LOGIN = [
   'invalid auth token',
   'revision of auth store is old',
   'revision in header is old',
-  Said.noUser,
+  ServerError.noUser,
 ];
 /** Rejections that every member would repeat. */
 const REJECTED = [
   ...STALE_LOGIN,
-  Said.noLease,
-  Said.noKey,
-  Said.noRight,
-  Said.wrongPassword,
-  Said.noAuth,
-  Said.tooManyOps,
-  Said.corrupt,
+  ServerError.noLease,
+  ServerError.noKey,
+  ServerError.noRight,
+  ServerError.wrongPassword,
+  ServerError.noAuth,
+  ServerError.tooManyOps,
+  ServerError.corrupt,
   'user name not found',
   'user not found',
   'key is not provided',
@@ -49,12 +49,18 @@ const REJECTED = [
   'request is too large',
 ];
 /** Rejections by one member, before it proposes the request. */
-const REJECTED_BY_MEMBER = [Said.noLeader, Said.learner, 'not leader', 'not capable', 'too many requests'];
+const REJECTED_BY_MEMBER = [
+  ServerError.noLeader,
+  ServerError.learner,
+  'not leader',
+  'not capable',
+  'too many requests',
+];
 /**
  * Unknown outcomes that are no reason to change members. etcd applies the write that exceeds its quota and
  * then reports the error. A member that knows of a new leader is healthy, and the next may be the old leader.
  */
-const UNKNOWN_ON_HEALTHY_MEMBER = [Said.noSpace, Said.newLeader];
+const UNKNOWN_ON_HEALTHY_MEMBER = [ServerError.noSpace, ServerError.newLeader];
 /** What the client says of requests that never left. */
 const UNSENT = /^(\S+ )?(No connection established|Name resolution failed)/;
 /** Some releases pass errors of the auth store on untranslated. */
@@ -67,43 +73,43 @@ export class EtcdFailure extends Error {
     /** Nothing of it was carried out, nor will be. */
     readonly isDenied: boolean,
     /** Another member may be able to do it. */
-    readonly isOfMember: boolean,
+    readonly shouldFailOver: boolean,
     options?: ErrorOptions,
   ) {
     super(message, options);
   }
 
   get isStaleLogin(): boolean {
-    return STALE_LOGIN.some((words) => this.message.includes(words));
+    return STALE_LOGIN.some((text) => this.message.includes(text));
   }
 
-  says(words: string): boolean {
-    return this.message.includes(words);
+  matches(text: string): boolean {
+    return this.message.includes(text);
   }
 
   /** Of what the gRPC client reports. */
   static of(error: unknown): EtcdFailure {
     if (error instanceof EtcdFailure) return error;
-    const said = (error as { readonly details?: unknown }).details;
-    const details = typeof said === 'string' && said !== '' ? said : errorMessage(error);
+    const raw = (error as { readonly details?: unknown }).details;
+    const details = typeof raw === 'string' && raw !== '' ? raw : errorMessage(error);
     if (!FROM_SERVER.test(details)) {
       const isUnsent = UNSENT.test(details);
-      return new EtcdFailure(plain(details), isUnsent, true, { cause: error });
+      return new EtcdFailure(simplify(details), isUnsent, true, { cause: error });
     }
     const message = details.replace(FROM_SERVER, '');
-    const isIn = (list: readonly string[]): boolean => list.some((words) => message.includes(words));
+    const isIn = (list: readonly string[]): boolean => list.some((text) => message.includes(text));
     const isDenied = isIn(REJECTED) || isIn(REJECTED_BY_MEMBER);
-    const isOfMember = !isIn(REJECTED) && !isIn(UNKNOWN_ON_HEALTHY_MEMBER);
-    return new EtcdFailure(message, isDenied, isOfMember, { cause: error });
+    const shouldFailOver = !isIn(REJECTED) && !isIn(UNKNOWN_ON_HEALTHY_MEMBER);
+    return new EtcdFailure(message, isDenied, shouldFailOver, { cause: error });
   }
 }
 
 /** Without what only helps to find faults in the client. */
-function plain(details: string): string {
+function simplify(details: string): string {
   const reason = /Last error: (?:Error: )?([^.]*(?:\.\d[^.]*)*)/.exec(details)?.[1];
   return reason === undefined || reason === 'null' ? details : `no connection: ${reason.trim()}`;
 }
 
-export function isRefusal(error: unknown, words: string): boolean {
-  return error instanceof EtcdFailure && error.says(words);
+export function isRejection(error: unknown, text: string): boolean {
+  return error instanceof EtcdFailure && error.matches(text);
 }

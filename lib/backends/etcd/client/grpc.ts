@@ -8,13 +8,13 @@ import { SCHEMA, type Methods } from './messages.js';
 export type Method = keyof Methods;
 
 /** The packages that speak gRPC, with what etcd's calls look like. */
-export interface Speech {
+export interface GrpcDriver {
   readonly grpc: typeof Grpc;
   methodOf(method: Method): MethodDefinition<object, object>;
 }
 
 /** Only now: whoever has other locks needs neither package. */
-export async function loadSpeech(): Promise<Speech> {
+export async function loadGrpc(): Promise<GrpcDriver> {
   try {
     const [grpc, loader] = await Promise.all([import('@grpc/grpc-js'), import('@grpc/proto-loader')]);
     if (typeof loader.fromJSON !== 'function') throw unusableDriver('@grpc/proto-loader', '0.6');

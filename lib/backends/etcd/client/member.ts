@@ -1,18 +1,18 @@
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
 import { EtcdFailure } from './etcd-failure.js';
-import type { Method, Speech } from './grpc.js';
-import type { Answer, Methods } from './messages.js';
-import type { Terms } from './terms.js';
+import type { Method, GrpcDriver } from './grpc.js';
+import type { AnyResponse, Methods } from './messages.js';
+import type { RaftTermTracker } from './raft-term-tracker.js';
 
 /** A member that is silent for so long is left; after a third of it, it was asked for a sign of life. */
-const SILENCE_MS = 1_000;
+const STALL_TIMEOUT_MS = 1_000;
 /** The same where another one can be asked, and the connection has been made. */
-const SHORT_SILENCE_MS = 600;
-const LOOK_MS = 50;
+const FAILOVER_TIMEOUT_MS = 600;
+const CHECK_INTERVAL_MS = 50;
 const LATE_MS = 100;
 /** A member that shows life may still not come to an end: the others take that long to replace a leader. */
-const CALL_LIMIT_MS = 5_000;
+const CALL_TIMEOUT_MS = 5_000;
 
 /** Servers hang up on whoever pings more often than every five seconds. This is for streams on which nobody speaks. */
 const CHANNEL = {
@@ -40,11 +40,11 @@ export class Member {
   private client: Client | undefined;
   private readonly pending = new Set<Pending>();
   private readonly streams = new Set<{ cancel(): void }>();
-  private heardAtMs = -Infinity;
+  private respondedAtMs = -Infinity;
   private timer: Timer | undefined;
   private isProbed = false;
   /** Over this connection. */
-  private hasAnswered = false;
+  private hasResponded = false;
 
   /**
    * @param address `host:port`
@@ -52,18 +52,18 @@ export class Member {
    */
   constructor(
     readonly address: string,
-    private readonly speech: Speech,
+    private readonly driver: GrpcDriver,
     private readonly credentials: ChannelCredentials,
     private readonly clock: Clock,
     private readonly hasOthers: boolean,
-    private readonly terms: Terms,
+    private readonly termTracker: RaftTermTracker,
     private readonly onInterruption: () => void,
   ) {}
 
   /** One call; rejects with an EtcdFailure. */
-  ask<M extends Method>(method: M, request: Methods[M][0], metadata: Metadata): Promise<Methods[M][1]> {
+  send<M extends Method>(method: M, request: Methods[M][0], metadata: Metadata): Promise<Methods[M][1]> {
     return new Promise((resolve, reject) => {
-      const { path, requestSerialize, responseDeserialize, requestStream } = this.speech.methodOf(method);
+      const { path, requestSerialize, responseDeserialize, requestStream } = this.driver.methodOf(method);
       const pending: Pending = {
         sentAtMs: this.clock.now(),
         metadata,
@@ -73,23 +73,24 @@ export class Member {
           call.cancel();
         },
       };
-      const settle = (error: unknown, answer?: Answer): void => {
+      const settle = (error: unknown, response?: AnyResponse): void => {
         if (!this.pending.delete(pending)) return;
-        const failure = answer ? undefined : EtcdFailure.of(error);
-        if (!failure?.isOfMember) this.heardAtMs = this.clock.now();
-        this.hasAnswered = !failure?.isOfMember;
-        if (answer?.header?.raftTerm) this.terms.learn(answer.header.raftTerm, this.heardAtMs);
+        const failure = response ? undefined : EtcdFailure.of(error);
+        if (!failure?.shouldFailOver) this.respondedAtMs = this.clock.now();
+        this.hasResponded = !failure?.shouldFailOver;
+        if (response?.header?.raftTerm)
+          this.termTracker.observe(response.header.raftTerm, this.respondedAtMs);
         if (failure) reject(failure);
-        else resolve(answer as Methods[M][1]);
+        else resolve(response as Methods[M][1]);
       };
       this.pending.add(pending);
-      this.listen();
+      this.scheduleCheck();
       const client = this.open();
       let call: { cancel(): void };
       if (requestStream) {
         // one answer to one request: the only one of ours is a sign of life for a lease
         const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
-        stream.on('data', (answer: object) => settle(undefined, answer));
+        stream.on('data', (response: object) => settle(undefined, response));
         stream.on('error', settle);
         stream.on('end', () => settle(new Error('the server sent no response')));
         stream.write(request);
@@ -108,7 +109,7 @@ export class Member {
   }
 
   stream<M extends Method>(method: M, metadata: Metadata): ClientDuplexStream<Methods[M][0], Methods[M][1]> {
-    const { path, requestSerialize, responseDeserialize } = this.speech.methodOf(method);
+    const { path, requestSerialize, responseDeserialize } = this.driver.methodOf(method);
     const stream = this.open().makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
     this.streams.add(stream);
     stream.on('close', () => this.streams.delete(stream));
@@ -118,7 +119,7 @@ export class Member {
   close(why = 'the connection was closed'): void {
     const { client } = this;
     this.client = undefined;
-    this.hasAnswered = false;
+    this.hasResponded = false;
     this.timer?.clear();
     this.timer = undefined;
     for (const call of this.pending) call.fail(new EtcdFailure(why, false, true));
@@ -128,7 +129,7 @@ export class Member {
 
   private open(): Client {
     if (!this.client) {
-      this.client = new this.speech.grpc.Client(this.address, this.credentials, CHANNEL);
+      this.client = new this.driver.grpc.Client(this.address, this.credentials, CHANNEL);
       this.monitor(this.client);
     }
     return this.client;
@@ -136,7 +137,7 @@ export class Member {
 
   /** gRPC reconnects silently, so a server that is replaced between two requests causes no error. */
   private monitor(client: Client): void {
-    const { READY, SHUTDOWN } = this.speech.grpc.connectivityState;
+    const { READY, SHUTDOWN } = this.driver.grpc.connectivityState;
     const channel = client.getChannel();
     const state = channel.getConnectivityState(false);
     if (state === SHUTDOWN) return;
@@ -147,31 +148,31 @@ export class Member {
   }
 
   /** While somebody waits for an answer, looks whether there is still anybody to give one. */
-  private listen(): void {
+  private scheduleCheck(): void {
     if (this.timer) return;
-    const dueAtMs = this.clock.now() + LOOK_MS;
-    this.timer = this.clock.setTimer(() => this.look(dueAtMs), LOOK_MS, true);
+    const dueAtMs = this.clock.now() + CHECK_INTERVAL_MS;
+    this.timer = this.clock.setTimer(() => this.checkLiveness(dueAtMs), CHECK_INTERVAL_MS, true);
   }
 
-  private look(dueAtMs: number): void {
+  private checkLiveness(dueAtMs: number): void {
     this.timer = undefined;
     const [oldest] = this.pending;
     if (!oldest) return;
     const nowMs = this.clock.now();
-    const silentMs = dueAtMs - Math.max(this.heardAtMs, oldest.sentAtMs);
-    const limitMs = this.hasOthers && this.hasAnswered ? SHORT_SILENCE_MS : SILENCE_MS;
+    const silentMs = dueAtMs - Math.max(this.respondedAtMs, oldest.sentAtMs);
+    const limitMs = this.hasOthers && this.hasResponded ? FAILOVER_TIMEOUT_MS : STALL_TIMEOUT_MS;
     // whoever stood still has not read what was said meanwhile, so that time does not count
-    if (nowMs - dueAtMs > LATE_MS) this.heardAtMs = nowMs - Math.max(0, silentMs);
+    if (nowMs - dueAtMs > LATE_MS) this.respondedAtMs = nowMs - Math.max(0, silentMs);
     else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)
-      if (nowMs - call.sentAtMs > CALL_LIMIT_MS) {
+      if (nowMs - call.sentAtMs > CALL_TIMEOUT_MS) {
         this.onInterruption();
-        call.fail(new EtcdFailure(`no response within ${CALL_LIMIT_MS} ms`, false, true));
-      } else if (this.terms.isOutlived(call.sentAtMs, dueAtMs))
+        call.fail(new EtcdFailure(`no response within ${CALL_TIMEOUT_MS} ms`, false, true));
+      } else if (this.termTracker.predatesLeader(call.sentAtMs, dueAtMs))
         call.fail(new EtcdFailure('the leader changed during the request', false, false));
     if (silentMs < limitMs / 3) this.isProbed = false;
     else if (!this.isProbed) this.probe(oldest.metadata.clone());
-    this.listen();
+    this.scheduleCheck();
   }
 
   /**
@@ -181,7 +182,7 @@ export class Member {
   private probe(metadata: Metadata): void {
     this.isProbed = true;
     metadata.remove('hasleader');
-    this.ask('Maintenance/Status', {}, metadata).then(
+    this.send('Maintenance/Status', {}, metadata).then(
       () => void (this.isProbed = false),
       () => undefined,
     );

@@ -11,7 +11,7 @@ export interface Header {
 }
 
 /** What any answer may have. */
-export interface Answer {
+export interface AnyResponse {
   readonly header?: { readonly raftTerm?: number; readonly revision?: Long } | null;
 }
 

@@ -1,4 +1,4 @@
-import { isRefusal, Said } from './etcd-failure.js';
+import { isRejection, ServerError } from './etcd-failure.js';
 
 /** Below the default of `--max-txn-ops`, which is 128. */
 const DEFAULT_BATCH_SIZE = 120;
@@ -17,7 +17,7 @@ export class TxnBatcher {
     for (let at = 0; at < items.length; at += this.size) {
       const batch = items.slice(at, at + this.size);
       const split = (error: unknown): Promise<void> => {
-        if (batch.length === 1 || !isRefusal(error, Said.tooManyOps)) throw error;
+        if (batch.length === 1 || !isRejection(error, ServerError.tooManyOps)) throw error;
         this.size = Math.min(this.size, Math.ceil(batch.length / 2));
         return this.run(batch, send);
       };

@@ -6,7 +6,7 @@ import type { Member } from './member.js';
 import type { Event, WatchRequest, WatchResponse } from './messages.js';
 
 /** What is to be told of. */
-export interface Watched {
+export interface WatchTarget {
   readonly key: string;
   readonly rangeEnd?: string;
   /** Only when something goes. */
@@ -22,7 +22,7 @@ export interface WatchListener {
 }
 
 interface Watch {
-  readonly what: Watched;
+  readonly target: WatchTarget;
   readonly listener: WatchListener;
 }
 
@@ -48,14 +48,14 @@ export class Watcher {
     private readonly client: EtcdClient,
     private readonly clock: Clock,
     /** The stream is there again after it broke. */
-    private readonly onReturn: () => void,
+    private readonly onReconnect: () => void,
   ) {}
 
   /** @returns what ends it */
-  watch(what: Watched, listener: WatchListener): () => void {
+  watch(target: WatchTarget, listener: WatchListener): () => void {
     const id = String(++this.latest);
-    this.watches.set(id, { what, listener });
-    if (this.stream) this.begin(id, what);
+    this.watches.set(id, { target, listener });
+    if (this.stream) this.begin(id, target);
     else this.open();
     return () => {
       if (this.watches.delete(id)) this.stream?.write({ cancelRequest: { watchId: Number(id) } });
@@ -69,8 +69,8 @@ export class Watcher {
     this.stream?.cancel();
   }
 
-  private begin(id: string, what: Watched): void {
-    this.stream?.write({ createRequest: { ...what, watchId: Number(id) } });
+  private begin(id: string, target: WatchTarget): void {
+    this.stream?.write({ createRequest: { ...target, watchId: Number(id) } });
   }
 
   private open(): void {
@@ -82,11 +82,11 @@ export class Watcher {
         // Cancelling emits an error, which would end the process without a listener.
         if (this.isClosed) return stream.on('error', () => undefined).cancel();
         this.stream = stream;
-        stream.on('data', (answer: WatchResponse) => this.hear(answer));
+        stream.on('data', (response: WatchResponse) => this.onResponse(response));
         // both may come, and the first one counts
         stream.on('error', () => this.onBreak(stream, member));
         stream.on('end', () => this.onBreak(stream, member));
-        for (const [id, { what }] of this.watches) this.begin(id, what);
+        for (const [id, { target }] of this.watches) this.begin(id, target);
       },
       () => {
         this.opening = undefined;
@@ -95,7 +95,7 @@ export class Watcher {
     );
   }
 
-  private hear({ header, watchId, created, canceled, events }: WatchResponse): void {
+  private onResponse({ header, watchId, created, canceled, events }: WatchResponse): void {
     const watch = this.watches.get(watchId);
     if (canceled && (watch || watchId === REFUSED)) {
       // it does not say which one; and a login that has ended is the usual reason
@@ -104,7 +104,7 @@ export class Watcher {
     }
     if (this.breaks > 0) {
       this.breaks = 0;
-      this.onReturn();
+      this.onReconnect();
     }
     if (!watch) return;
     if (created) watch.listener.onBegin(BigInt(header.revision));
@@ -115,7 +115,7 @@ export class Watcher {
     if (this.stream !== stream) return;
     this.stream = undefined;
     for (const { listener } of this.watches.values()) listener.onBreak();
-    this.client.leave(member);
+    this.client.failOver(member);
     this.openLater();
   }
 

@@ -4,7 +4,7 @@ import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { FRONT_STEP, frontOf, waitersOf, isEntryOf } from './wait-queue.js';
-import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
+import { aliveUntil, MICROS } from '../../../sql/postgres/timestamps.js';
 import { FREED, ownerHash } from '../tables.js';
 
 /** Both are read after the row was locked, not when the statement began. */

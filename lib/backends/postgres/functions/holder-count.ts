@@ -8,7 +8,7 @@ import {
 } from '../../shared/sql/holder-summary.js';
 import { isLatest } from '../../../sql/postgres/latest.js';
 import type { PostgresNames } from '../postgres-names.js';
-import { MICROS } from '../../../sql/postgres/moments.js';
+import { MICROS } from '../../../sql/postgres/timestamps.js';
 
 /** The `owner` column of the lock row `t` after a shared holder has left. */
 export function summaryWithout(take: string): string {

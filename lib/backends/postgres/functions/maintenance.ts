@@ -1,10 +1,10 @@
 /** The PostgreSQL functions that run periodically: renewal, waiter heartbeats, polling and sweeping. */
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
-import { SHORT_LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
+import { SHORT_LOCK_TIMEOUT } from '../../../sql/postgres/lock-timeout.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { frontOf, waitersOf, isEntryOf } from './wait-queue.js';
-import { aliveUntil } from '../../../sql/postgres/moments.js';
+import { aliveUntil } from '../../../sql/postgres/timestamps.js';
 
 /**
  * Extends leases to their TTL, never reviving an expired one. Returns a digit per lease: 1 renewed, 0 gone, 2 skipped
@@ -37,7 +37,7 @@ BEGIN
     RETURNING m.nth
   LOOP
     v_answers[v_nth] := '1';
-  END LOOP;${SHORT_LOCK_LIMIT}
+  END LOOP;${SHORT_LOCK_TIMEOUT}
   -- those who hold a key together with others, those whose row is locked at this moment, and those who are gone
   FOR v_nth IN SELECT n FROM generate_subscripts(v_answers, 1) AS n WHERE v_answers[n] = '0' ORDER BY p_keys[n] LOOP
     BEGIN

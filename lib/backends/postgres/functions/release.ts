@@ -1,12 +1,12 @@
 /** The PostgreSQL functions that release, abandon and evict, and that notify the next waiters. */
 import { BY_INDEX } from '../../../sql/postgres/planner-settings.js';
 import { isLatest, latest } from '../../../sql/postgres/latest.js';
-import { LOCK_LIMIT } from '../../../sql/postgres/lock-limit.js';
+import { LOCK_TIMEOUT } from '../../../sql/postgres/lock-timeout.js';
 import type { PostgresNames } from '../postgres-names.js';
 import { presence } from '../../../sql/postgres/presence.js';
 import { summaryWithout } from './holder-count.js';
 import { frontOf, waitersOf, isEntryOf } from './wait-queue.js';
-import { aliveUntil, MICROS } from '../../../sql/postgres/moments.js';
+import { aliveUntil, MICROS } from '../../../sql/postgres/timestamps.js';
 import { FREED, ownerHash } from '../tables.js';
 
 /**
@@ -121,7 +121,7 @@ CREATE OR REPLACE FUNCTION ${name}(p_key text, p_owner text, p_keep integer) RET
 DECLARE
   v_take integer;
   v_until timestamptz;
-BEGIN${LOCK_LIMIT}
+BEGIN${LOCK_TIMEOUT}
   v_until := clock_timestamp() + p_keep * interval '1 millisecond';
   PERFORM FROM ${lock} AS t ${latest('t', 'p_key')} FOR NO KEY UPDATE;
   IF FOUND THEN
@@ -164,7 +164,7 @@ DECLARE
   l ${lock}%ROWTYPE;
   h ${holder}%ROWTYPE;
   v_found text := '0';
-BEGIN${LOCK_LIMIT}
+BEGIN${LOCK_TIMEOUT}
   SELECT * INTO l FROM ${lock} AS t ${latest('t', 'p_key')} FOR NO KEY UPDATE;
   IF l.closed_until > clock_timestamp() THEN
     v_found := '1';

@@ -1,4 +1,4 @@
-import { takesOver } from '../../shared/hand-over.js';
+import { acceptsHandoff } from '../../shared/handoff.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 
 /** How claims are written for the scripts: a kind, whom to tell, and who is told or has a place. */
@@ -25,7 +25,7 @@ export class ClaimFormat {
     const { mode, take, of } = claim;
     const { delay, channel } = this;
     if (mode === 'exclusive')
-      return this.handsOver && takesOver(claim, this.lockDelayMs)
+      return this.handsOver && acceptsHandoff(claim, this.lockDelayMs)
         ? `e|=${claim.ttlMs}=${channel}`
         : this.exclusive;
     return mode === 'shared' ? `s${delay}|${channel}` : `p,${take},${of}${delay}|${channel}`;

@@ -2,7 +2,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { isGrant, type Claim, type Grant, type Place } from '../../../spi/lock-backend.js';
 import { abandoned, assertPossible } from '../../shared/denied-claim.js';
 import type { PendingRelease, PendingReleases } from '../../shared/pending-releases.js';
-import { WaitingPlace, type Asking } from '../../shared/waiting-place.js';
+import { QueueEntry, type QueueEntryHost } from '../../shared/queue-entry.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { claimScript, passScript, releaseScript, reserveScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';
@@ -35,7 +35,7 @@ export class ClaimSteps {
    * @param replication where replicas have to acknowledge a grant
    */
   constructor(
-    private readonly backend: Asking,
+    private readonly backend: QueueEntryHost,
     private readonly connection: RedisConnection,
     private readonly format: ClaimFormat,
     private readonly releases: PendingReleases,
@@ -43,7 +43,7 @@ export class ClaimSteps {
   ) {}
 
   /** @param place that the claim had so far */
-  claim(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+  claim(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     return this.replication
       ? this.claimReplicated(this.replication, claim, place)
       : this.claimOnce(claim, place);
@@ -91,7 +91,7 @@ export class ClaimSteps {
   private async claimReplicated(
     replication: Replication,
     claim: Claim,
-    place?: WaitingPlace,
+    place?: QueueEntry,
   ): Promise<Grant | Place> {
     const step = replication.of(claim.key);
     const answer = await this.claimOnce(claim, place);
@@ -99,13 +99,13 @@ export class ClaimSteps {
     return answer;
   }
 
-  private claimOnce(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+  private claimOnce(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     assertPossible(claim);
     const release = this.releases.takeFor(claim);
     return release ? this.passOn(release, claim, place) : this.sendClaim(claim, place);
   }
 
-  private sendClaim(claim: Claim, place: WaitingPlace | undefined): Promise<Grant | Place> {
+  private sendClaim(claim: Claim, place: QueueEntry | undefined): Promise<Grant | Place> {
     const { key, owner, ttlMs, queue } = claim;
     const { connection, format } = this;
     const sentAtMs = connection.clock.now();
@@ -127,17 +127,17 @@ export class ClaimSteps {
     claim: Claim,
     reply: unknown,
     sentAtMs: number,
-    place: WaitingPlace | undefined,
+    place: QueueEntry | undefined,
   ): Grant | Place {
     if (!Array.isArray(reply)) return this.granted(claim, reply, sentAtMs, place);
     const busy = readBusy(reply as string[]);
     const sign = { sentAtMs, aliveUntil: Number(reply[3]) };
-    if (!place) return new WaitingPlace(this.backend, claim, busy, sign);
-    place.goesOn(busy, sign);
+    if (!place) return new QueueEntry(this.backend, claim, busy, sign);
+    place.update(busy, sign);
     return place;
   }
 
-  private granted(claim: Claim, reply: unknown, sentAtMs: number, place: WaitingPlace | undefined): Grant {
+  private granted(claim: Claim, reply: unknown, sentAtMs: number, place: QueueEntry | undefined): Grant {
     const { connection } = this;
     if (place) connection.hints.forget(claim.owner);
     const isNew = isByTime(reply);
@@ -151,7 +151,7 @@ export class ClaimSteps {
   private passOn(
     release: PendingRelease,
     claim: Claim,
-    place: WaitingPlace | undefined,
+    place: QueueEntry | undefined,
   ): Promise<Grant | Place> {
     const { key, owner, ttlMs } = claim;
     const { connection, format } = this;
@@ -179,7 +179,7 @@ export class ClaimSteps {
         return this.claimOnce(claim, place);
       },
     });
-    release.pass(
+    release.combine(
       new Promise((resolve, reject) => {
         tellReleased = (reply, isRepeated) => {
           try {

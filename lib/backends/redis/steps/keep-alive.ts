@@ -1,5 +1,5 @@
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
-import type { SignOfLife } from '../../shared/hints.js';
+import type { Heartbeat } from '../../shared/notification-router.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { renewScript, stayScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';
@@ -105,8 +105,8 @@ export class KeepAlive {
     });
   }
 
-  private stood(claims: readonly Claim[], sign: SignOfLife): void {
-    for (const { owner } of claims) this.connection.hints.stoodAt(owner, sign);
+  private stood(claims: readonly Claim[], sign: Heartbeat): void {
+    for (const { owner } of claims) this.connection.hints.recordHeartbeat(owner, sign);
   }
 }
 

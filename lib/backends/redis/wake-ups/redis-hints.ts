@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
-import { Hints } from '../../shared/hints.js';
+import { NotificationRouter } from '../../shared/notification-router.js';
 import type { Subscription, Listener } from './subscription.js';
 import { messageOf } from '../redis-error.js';
 
@@ -8,7 +8,7 @@ import { messageOf } from '../redis-error.js';
  * One subscription serves all locks. It is opened at the start, not with the first waiter: holders are told of an
  * eviction too, and no hint is lost while it is being made.
  */
-export class RedisHints extends Hints implements Listener {
+export class RedisHints extends NotificationRouter implements Listener {
   /** Only this backend listens to it; the scripts find it in the places and in the holders. */
   readonly channel = `interlock:${randomBytes(16).toString('base64url')}`;
   private subscription: Subscription | undefined;

@@ -1,5 +1,5 @@
 /** Schedules the polls for one key's local waiters, adapting to how fast its wait queue moves. */
-import type { HandedOver } from '../hints.js';
+import type { Handoff } from '../notification-router.js';
 import type { Busy, Claim } from '../../../spi/lock-backend.js';
 
 /** The range of the first waiter's poll interval. */
@@ -22,7 +22,7 @@ const MAX_AHEAD = 8;
 /** `busy` is the response to the waiter's last claim. */
 export interface Waiter {
   readonly busy: Busy;
-  hint(handedOver?: HandedOver): void;
+  hint(handedOver?: Handoff): void;
 }
 
 export interface PolledEntry {

@@ -1,7 +1,7 @@
 /** Polls the database on behalf of waiters that receive no notifications. */
 import type { Timer } from '../../../common/clock.js';
 import type { Claim } from '../../../spi/lock-backend.js';
-import type { HandedOver } from '../hints.js';
+import type { Handoff } from '../notification-router.js';
 import { setImmediate } from '../../../common/native-scheduling.js';
 import { PolledQueue, type PollerState, type Waiter, type PolledEntry } from './polled-queue.js';
 import type { WakeupListener, CurrentHolder } from './wakeup-source.js';
@@ -176,7 +176,7 @@ function applyPosition(
   queue: PolledQueue,
   digit: number,
   nowMs: number,
-  handedOver?: HandedOver,
+  handedOver?: Handoff,
 ): void {
   const ahead = Math.max(0, digit - 1);
   // 9 means nine or more.

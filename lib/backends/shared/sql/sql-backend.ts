@@ -3,7 +3,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { BackendUsers } from '../backend-users.js';
 import { abandoned, assertPossible } from '../denied-claim.js';
 import { PendingReleases, type PendingRelease } from '../pending-releases.js';
-import { takenOver, takesOver } from '../hand-over.js';
+import { handoffGrant, acceptsHandoff } from '../handoff.js';
 import type {
   BackendContext,
   BackendTraits,
@@ -16,7 +16,7 @@ import type {
   Place,
   RenewOutcome,
 } from '../../../spi/lock-backend.js';
-import { WaitingPlace } from '../waiting-place.js';
+import { QueueEntry } from '../queue-entry.js';
 import { Poller } from './poller.js';
 import { SchemaRecovery } from './schema-recovery.js';
 import { keyOf, readClaim, readKeyEntry, readSnapshot } from './sql-reply.js';
@@ -80,15 +80,15 @@ export class SqlBackend implements LockBackend {
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
     try {
-      this.opening ??= this.open(this.users.asOne(context));
+      this.opening ??= this.open(this.users.combinedContext(context));
       this.session = await this.opening;
       this.sweeper ??= new Sweeper(this.session);
       if (this.session.link.creates)
-        this.recovery ??= new SchemaRecovery(this.session, this.users.asOne(context));
+        this.recovery ??= new SchemaRecovery(this.session, this.users.combinedContext(context));
       if (this.session.channel === '') this.poller ??= new Poller(this.session);
     } catch (error) {
       this.opening = undefined;
-      this.users.leave();
+      this.users.remove();
       throw error;
     }
   }
@@ -193,7 +193,7 @@ export class SqlBackend implements LockBackend {
   }
 
   async stop(): Promise<void> {
-    if (!this.users.leave()) return;
+    if (!this.users.remove()) return;
     this.releases.flush();
     const { session } = this;
     this.opening = undefined;
@@ -207,7 +207,7 @@ export class SqlBackend implements LockBackend {
   }
 
   /** @internal One attempt to acquire. */
-  async ask(claim: Claim, place?: WaitingPlace): Promise<Grant | Place> {
+  async ask(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     assertPossible(claim);
     const sentAtMs = this.opened.clock.now();
     const release = this.releases.takeFor(claim);
@@ -217,7 +217,7 @@ export class SqlBackend implements LockBackend {
   }
 
   /** @internal */
-  listen(claim: Claim, place: WaitingPlace): void {
+  listen(claim: Claim, place: QueueEntry): void {
     if (!claim.queue) return;
     if (this.poller) this.poller.listen(claim, place);
     else this.session?.hints.listen(claim.owner, place);
@@ -232,7 +232,7 @@ export class SqlBackend implements LockBackend {
   /** @internal */
   takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
     const { session } = this;
-    const grant = session && takenOver(claim, fence, stoodAtMs, session.clock.now());
+    const grant = session && handoffGrant(claim, fence, stoodAtMs, session.clock.now());
     if (!grant) return undefined;
     this.forget(claim);
     this.sweeper?.granted(claim.key);
@@ -243,15 +243,15 @@ export class SqlBackend implements LockBackend {
     claim: Claim,
     reply: string,
     sentAtMs: number,
-    place: WaitingPlace | undefined,
+    place: QueueEntry | undefined,
   ): Grant | Place {
     const read = readClaim(reply);
     if (read === 'abandoned') throw abandoned(claim);
     if ('busy' in read) {
       this.poller?.refused(claim);
       const sign = { sentAtMs, aliveUntil: read.aliveUntil };
-      if (!place) return new WaitingPlace(this, claim, read.busy, sign);
-      place.goesOn(read.busy, sign);
+      if (!place) return new QueueEntry(this, claim, read.busy, sign);
+      place.update(read.busy, sign);
       return place;
     }
     if (place) this.session?.hints.forget(claim.owner);
@@ -270,7 +270,7 @@ export class SqlBackend implements LockBackend {
   /** Sends a deferred release and a claim as one statement, and returns the claim's reply. */
   private async releaseAndClaim(release: PendingRelease, claim: Claim): Promise<string> {
     const reply = this.send({ verb: 'pass', from: release.owner, ...this.termsOf(claim) });
-    release.pass(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
+    release.combine(reply.then(([both]) => (both?.startsWith('1') ? 'released' : 'gone')));
     const [both = ''] = await reply;
     return both.slice(2);
   }
@@ -278,7 +278,7 @@ export class SqlBackend implements LockBackend {
   private termsOf(claim: Claim): ClaimTerms {
     const { lockDelayMs } = this.traits;
     const { channel, handoffChannel } = this.opened;
-    return { claim, lockDelayMs, channel: takesOver(claim, lockDelayMs) ? handoffChannel : channel };
+    return { claim, lockDelayMs, channel: acceptsHandoff(claim, lockDelayMs) ? handoffChannel : channel };
   }
 
   /** @param longerMs how much longer the queue entries must last than after a claim */
@@ -289,7 +289,7 @@ export class SqlBackend implements LockBackend {
     const sign = { sentAtMs, aliveUntil: Number(aliveUntil) };
     return claims.map(({ owner }, nth) => {
       const shouldClaim = digits[nth] !== '0';
-      if (!shouldClaim) this.session?.hints.stoodAt(owner, sign);
+      if (!shouldClaim) this.session?.hints.recordHeartbeat(owner, sign);
       return shouldClaim;
     });
   }

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../common/clock.js';
-import type { Hints } from '../hints.js';
+import type { NotificationRouter } from '../notification-router.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { WakeupSource } from './wakeup-source.js';
@@ -10,7 +10,7 @@ export interface SqlSession {
   /** The server's address, without credentials. */
   readonly address: string;
   readonly clock: Clock;
-  readonly hints: Hints;
+  readonly hints: NotificationRouter;
   /** This process's notification channel; '' if it has none. */
   readonly channel: string;
   /** The channel for waiters that accept a direct handoff. */

@@ -1,5 +1,5 @@
 import { within } from '../../shared/time-limit.js';
-import { Connection, type Host, type Way } from './connection.js';
+import { Connection, type Host, type TransportOptions } from './connection.js';
 import { check, closeSession, multi } from './requests.js';
 
 const TIMEOUT_MS = 2_000;
@@ -11,11 +11,15 @@ const LISTENER = { onEvent: ignore, onAgreed: ignore, onEnd: ignore };
  * Returns the ID of a transaction committed through this server, in a temporary session. It is above every ID
  * that any client has seen, unless the ensemble lost data: a lagging server catches up before it responds.
  */
-export async function committedZxid(host: Host, way: Way, signal: AbortSignal): Promise<bigint> {
-  const connection = await Connection.open(host, way, NEW_SESSION, 0n, TIMEOUT_MS, LISTENER, signal);
+export async function committedZxid(
+  host: Host,
+  transport: TransportOptions,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const connection = await Connection.open(host, transport, NEW_SESSION, 0n, TIMEOUT_MS, LISTENER, signal);
   try {
-    await within(way.clock, TIMEOUT_MS, connection.send(multi([check('/')])));
-    await within(way.clock, TIMEOUT_MS, connection.send(closeSession())).catch(ignore);
+    await within(transport.clock, TIMEOUT_MS, connection.send(multi([check('/')])));
+    await within(transport.clock, TIMEOUT_MS, connection.send(closeSession())).catch(ignore);
     return connection.lastZxid;
   } finally {
     connection.close(new Error('the session was closed'));

@@ -5,7 +5,7 @@ import { frugalSocket } from '../../shared/connection/frugal-socket.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
 import { needsMajority, type Request } from './requests.js';
-import { Code, ZookeeperRefusal, ZookeeperSilence } from './zookeeper-failure.js';
+import { Code, ZookeeperRejection, ZookeeperConnectionLoss } from './zookeeper-failure.js';
 
 export interface Host {
   readonly host: string;
@@ -19,7 +19,7 @@ export interface Login {
 }
 
 /** How a server is reached, and who comes. */
-export interface Way {
+export interface TransportOptions {
   readonly clock: Clock;
   readonly tls: ConnectionOptions | undefined;
   readonly login: Login | undefined;
@@ -39,14 +39,14 @@ export interface Listener {
   /** Something happened to a node that is watched: it has gone, or anything else. */
   onEvent(path: string, isGone: boolean): void;
   /** A majority of the servers has carried out what was sent then. */
-  onAgreed(sentAtMs: number): void;
+  onCommitted(sentAtMs: number): void;
   /** There will be no further answer. */
   onEnd(reason: Error): void;
 }
 
 interface Pending {
   readonly sentAtMs: number;
-  readonly answer: (from: JuteReader) => void;
+  readonly complete: (from: JuteReader) => void;
   readonly fail: (error: Error) => void;
 }
 
@@ -66,7 +66,7 @@ const LATE_MS = 50;
 export class Connection {
   private readonly pending = new Map<number, Pending>();
   /** What came of a message that is not whole yet. */
-  private pieces: Buffer[] = [];
+  private chunks: Buffer[] = [];
   private receivedBytes = 0;
   private awaitedBytes = 4;
   /** The last look at the silence came late. */
@@ -83,17 +83,17 @@ export class Connection {
   private constructor(
     readonly host: Host,
     private readonly socket: Socket,
-    private readonly way: Way,
+    private readonly transport: TransportOptions,
     readonly ticket: SessionTicket,
     lastZxid: bigint,
     private readonly listener: Listener,
   ) {
     this.lastZxid = lastZxid;
-    this.lastSentMs = way.clock.now();
+    this.lastSentMs = transport.clock.now();
     socket.on('data', (chunk: Buffer) => this.receive(chunk));
     socket.on('close', () => this.close(new Error('it closed the connection')));
-    if (way.login) this.logIn(way.login);
-    this.watchSilence();
+    if (transport.login) this.logIn(transport.login);
+    this.monitorLiveness();
   }
 
   /**
@@ -103,21 +103,21 @@ export class Connection {
    */
   static async open(
     host: Host,
-    way: Way,
+    transport: TransportOptions,
     session: SessionTicket,
     lastZxid: bigint,
     limitMs: number,
     listener: Listener,
     signal?: AbortSignal,
   ): Promise<Connection> {
-    const socket = dial(host, way.tls);
+    const socket = dial(host, transport.tls);
     const giveUp = (): void => void socket.destroy();
     signal?.addEventListener('abort', giveUp);
     // whoever waits hears of it by the end
     socket.on('error', () => undefined);
     try {
-      const reply = await greet(socket, way, session, lastZxid, limitMs);
-      return new Connection(host, socket, way, reply, lastZxid, listener);
+      const reply = await handshake(socket, transport, session, lastZxid, limitMs);
+      return new Connection(host, socket, transport, reply, lastZxid, listener);
     } catch (error) {
       socket.destroy();
       throw error;
@@ -132,16 +132,16 @@ export class Connection {
 
   /** Answers come in the order of the requests. */
   send<T>(request: Request<T>): Promise<T> {
-    if (this.end) return Promise.reject(new ZookeeperSilence(this.end.message, false));
+    if (this.end) return Promise.reject(new ZookeeperConnectionLoss(this.end.message, false));
     return new Promise((resolve, reject) => {
       const xid = (this.xid = (this.xid + 1) % 2 ** 31);
-      const sentAtMs = this.way.clock.now();
-      const answer = (from: JuteReader): void => {
+      const sentAtMs = this.transport.clock.now();
+      const complete = (from: JuteReader): void => {
         const result = request.read(from);
-        if (needsMajority(request)) this.listener.onAgreed(sentAtMs);
+        if (needsMajority(request)) this.listener.onCommitted(sentAtMs);
         resolve(result);
       };
-      this.pending.set(xid, { sentAtMs, answer, fail: reject });
+      this.pending.set(xid, { sentAtMs, complete, fail: reject });
       const message = new JuteWriter().int(xid).int(request.type);
       request.write(message);
       this.write(message);
@@ -154,10 +154,10 @@ export class Connection {
     this.end = reason;
     this.timer?.clear();
     this.socket.destroy();
-    this.pieces = [];
+    this.chunks = [];
     const lost = [...this.pending.values()];
     this.pending.clear();
-    for (const { fail } of lost) fail(new ZookeeperSilence(reason.message, true));
+    for (const { fail } of lost) fail(new ZookeeperConnectionLoss(reason.message, true));
     this.listener.onEnd(reason);
   }
 
@@ -167,7 +167,7 @@ export class Connection {
 
   /** What is sent in one turn leaves in one piece. */
   private write(message: JuteWriter): void {
-    this.lastSentMs = this.way.clock.now();
+    this.lastSentMs = this.transport.clock.now();
     if (!this.isCorked) {
       this.isCorked = true;
       this.socket.cork();
@@ -180,10 +180,10 @@ export class Connection {
   }
 
   private receive(chunk: Buffer): void {
-    this.pieces.push(chunk);
+    this.chunks.push(chunk);
     this.receivedBytes += chunk.length;
     if (this.receivedBytes < this.awaitedBytes) return;
-    let rest = this.pieces.length > 1 ? Buffer.concat(this.pieces) : chunk;
+    let rest = this.chunks.length > 1 ? Buffer.concat(this.chunks) : chunk;
     this.awaitedBytes = 4;
     while (rest.length >= 4 && !this.end) {
       const length = rest.readInt32BE(0);
@@ -200,7 +200,7 @@ export class Connection {
         return this.close(new Error('its response cannot be parsed', { cause: error }));
       }
     }
-    this.pieces = rest.length > 0 ? [rest] : [];
+    this.chunks = rest.length > 0 ? [rest] : [];
     this.receivedBytes = rest.length;
   }
 
@@ -212,19 +212,19 @@ export class Connection {
     if (xid === XID_PING) this.pingedAtMs = undefined;
     else if (xid === XID_EVENT) this.readEvent(message);
     else if (xid === XID_AUTH) {
-      if (code !== 0) this.close(new ZookeeperRefusal(code));
+      if (code !== 0) this.close(new ZookeeperRejection(code));
     } else {
       const pending = this.pending.get(xid);
       this.pending.delete(xid);
-      if (code !== 0) pending?.fail(new ZookeeperRefusal(code));
+      if (code !== 0) pending?.fail(new ZookeeperRejection(code));
       else
         try {
-          pending?.answer(message);
+          pending?.complete(message);
         } catch (error) {
-          pending?.fail(new ZookeeperSilence('its response cannot be parsed', true, error));
+          pending?.fail(new ZookeeperConnectionLoss('its response cannot be parsed', true, error));
           throw error;
         }
-      if (code === Code.sessionMoved) this.close(new ZookeeperRefusal(code));
+      if (code === Code.sessionMoved) this.close(new ZookeeperRejection(code));
     }
   }
 
@@ -235,25 +235,25 @@ export class Connection {
   }
 
   /** Pings when there was no request of ours for a while, whatever the server sends meanwhile. */
-  private watchSilence(): void {
+  private monitorLiveness(): void {
     const { timeoutMs } = this.ticket;
-    const { clock, pingMs = timeoutMs / 4 } = this.way;
+    const { clock, pingMs = timeoutMs / 4 } = this.transport;
     const everyMs = Math.min(timeoutMs / 12, pingMs / 2);
     const dueAtMs = clock.now() + everyMs;
     this.timer = clock.setTimer(() => {
       const nowMs = clock.now();
       const isLate = nowMs - dueAtMs > LATE_MS;
       const [oldest] = this.pending.values();
-      const askedAtMs = Math.min(oldest?.sentAtMs ?? Infinity, this.pingedAtMs ?? Infinity);
+      const waitingSinceMs = Math.min(oldest?.sentAtMs ?? Infinity, this.pingedAtMs ?? Infinity);
       // since a late look, what was here already has been read
-      if ((!isLate || this.wasLate) && nowMs - askedAtMs > timeoutMs / 3)
-        return this.close(new Error(`it was unresponsive for ${Math.round(nowMs - askedAtMs)} ms`));
+      if ((!isLate || this.wasLate) && nowMs - waitingSinceMs > timeoutMs / 3)
+        return this.close(new Error(`it was unresponsive for ${Math.round(nowMs - waitingSinceMs)} ms`));
       this.wasLate = isLate;
       if (nowMs - this.lastSentMs >= pingMs - everyMs && this.pingedAtMs === undefined) {
         this.pingedAtMs = nowMs;
         this.write(new JuteWriter().int(XID_PING).int(OP_PING));
       }
-      this.watchSilence();
+      this.monitorLiveness();
     }, everyMs);
   }
 }
@@ -270,9 +270,9 @@ export function dial({ host, port }: Host, tls: ConnectionOptions | undefined): 
 const HUNG_UP: ReadonlySet<string | undefined> = new Set(['EPIPE', 'ECONNRESET']);
 
 /** The first message, and its answer. */
-function greet(
+function handshake(
   socket: Socket,
-  { clock, tls }: Way,
+  { clock, tls }: TransportOptions,
   session: SessionTicket,
   lastZxid: bigint,
   limitMs: number,
@@ -291,7 +291,7 @@ function greet(
     const hungUp = (): Error =>
       tls && !isConnected
         ? new Error('it closes TLS connections: connect to its secureClientPort')
-        : new TurnedAway();
+        : new ConnectionRejected();
     const onClose = (): void => fail(hungUp());
     const timer = clock.setTimer(
       () => fail(new Error(isConnected ? 'it is unresponsive' : 'it cannot be reached')),
@@ -327,7 +327,7 @@ function greet(
 }
 
 /** A server that closes without a word has no quorum, or enough connections. */
-export class TurnedAway extends Error {
+export class ConnectionRejected extends Error {
   constructor() {
     super('it rejects connections: it has no quorum, or has reached its connection limit (maxClientCnxns)');
   }

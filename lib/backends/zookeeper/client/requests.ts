@@ -1,5 +1,5 @@
 import { JuteReader, JuteWriter } from './jute.js';
-import { Code, ZookeeperRefusal } from './zookeeper-failure.js';
+import { Code, ZookeeperRejection } from './zookeeper-failure.js';
 
 /** One operation: its number, what is sent, and how the answer is read. */
 export interface Request<T> {
@@ -33,17 +33,17 @@ export interface Node {
 }
 
 /** Who may do what with a node. */
-export interface Access {
+export interface Acl {
   readonly scheme: string;
   readonly id: string;
 }
 
 /** Everybody may do everything. */
-export const ANYBODY: Access = { scheme: 'world', id: 'anyone' };
+export const OPEN_ACL: Acl = { scheme: 'world', id: 'anyone' };
 /** Only who logs in like the one who makes it. */
-export const CREATOR: Access = { scheme: 'auth', id: '' };
+export const CREATOR_ACL: Acl = { scheme: 'auth', id: '' };
 
-const EVERYTHING = 31;
+const ALL_PERMISSIONS = 31;
 
 /** How long a node lasts. A `container` goes when its last child has gone. */
 export type Kind = 'persistent' | 'ephemeral' | 'ephemeral-sequential' | 'container';
@@ -105,12 +105,12 @@ function readStat(from: JuteReader): Stat {
   return { czxid, createdAtMs, writtenAtMs, version, ephemeralOwner };
 }
 
-export function create(path: string, kind: Kind, access: Access, data = ''): Request<Created> {
+export function create(path: string, kind: Kind, access: Acl, data = ''): Request<Created> {
   return {
     type: kind === 'container' ? Op.createContainer : Op.create2,
     write: (to) => {
       to.text(path).text(data);
-      to.int(1).int(EVERYTHING).text(access.scheme).text(access.id);
+      to.int(1).int(ALL_PERMISSIONS).text(access.scheme).text(access.id);
       to.int(FLAGS[kind]);
     },
     read: (from) => ({ path: from.text(), stat: readStat(from) }),
@@ -152,7 +152,7 @@ export function getEphemerals(prefix: string): Request<string[]> {
 }
 
 /** Ends a watch that `getData` has set. */
-export function forget(path: string): Request<void> {
+export function removeWatch(path: string): Request<void> {
   return { type: Op.removeWatches, write: (to) => void to.text(path).int(ON_DATA), read: nothing };
 }
 
@@ -177,7 +177,7 @@ export function closeSession(): Request<void> {
  */
 export function multi(
   parts: readonly Request<unknown>[],
-): Request<{ readonly nth: number; readonly refusal: ZookeeperRefusal } | undefined> {
+): Request<{ readonly index: number; readonly refusal: ZookeeperRejection } | undefined> {
   return {
     type: Op.multi,
     write: (to) => {
@@ -189,7 +189,7 @@ export function multi(
     },
     read: (from) => {
       let hasFailed = false;
-      for (let nth = 0; nth < parts.length; nth++) {
+      for (let index = 0; index < parts.length; index++) {
         const type = from.int();
         from.bool();
         from.int();
@@ -204,7 +204,7 @@ export function multi(
         hasFailed = true;
         const code = from.int();
         // 0: it would have been carried out without a later one
-        if (code !== 0) return { nth, refusal: new ZookeeperRefusal(code) };
+        if (code !== 0) return { index, refusal: new ZookeeperRejection(code) };
       }
       if (hasFailed) throw new RangeError('the transaction failed without an error code');
       return undefined;
@@ -213,6 +213,6 @@ export function multi(
 }
 
 /** Whether a server refused it, though it would have known a newer kind. */
-export function isUnknown(error: unknown): boolean {
-  return error instanceof ZookeeperRefusal && error.code === Code.unimplemented;
+export function isUnimplemented(error: unknown): boolean {
+  return error instanceof ZookeeperRejection && error.code === Code.unimplemented;
 }

@@ -2,12 +2,24 @@ import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { within } from '../../shared/time-limit.js';
 import { committedZxid } from './committed-zxid.js';
-import { Connection, TurnedAway, type Host, type SessionTicket, type Way } from './connection.js';
+import {
+  Connection,
+  ConnectionRejected,
+  type Host,
+  type SessionTicket,
+  type TransportOptions,
+} from './connection.js';
 import { closeSession, type Request } from './requests.js';
-import { Code, isRefusal, messageOf, ZookeeperRefusal, ZookeeperSilence } from './zookeeper-failure.js';
+import {
+  Code,
+  isRejection,
+  messageOf,
+  ZookeeperRejection,
+  ZookeeperConnectionLoss,
+} from './zookeeper-failure.js';
 
 /** Where the servers are, and how long they are to keep a session of whom they hear nothing. */
-export interface SessionPlan extends Way {
+export interface SessionOptions extends TransportOptions {
   readonly hosts: readonly Host[];
   readonly timeoutMs: number;
 }
@@ -15,7 +27,7 @@ export interface SessionPlan extends Way {
 /** Who is told what becomes of a session. */
 export interface SessionListener {
   /** It goes on, by another connection. */
-  onReturn(): void;
+  onResumed(): void;
   /** The servers have ended it, or do not let us go on with it; then its nodes are gone at its time-out. */
   onExpired(): void;
   /** The ensemble has lost transactions that this session had seen. */
@@ -26,16 +38,16 @@ export interface SessionListener {
 export type WatchListener = (isGone: boolean) => void;
 
 /** A call waits that long for the connection to come back, so that a short interruption is none. */
-const PATIENCE_MS = 500;
-const SHORTEST_ATTEMPT_MS = 250;
-const LONGEST_ATTEMPT_MS = 2_000;
-const GOODBYE_MS = 500;
+const RECONNECT_WAIT_MS = 500;
+const MIN_ATTEMPT_MS = 250;
+const MAX_ATTEMPT_MS = 2_000;
+const CLOSE_TIMEOUT_MS = 500;
 /** A connection that lasted no longer came to nothing. */
 const BRIEF_MS = 1_000;
 /** Of the pauses after such, which grow. */
-const LONGEST_PAUSE = 4;
+const MAX_BACKOFF_ROUND = 4;
 
-interface Waiting {
+interface PendingCall {
   readonly resolve: (connection: Connection) => void;
   readonly reject: (error: Error) => void;
   readonly timer: Timer;
@@ -44,14 +56,14 @@ interface Waiting {
 /** One session, over as many connections as it takes. Each call settles: at the latest when its connection ends. */
 export class Session {
   private connection: Connection | undefined;
-  private readonly waiting = new Set<Waiting>();
+  private readonly waiting = new Set<PendingCall>();
   private readonly watchers = new Map<string, Set<WatchListener>>();
   private lastZxid = 0n;
   /**
    * When the last request was sent that a majority has carried out: the servers keep the session for its time-out from there.
    * Reads prove nothing, because a leader that was deposed answers them for a while, and `sync` as well.
    */
-  agreedAtMs = -Infinity;
+  committedAtMs = -Infinity;
   private usedAtMs = 0;
   private briefInARow = 0;
   /** Ends the attempt that is under way. */
@@ -59,10 +71,10 @@ export class Session {
   private end: Error | undefined;
   private wakeUp: (() => void) | undefined;
   /** Why there is no connection. */
-  private trouble: Error = new Error('there is no connection yet');
+  private lastError: Error = new Error('there is no connection yet');
 
   private constructor(
-    private readonly plan: SessionPlan,
+    private readonly options: SessionOptions,
     private ticket: SessionTicket,
     private readonly listener: SessionListener,
   ) {}
@@ -72,13 +84,13 @@ export class Session {
    *
    * @throws ZookeeperSilence with what each of them said
    */
-  static async begin(plan: SessionPlan, listener: SessionListener): Promise<Session> {
+  static async begin(options: SessionOptions, listener: SessionListener): Promise<Session> {
     const session = new Session(
-      plan,
-      { id: 0n, password: Buffer.alloc(16), timeoutMs: plan.timeoutMs },
+      options,
+      { id: 0n, password: Buffer.alloc(16), timeoutMs: options.timeoutMs },
       listener,
     );
-    const hosts = shuffled(plan.hosts);
+    const hosts = shuffled(options.hosts);
     const refusals: string[] = [];
     for (const host of hosts) {
       try {
@@ -90,7 +102,7 @@ export class Session {
         refusals.push(`${nameOf(host)}: ${messageOf(error)}`);
       }
     }
-    throw new ZookeeperSilence(refusals.sort().join('; '), false);
+    throw new ZookeeperConnectionLoss(refusals.sort().join('; '), false);
   }
 
   get id(): bigint {
@@ -134,13 +146,15 @@ export class Session {
     const { connection } = this;
     // whatever comes of it, the servers end it at its time-out
     if (!this.end && connection)
-      await within(this.plan.clock, GOODBYE_MS, connection.send(closeSession())).catch(() => undefined);
-    this.leave();
+      await within(this.options.clock, CLOSE_TIMEOUT_MS, connection.send(closeSession())).catch(
+        () => undefined,
+      );
+    this.disconnect();
   }
 
   /** Lets the servers end it at its time-out; what it has there stays until then. */
-  leave(): void {
-    this.finish(new ZookeeperSilence('the session was closed', false));
+  disconnect(): void {
+    this.finish(new ZookeeperConnectionLoss('the session was closed', false));
   }
 
   private finish(reason: Error): void {
@@ -149,47 +163,53 @@ export class Session {
     this.ending.abort();
     this.connection?.close(reason);
     this.wakeUp?.();
-    for (const one of this.waiting) this.giveUp(one, reason);
+    for (const pending of this.waiting) this.giveUp(pending, reason);
   }
 
   private connected(): Promise<Connection> {
     if (this.end) return Promise.reject(this.end);
     return new Promise((resolve, reject) => {
       const giveUp = (): void =>
-        this.giveUp(one, new ZookeeperSilence(`there is no connection: ${this.trouble.message}`, false));
-      const one: Waiting = { resolve, reject, timer: this.plan.clock.setTimer(giveUp, PATIENCE_MS) };
-      this.waiting.add(one);
+        this.giveUp(
+          pending,
+          new ZookeeperConnectionLoss(`there is no connection: ${this.lastError.message}`, false),
+        );
+      const pending: PendingCall = {
+        resolve,
+        reject,
+        timer: this.options.clock.setTimer(giveUp, RECONNECT_WAIT_MS),
+      };
+      this.waiting.add(pending);
     });
   }
 
-  private giveUp(one: Waiting, reason: Error): void {
-    this.waiting.delete(one);
-    one.timer.clear();
-    one.reject(reason);
+  private giveUp(pending: PendingCall, reason: Error): void {
+    this.waiting.delete(pending);
+    pending.timer.clear();
+    pending.reject(reason);
   }
 
   /** @param round of all hosts: each gives them more time, for those that are far away */
   private connect(host: Host, round: number): Promise<Connection> {
-    const { plan, ticket } = this;
-    const shareMs = Math.max(SHORTEST_ATTEMPT_MS, ticket.timeoutMs / 3 / plan.hosts.length);
+    const { options, ticket } = this;
+    const shareMs = Math.max(MIN_ATTEMPT_MS, ticket.timeoutMs / 3 / options.hosts.length);
     // without a session there is none to lose
-    const limitMs =
-      ticket.id === 0n ? LONGEST_ATTEMPT_MS : Math.min(LONGEST_ATTEMPT_MS, shareMs * 2 ** round);
+    const limitMs = ticket.id === 0n ? MAX_ATTEMPT_MS : Math.min(MAX_ATTEMPT_MS, shareMs * 2 ** round);
     const listener = {
       onEvent: (path: string, isGone: boolean) => this.notify(path, isGone),
-      onAgreed: (sentAtMs: number) => void (this.agreedAtMs = sentAtMs),
+      onAgreed: (sentAtMs: number) => void (this.committedAtMs = sentAtMs),
       onEnd: (reason: Error) => this.onEnd(host, reason),
     };
-    return Connection.open(host, plan, ticket, this.lastZxid, limitMs, listener, this.ending.signal);
+    return Connection.open(host, options, ticket, this.lastZxid, limitMs, listener, this.ending.signal);
   }
 
   private use(connection: Connection): void {
     this.ticket = connection.ticket;
     this.connection = connection;
-    this.usedAtMs = this.plan.clock.now();
-    for (const one of this.waiting) {
-      one.timer.clear();
-      one.resolve(connection);
+    this.usedAtMs = this.options.clock.now();
+    for (const pending of this.waiting) {
+      pending.timer.clear();
+      pending.resolve(connection);
     }
     this.waiting.clear();
   }
@@ -200,44 +220,44 @@ export class Session {
     if (!connection) return;
     this.lastZxid = connection.lastZxid;
     this.connection = undefined;
-    const isBrief = this.plan.clock.now() - this.usedAtMs < BRIEF_MS;
+    const isBrief = this.options.clock.now() - this.usedAtMs < BRIEF_MS;
     this.briefInARow = isBrief ? this.briefInARow + 1 : 0;
-    this.trouble = new Error(`${nameOf(host)}: ${reason.message}`);
-    const isTurnedOut = isRefusal(reason, Code.authFailed);
-    if (isTurnedOut) this.finish(reason);
+    this.lastError = new Error(`${nameOf(host)}: ${reason.message}`);
+    const isAuthFailure = isRejection(reason, Code.authFailed);
+    if (isAuthFailure) this.finish(reason);
     // whoever watches has to look: what happens from here on is not told
     for (const path of this.watchers.keys()) this.notify(path, false);
-    if (isTurnedOut) this.listener.onExpired();
+    if (isAuthFailure) this.listener.onExpired();
     else if (!this.end) void this.resume(host);
   }
 
   /** Goes on at another server, until one says that it is too late. */
   private async resume(last: Host): Promise<void> {
-    const { hosts } = this.plan;
+    const { hosts } = this.options;
     // the one that we come from is the last to be asked
     const order = [...shuffled(hosts.filter((host) => host !== last)), last];
     // a server that accepts us and hangs up again is no better than one that is away
-    if (this.briefInARow > 1) await this.pause(Math.min(this.briefInARow - 1, LONGEST_PAUSE));
+    if (this.briefInARow > 1) await this.pause(Math.min(this.briefInARow - 1, MAX_BACKOFF_ROUND));
     for (let attempt = 0; !this.end; attempt++) {
       const round = Math.floor(attempt / order.length);
       if (attempt > 0 && attempt % order.length === 0) await this.pause(round);
       if (this.end) return;
       const host = order[attempt % order.length] ?? last;
       const connection = await this.connect(host, round).catch(async (error: unknown) => {
-        this.trouble = new Error(`${nameOf(host)}: ${messageOf(error)}`);
+        this.lastError = new Error(`${nameOf(host)}: ${messageOf(error)}`);
         // the first round is for a quick failover
-        if (error instanceof TurnedAway && round > 0 && !this.end) await this.detectRollback(host);
+        if (error instanceof ConnectionRejected && round > 0 && !this.end) await this.detectRollback(host);
       });
       if (!connection) continue;
       if (this.end) return connection.close(this.end);
       if (connection.ticket.id !== this.id) {
         connection.close(new Error('the session has expired'));
-        this.finish(new ZookeeperRefusal(Code.sessionExpired));
+        this.finish(new ZookeeperRejection(Code.sessionExpired));
         return this.listener.onExpired();
       }
       if (!connection.isOpen) continue;
       this.use(connection);
-      return this.listener.onReturn();
+      return this.listener.onResumed();
     }
   }
 
@@ -246,7 +266,7 @@ export class Session {
    * why. After a wipe or restore every server does, so the session could neither resume nor expire.
    */
   private async detectRollback(host: Host): Promise<void> {
-    const zxid = await committedZxid(host, this.plan, this.ending.signal).catch(() => undefined);
+    const zxid = await committedZxid(host, this.options, this.ending.signal).catch(() => undefined);
     if (zxid === undefined || zxid >= this.lastZxid || this.end) return;
     this.lastZxid = zxid;
     this.listener.onRollback?.();
@@ -254,7 +274,7 @@ export class Session {
 
   private pause(round: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = this.plan.clock.setTimer(resolve, reconnectDelayMs(round));
+      const timer = this.options.clock.setTimer(resolve, reconnectDelayMs(round));
       this.wakeUp = () => {
         timer.clear();
         resolve();
@@ -266,7 +286,7 @@ export class Session {
     const listeners = this.watchers.get(path);
     if (!listeners) return;
     this.watchers.delete(path);
-    for (const tell of listeners) tell(isGone);
+    for (const listener of listeners) listener(isGone);
   }
 }
 

@@ -12,7 +12,7 @@ export const Code = {
   notReadOnly: -119,
 } as const;
 
-const WORDS: ReadonlyMap<number, string> = new Map([
+const MESSAGES: ReadonlyMap<number, string> = new Map([
   [-2, 'the other operations of the transaction were not carried out'],
   [-5, 'it could not parse the request'],
   [Code.unimplemented, 'it does not support that operation'],
@@ -34,16 +34,16 @@ const WORDS: ReadonlyMap<number, string> = new Map([
 ]);
 
 /** A server refused; nothing was changed. */
-export class ZookeeperRefusal extends Error {
+export class ZookeeperRejection extends Error {
   override readonly name = 'ZookeeperRefusal';
 
   constructor(readonly code: number) {
-    super(WORDS.get(code) ?? `it returned error ${code}`);
+    super(MESSAGES.get(code) ?? `it returned error ${code}`);
   }
 }
 
 /** There was no answer: no connection, or it broke. */
-export class ZookeeperSilence extends Error {
+export class ZookeeperConnectionLoss extends Error {
   override readonly name = 'ZookeeperSilence';
 
   /** @param wasSent whether a server may have carried it out */
@@ -57,8 +57,8 @@ export class ZookeeperSilence extends Error {
 }
 
 /** Whether a server refused for that reason. */
-export function isRefusal(error: unknown, code: number): boolean {
-  return error instanceof ZookeeperRefusal && error.code === code;
+export function isRejection(error: unknown, code: number): boolean {
+  return error instanceof ZookeeperRejection && error.code === code;
 }
 
 /** What an error says. By its shape: one of another realm, as in Jest, is no instance of our `Error`. */

@@ -1,5 +1,5 @@
 import type { SqlLink } from '../../../spi/server-link.js';
-import { DIALECTS, placeholders } from '../../../sql/schema/queues/routine.js';
+import { ROUTINE_DIALECTS, placeholders } from '../../../sql/schema/queues/routine.js';
 
 const BATCH = 500;
 /** Expired notes stay this much longer, so that no operation in flight still uses them. */
@@ -42,7 +42,7 @@ export class NoteSweeper {
     const { link, table } = this;
     const what = 'delete expired queue metadata';
     // As a subquery, the time is a constant that can bound the index scan.
-    const isExpired = `until < (SELECT ${DIALECTS[link.kind].now} - ${GRACE_US})`;
+    const isExpired = `until < (SELECT ${ROUTINE_DIALECTS[link.kind].now} - ${GRACE_US})`;
     // MySQL locks every row that a DELETE examines, so the rows are selected first.
     const text = `SELECT name FROM ${table} WHERE ${isExpired} ORDER BY until LIMIT ${BATCH}`;
     const found = await link.ask({ what, text, values: [] });

@@ -8,7 +8,7 @@ import {
   withinBytes,
 } from '../../stored-format.js';
 import { queueNames } from '../../../sql/schema/queues/definitions.js';
-import { DIALECTS, placeholders, type Dialect } from '../../../sql/schema/queues/routine.js';
+import { ROUTINE_DIALECTS, placeholders, type RoutineDialect } from '../../../sql/schema/queues/routine.js';
 import { FIRST, PRIORITY, type QueueNames } from '../../../sql/schema/queues/state.js';
 
 const PAGE = 500;
@@ -17,14 +17,14 @@ const COUNTERS = ['high', 'usual', 'low', 'behind', 'later', 'flying'];
 /** Non-locking queries on the queue tables. Queue names include the prefix. */
 export class QueueReader {
   private readonly names: QueueNames;
-  private readonly sql: Dialect;
+  private readonly sql: RoutineDialect;
 
   constructor(
     private readonly link: SqlLink,
     private readonly hasOutbox: () => boolean,
   ) {
     this.names = queueNames(link);
-    this.sql = DIALECTS[link.kind];
+    this.sql = ROUTINE_DIALECTS[link.kind];
   }
 
   /** `hasExpired` is true if the retention of a counted dead letter may have ended. */
@@ -93,7 +93,7 @@ export class QueueReader {
     const from = decodeCursor(after) ?? { place: FIRST, id: '' };
     const sizes = await this.query(
       what,
-      `SELECT CONCAT_WS(' ', spot, id, OCTET_LENGTH(data)) FROM ${names.messages}${sql.by('shelves')}
+      `SELECT CONCAT_WS(' ', spot, id, OCTET_LENGTH(data)) FROM ${names.messages}${sql.forceIndex('shelves')}
         WHERE queue = ? AND shelf = '2' AND spot >= ${from.place} AND (spot > ${from.place} OR id > ?) ORDER BY spot, id LIMIT ${limit + 1}`,
       [dead, from.id],
     );
@@ -130,7 +130,7 @@ export class QueueReader {
     const { sql, names } = this;
     const selects = bounds.flatMap((bound, nth) => {
       const middle = BigInt(nth - 1) * BigInt(PRIORITY);
-      const select = `SELECT CONCAT(${sql.now} - ABS(spot - (${middle}))) FROM ${names.messages}${sql.by('shelves')}
+      const select = `SELECT CONCAT(${sql.now} - ABS(spot - (${middle}))) FROM ${names.messages}${sql.forceIndex('shelves')}
         WHERE queue = ? AND shelf = '${nth + 1}' AND spot >= ${bound}`;
       const fifo = `(${select} AND spot > ${middle} ORDER BY spot LIMIT 1)`;
       return BigInt(bound) > middle

@@ -7,15 +7,15 @@ import type { SqlLink } from '../../../spi/server-link.js';
 import {
   queueDefinitions,
   queueRoutines,
-  queueSteps,
-  version1Steps,
+  currentCalls,
+  version1Calls,
   type QueueCall,
-  type Verb,
+  type RoutineKind,
 } from '../../../sql/schema/queues/definitions.js';
 import { placeholders } from '../../../sql/schema/queues/routine.js';
 import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tables.js';
 
-export type Given = string | number;
+export type RoutineValue = string | number;
 
 /** Refusals that say nothing about the schema. */
 const TRANSIENT = [REFUSALS.starting, REFUSALS.connections];
@@ -25,22 +25,22 @@ export class QueueRoutines {
   private readonly isPostgres: boolean;
   /** The beginning of each call, and by what name a connection of PostgreSQL prepares it. */
   private readonly texts = new Map<string, { readonly text: string; readonly name: string }>();
-  private steps: Readonly<Record<Verb, QueueCall>>;
+  private calls: Readonly<Record<RoutineKind, QueueCall>>;
   /** Why the current schema is unavailable, if the version 1 routines are used instead. */
-  private obstacle: string | undefined;
+  private fallbackReason: string | undefined;
 
   constructor(private readonly link: SqlLink) {
     this.isPostgres = link.kind === 'postgres';
-    this.steps = queueSteps(link);
+    this.calls = currentCalls(link);
   }
 
   get isCurrent(): boolean {
-    return this.obstacle === undefined;
+    return this.fallbackReason === undefined;
   }
 
   get warning(): string | undefined {
     if (this.isCurrent) return undefined;
-    return `The queue schema is outdated, so queues work as in the previous release: without transactional pushes, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry. ${this.obstacle} Run this, grant access to the new objects and restart: ${this.script}`;
+    return `The queue schema is outdated, so queues work as in the previous release: without transactional pushes, retry or deletion of single dead letters, size limits on received batches, and the corrections to ordering and expiry. ${this.fallbackReason} Run this, grant access to the new objects and restart: ${this.script}`;
   }
 
   /** @throws LockConfigurationError if the database has only the version 1 routines */
@@ -76,17 +76,17 @@ export class QueueRoutines {
 
   /** What a routine answers. */
   call(
-    verb: Verb,
+    verb: RoutineKind,
     what: string,
-    given: readonly Given[],
-    rows: readonly (readonly Given[])[],
+    args: readonly RoutineValue[],
+    rows: readonly (readonly RoutineValue[])[],
   ): Promise<readonly string[]> {
-    const values = [...given.slice(0, this.steps[verb].arity), this.documentOf(rows)];
+    const values = [...args.slice(0, this.calls[verb].arity), this.documentOf(rows)];
     return this.link.ask({ what, ...this.callOf(verb), values });
   }
 
   /** Encodes rows as one parameter. */
-  documentOf(rows: readonly (readonly Given[])[]): string {
+  documentOf(rows: readonly (readonly RoutineValue[])[]): string {
     const document = JSON.stringify(rows);
     // without quotes and backslashes, which not every session of MySQL reads alike
     return this.isPostgres ? document : Buffer.from(document).toString('base64');
@@ -97,7 +97,7 @@ export class QueueRoutines {
     await provideTable(link, OUTBOX);
     for (const routine of queueRoutines(link)) {
       const { name, definition } = routine;
-      await provide(link, { what: `the routine ${name}`, definition, look: () => this.probe(routine) });
+      await provide(link, { what: `the routine ${name}`, definition, probe: () => this.probe(routine) });
     }
   }
 
@@ -107,23 +107,23 @@ export class QueueRoutines {
     const { message, said, certainty } = error.cause instanceof BackendError ? error.cause : error;
     if (said === undefined || certainty === 'unknown' || TRANSIENT.some((text) => message.includes(text)))
       throw error;
-    const steps = version1Steps(this.link);
-    for (const routine of Object.values(steps))
+    const calls = version1Calls(this.link);
+    for (const routine of Object.values(calls))
       await this.probe(routine).catch((reason: unknown) => {
         throw reason instanceof BackendError && reason.said === undefined ? reason : error;
       });
-    this.steps = steps;
-    this.obstacle = `The database reported: ${said}.`;
+    this.calls = calls;
+    this.fallbackReason = `The database reported: ${said}.`;
   }
 
-  private probe({ name, trial }: Omit<QueueCall, 'arity'>): Promise<unknown> {
-    return this.link.ask({ what: `call the routine ${name}`, text: trial, values: [] });
+  private probe({ name, probeSql }: Omit<QueueCall, 'arity'>): Promise<unknown> {
+    return this.link.ask({ what: `call the routine ${name}`, text: probeSql, values: [] });
   }
 
-  private callOf(verb: Verb): { readonly text: string; readonly name: string } {
+  private callOf(verb: RoutineKind): { readonly text: string; readonly name: string } {
     const known = this.texts.get(verb);
     if (known) return known;
-    const { name, arity: count } = this.steps[verb];
+    const { name, arity: count } = this.calls[verb];
     const text = this.isPostgres
       ? `SELECT ${name}(${this.places(count + 1)})`
       : `CALL ${name}(${this.places(count)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`;

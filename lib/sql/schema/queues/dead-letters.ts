@@ -29,11 +29,11 @@ export class DeadLetters {
   read(): string {
     const { sql, names } = this.state;
     const row = `SELECT q.last, q.high + q.low + q.later + q.flying + q.behind, q.usual, q.usual_from, q.ears
-            INTO d_last, d_others, d_usual, d_from, d_ears FROM ${names.queues} AS q ${sql.one('q', 'p_dead')} FOR UPDATE;`;
+            INTO d_last, d_others, d_usual, d_from, d_ears FROM ${names.queues} AS q ${sql.whereName('q', 'p_dead')} FOR UPDATE;`;
     return `IF d_last IS NULL THEN
             ${row}
             IF d_last IS NULL THEN
-              ${this.state.make('p_dead')}
+              ${this.state.insertRow('p_dead')}
               ${row}
             END IF;
           END IF;`;
@@ -41,13 +41,13 @@ export class DeadLetters {
 
   save(): string {
     const { sql, names } = this.state;
-    return `UPDATE ${names.queues} SET last = d_last, usual = d_usual, usual_from = d_from, ears = d_ears ${sql.same(names.queues, 'p_dead')};`;
+    return `UPDATE ${names.queues} SET last = d_last, usual = d_usual, usual_from = d_from, ears = d_ears ${sql.whereLocked(names.queues, 'p_dead')};`;
   }
 
   /** Sets `d_overdue`, without locking, if {@link retain} has work to do. */
   check(): string {
     const { sql, names } = this.state;
-    return `SELECT q.usual, q.usual_from INTO d_usual, d_from FROM ${names.queues} AS q ${sql.one('q', 'p_dead')};
+    return `SELECT q.usual, q.usual_from INTO d_usual, d_from FROM ${names.queues} AS q ${sql.whereName('q', 'p_dead')};
       IF d_usual > 0 THEN
         ${this.readRetention('p_dead')}
         IF COALESCE(d_keep, 0) <> p_keep_dead OR d_from < ${sql.now} - p_keep_dead THEN SET d_overdue = 1; END IF;
@@ -112,7 +112,7 @@ export class DeadLetters {
     return `SET d_swept = 0;
           WHILE d_swept < ${SWEPT} AND ${count} > 0 AND ${from} < v_now - d_keep DO
             SET v_next = NULL;
-            SELECT m.id, m.spot INTO v_next, v_front FROM ${names.messages} AS m${sql.by('shelves')}
+            SELECT m.id, m.spot INTO v_next, v_front FROM ${names.messages} AS m${sql.forceIndex('shelves')}
              WHERE m.queue = ${queue} AND m.shelf = '2' AND m.spot >= ${from} ORDER BY m.spot LIMIT 1;
             IF v_next IS NULL THEN
               -- the rows were deleted by hand

@@ -1,13 +1,13 @@
 import type { SqlLink } from '../../../spi/server-link.js';
 import { listenFunction, tellFunction } from './notify-functions.js';
 import { push } from './push.js';
-import { definitionOf, DIALECTS, type Routine } from './routine.js';
+import { definitionOf, ROUTINE_DIALECTS, type Routine } from './routine.js';
 import { QueueState, type QueueNames } from './state.js';
 import { step } from './step.js';
 import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
 
 /** Where the tables and routines are. */
-export type Place = Pick<SqlLink, 'kind' | 'nameOf'>;
+export type SqlNamespace = Pick<SqlLink, 'kind' | 'nameOf'>;
 
 /** Something that a database has to have, besides tables. */
 export interface QueueRoutine {
@@ -15,7 +15,7 @@ export interface QueueRoutine {
   readonly name: string;
   readonly definition: string;
   /** A statement that works when it is there, and does nothing. */
-  readonly trial: string;
+  readonly probeSql: string;
 }
 
 export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
@@ -28,7 +28,7 @@ const PARTS = {
   tell: 'queue_tell_v1',
 } as const;
 
-export function queueNames({ nameOf }: Place): QueueNames {
+export function queueNames({ nameOf }: SqlNamespace): QueueNames {
   return {
     queues: nameOf(QUEUES.part),
     messages: nameOf(MESSAGES.part),
@@ -45,58 +45,66 @@ export interface QueueCall extends Omit<QueueRoutine, 'definition'> {
   readonly arity: number;
 }
 
-export type Verb = 'push' | 'step';
+export type RoutineKind = 'push' | 'step';
 
 /** The current routines. */
-export function queueSteps(place: Place): Readonly<Record<Verb, QueueRoutine & QueueCall>> {
-  const sql = DIALECTS[place.kind];
-  const state = new QueueState(sql, queueNames(place));
-  const made = (part: string, routine: Routine): QueueRoutine & QueueCall => ({
-    ...callOf(place, part, routine),
-    definition: definitionOf(sql, place.nameOf(part), routine),
+export function currentCalls(
+  namespace: SqlNamespace,
+): Readonly<Record<RoutineKind, QueueRoutine & QueueCall>> {
+  const sql = ROUTINE_DIALECTS[namespace.kind];
+  const state = new QueueState(sql, queueNames(namespace));
+  const define = (part: string, routine: Routine): QueueRoutine & QueueCall => ({
+    ...callOf(namespace, part, routine),
+    definition: definitionOf(sql, namespace.nameOf(part), routine),
   });
-  return { push: made(PARTS.push, push(state)), step: made(PARTS.step, step(state)) };
+  return { push: define(PARTS.push, push(state)), step: define(PARTS.step, step(state)) };
 }
 
 /** The routines of a database that has not been migrated. They take the leading parameters of the current ones. */
-export function version1Steps(place: Place): Readonly<Record<Verb, QueueCall>> {
-  const state = new QueueState(DIALECTS[place.kind], queueNames(place));
+export function version1Calls(namespace: SqlNamespace): Readonly<Record<RoutineKind, QueueCall>> {
+  const state = new QueueState(ROUTINE_DIALECTS[namespace.kind], queueNames(namespace));
   return {
-    push: callOf(place, 'queue_push_v1', push(state), 7),
-    step: callOf(place, 'queue_step_v1', step(state), 15),
+    push: callOf(namespace, 'queue_push_v1', push(state), 7),
+    step: callOf(namespace, 'queue_step_v1', step(state), 15),
   };
 }
 
-function callOf({ kind, nameOf }: Place, part: string, { parameters }: Routine, arity?: number): QueueCall {
+function callOf(
+  { kind, nameOf }: SqlNamespace,
+  part: string,
+  { parameters }: Routine,
+  arity?: number,
+): QueueCall {
   const name = nameOf(part);
   // with an empty queue name, a routine does nothing
   const given = Object.values(parameters)
     .slice(0, arity)
     .map((type) => (type === 'number' ? '0' : "''"));
-  const trial = `${kind === 'postgres' ? 'SELECT' : 'CALL'} ${name}(${given.join(', ')}, '[]')`;
-  return { name, trial, arity: given.length };
+  const probeSql = `${kind === 'postgres' ? 'SELECT' : 'CALL'} ${name}(${given.join(', ')}, '[]')`;
+  return { name, probeSql, arity: given.length };
 }
 
 /** Those that the steps need themselves come first. */
-export function queueRoutines(place: Place): readonly QueueRoutine[] {
-  const steps = Object.values(queueSteps(place));
-  if (place.kind === 'mysql') return steps;
-  const names = queueNames(place);
+export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] {
+  const steps = Object.values(currentCalls(namespace));
+  if (namespace.kind === 'mysql') return steps;
+  const names = queueNames(namespace);
   return [
     {
       name: names.listen,
       definition: listenFunction(names),
-      trial: `SELECT ${names.listen}('', '', 0, 0)`,
+      probeSql: `SELECT ${names.listen}('', '', 0, 0)`,
     },
-    { name: names.tell, definition: tellFunction(names), trial: `SELECT ${names.tell}('', 0, 0)` },
+    { name: names.tell, definition: tellFunction(names), probeSql: `SELECT ${names.tell}('', 0, 0)` },
     ...steps,
   ];
 }
 
 /** Everything that queues need in a database, statement by statement; harmless where it is there already. */
-export function queueDefinitions(place: Place): readonly string[] {
+export function queueDefinitions(namespace: SqlNamespace): readonly string[] {
   const tables = QUEUE_TABLES.map(
-    ({ part, columns }) => `CREATE TABLE IF NOT EXISTS ${place.nameOf(part)} (${columns[place.kind]})`,
+    ({ part, columns }) =>
+      `CREATE TABLE IF NOT EXISTS ${namespace.nameOf(part)} (${columns[namespace.kind]})`,
   );
-  return [...tables, ...queueRoutines(place).map(({ definition }) => definition)];
+  return [...tables, ...queueRoutines(namespace).map(({ definition }) => definition)];
 }

@@ -1,4 +1,4 @@
-import { DIALECTS, jsonTable, type Kind, type Type } from './routine.js';
+import { ROUTINE_DIALECTS, jsonTable, type Kind, type Type } from './routine.js';
 import { NEVER, PRIORITY, type QueueNames, type QueueState } from './state.js';
 import { LENGTHS } from './tables.js';
 
@@ -43,7 +43,7 @@ export const OUTBOX_VARIABLES: Readonly<Record<string, Type>> = {
  */
 export function outboxInsert(kind: Kind, { outbox, queues }: QueueNames): string {
   const columns = Object.keys(FIELDS);
-  const insert = `INSERT INTO ${outbox} (pushed, ${columns.join(', ')}) SELECT ${DIALECTS[kind].now} + t.n`;
+  const insert = `INSERT INTO ${outbox} (pushed, ${columns.join(', ')}) SELECT ${ROUTINE_DIALECTS[kind].now} + t.n`;
   if (kind === 'mysql')
     return `${insert}, ${columns.map((column) => `t.${column}`).join(', ')}
       FROM ${jsonTable('CONVERT(FROM_BASE64(?) USING utf8mb4)', FIELDS)} AS t`;
@@ -67,7 +67,7 @@ export class Outbox {
   /** Sets `o_id` if a message has been committed. */
   peek(): string {
     const { sql, names } = this.state;
-    return `SELECT o.id INTO o_id FROM ${names.outbox} AS o${sql.by('arrivals')} WHERE o.queue = p_queue ORDER BY o.pushed LIMIT 1;`;
+    return `SELECT o.id INTO o_id FROM ${names.outbox} AS o${sql.forceIndex('arrivals')} WHERE o.queue = p_queue ORDER BY o.pushed LIMIT 1;`;
   }
 
   /**
@@ -85,7 +85,7 @@ export class Outbox {
     WHILE o_from IS NOT NULL DO
       SET o_id = NULL;
       SELECT o.id, o.pushed, o.delay, o.once, o.once_ttl, o.line, o.priority * ${PRIORITY} + o.direction * (o.pushed + o.delay)
-        INTO o_id, o_pushed, o_delay, o_once, o_once_ttl, v_line, v_place FROM ${names.outbox} AS o${sql.by('arrivals')}
+        INTO o_id, o_pushed, o_delay, o_once, o_once_ttl, v_line, v_place FROM ${names.outbox} AS o${sql.forceIndex('arrivals')}
        WHERE o.queue = p_queue AND o.pushed >= o_from AND o.pushed <= o_to ORDER BY o.pushed LIMIT 1;
       SET o_from = NULL;
       IF o_id IS NOT NULL AND o_count = ${BATCH} THEN
@@ -111,12 +111,12 @@ export class Outbox {
             SET v_soon = LEAST(v_soon, v_spot);
           ELSE
             SET v_spot = v_place;
-            ${state.enter('o_id', { backdated: true })}
+            ${state.enqueue('o_id', { backdated: true })}
           END IF;
           INSERT INTO ${names.messages} (id, queue, shelf, spot, place, until, fence, deliveries, heads, line, turn, death, data)
           SELECT o.id, o.queue, v_to, v_spot, v_place, CASE WHEN o.ttl < 0 THEN ${NEVER} ELSE o.pushed + o.ttl END,
                  0, 0, v_heads, o.line, o.turn, '', o.data FROM ${names.outbox} AS o WHERE o.id = o_id;
-          ${state.arrive('v_to', 'v_spot')}
+          ${state.increment('v_to', 'v_spot')}
         END IF;
         DELETE FROM ${names.outbox} WHERE id = o_id;
       END IF;

@@ -1,6 +1,6 @@
 import { Outbox, OUTBOX_VARIABLES } from './outbox.js';
 import type { Routine } from './routine.js';
-import { INSIDE, NEVER, PARAMETERS, PRIORITY, READY, VARIABLES, type QueueState } from './state.js';
+import { TOTAL, NEVER, PARAMETERS, PRIORITY, READY, VARIABLES, type QueueState } from './state.js';
 import { LENGTHS } from './tables.js';
 
 /**
@@ -28,7 +28,7 @@ export function push(state: QueueState): Routine {
       v_old: 'number',
       v_first: LENGTHS.id,
     },
-    given: {
+    cursorFields: {
       a_batch: 'number',
       a_size: 'number',
       // how many of the batch have a dedupe.id
@@ -46,12 +46,12 @@ export function push(state: QueueState): Routine {
     body: `
     -- to see whether it is there
     IF p_queue = '' THEN
-    ${sql.answer("SELECT ''")}
+    ${sql.returnRows("SELECT ''")}
     END IF;
     ${state.begin()}
-    ${state.recall()}
+    ${state.readLastRequest()}
     IF v_did >= p_number AND v_until > v_now THEN
-    ${sql.answer("SELECT CASE WHEN v_did = p_number THEN v_answer ELSE 'late' END")}
+    ${sql.returnRows("SELECT CASE WHEN v_did = p_number THEN v_answer ELSE 'late' END")}
     END IF;
     ${new Outbox(state).admit()}
     SET v_answer = '';
@@ -63,14 +63,14 @@ export function push(state: QueueState): Routine {
       IF a_batch <> v_batch THEN
         SET v_batch = a_batch;
         SET v_full = 0;
-        IF ${INSIDE} + a_size > p_most THEN
+        IF ${TOTAL} + a_size > p_most THEN
           SET v_old = 0;
           IF a_marked > 0 THEN
             SELECT COUNT(*) INTO v_old FROM ${rowsOf(sql.kind)} AS t
               JOIN ${names.notes} AS n ON n.name = ${inNotes(sql.kind, "CONCAT(p_queue, ' ', t.once)")}
              WHERE t.batch = a_batch AND t.once <> '' AND n.until > v_now;
           END IF;
-          IF a_size > v_old AND ${INSIDE} + a_size - v_old > p_most THEN
+          IF a_size > v_old AND ${TOTAL} + a_size - v_old > p_most THEN
             SET v_full = 1;
             SET v_answer = CONCAT(v_answer, v_nth, ' full ');
           END IF;
@@ -98,21 +98,21 @@ export function push(state: QueueState): Routine {
           SET v_soon = LEAST(v_soon, v_spot);
         ELSE
           SET v_spot = v_place;
-          ${state.enter('a_id')}
+          ${state.enqueue('a_id')}
         END IF;
         INSERT INTO ${names.messages} (id, queue, shelf, spot, place, until, fence, deliveries, heads, line, turn, death, data)
         VALUES (a_id, p_queue, v_to, v_spot, v_place, CASE WHEN a_until < 0 THEN ${NEVER} ELSE v_now + a_until END,
                 0, 0, v_heads, v_line, a_turn, '', a_data);
-        ${state.arrive('v_to', 'v_spot')}
+        ${state.increment('v_to', 'v_spot')}
       END IF;
       SET v_nth = v_nth + 1;
     END WHILE;
     CLOSE given;
-    ${state.tell(`${READY} > 0`)}
-    ${state.tell(`v_soon < ${NEVER}`, 'v_ears', 'v_soon')}
+    ${state.notify(`${READY} > 0`)}
+    ${state.notify(`v_soon < ${NEVER}`, 'v_ears', 'v_soon')}
     ${state.save()}
-    ${state.remember('v_answer')}
-    ${sql.answer('SELECT v_answer')}`,
+    ${state.saveLastRequest('v_answer')}
+    ${sql.returnRows('SELECT v_answer')}`,
   };
 }
 

@@ -1,8 +1,8 @@
 import { COMMIT, NOW, ROLLBACK } from '../../mysql/fragments.js';
 import { BY_INDEX } from '../../postgres/planner-settings.js';
 import { isLatest, latest } from '../../postgres/latest.js';
-import { LOCK_LIMIT } from '../../postgres/lock-limit.js';
-import { MICROS } from '../../postgres/moments.js';
+import { LOCK_TIMEOUT } from '../../postgres/lock-timeout.js';
+import { MICROS } from '../../postgres/timestamps.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { typeOf } from './tables.js';
 
@@ -14,54 +14,54 @@ type Typed = Readonly<Record<string, Type>>;
 
 /**
  * A step as one transaction, on all databases. Its body is written as MySQL has it, with texts and whole numbers alone; what
- * PostgreSQL calls otherwise is said by a {@link Dialect}, or read out for it.
+ * PostgreSQL calls otherwise is said by a {@link RoutineDialect}, or read out for it.
  */
 export interface Routine {
   readonly parameters: Typed;
   /** They begin as NULL. */
   readonly variables: Typed;
   /** What a FETCH from the cursor `given` has, of the lists that are in the parameter `p_doc`. */
-  readonly given: Typed;
+  readonly cursorFields: Typed;
   readonly body: string;
 }
 
 /** What databases say differently. */
-export interface Dialect {
+export interface RoutineDialect {
   readonly kind: Kind;
   /** The server's time in µs, of this moment. */
   readonly now: string;
   /** Behind `FROM … AS alias`: the one row of that name. It may be followed by FOR UPDATE. */
-  one(alias: string, name: string): string;
+  whereName(alias: string, name: string): string;
   /** Behind an UPDATE or a DELETE of a table without an alias: the same row, once it is locked. */
-  same(table: string, name: string): string;
+  whereLocked(table: string, name: string): string;
   /** Has an index used, where the server would rather think about it. */
-  by(index: string): string;
+  forceIndex(index: string): string;
   /** Answers the rows of a query, which have one text each, and ends the routine. */
-  answer(select: string): string;
+  returnRows(select: string): string;
 }
 
-const POSTGRES: Dialect = {
+const POSTGRES: RoutineDialect = {
   kind: 'postgres',
   now: MICROS,
-  one: (alias, name) => latest(alias, name, ['name']),
-  same: (table, name) => `WHERE ${isLatest(table, table, name, ['name'])}`,
-  by: () => '',
-  answer: (select) => `RETURN QUERY ${select};\n    RETURN;`,
+  whereName: (alias, name) => latest(alias, name, ['name']),
+  whereLocked: (table, name) => `WHERE ${isLatest(table, table, name, ['name'])}`,
+  forceIndex: () => '',
+  returnRows: (select) => `RETURN QUERY ${select};\n    RETURN;`,
 };
 
-const MYSQL: Dialect = {
+const MYSQL: RoutineDialect = {
   kind: 'mysql',
   now: NOW,
-  one: (alias, name) => `WHERE ${alias}.name = ${name}`,
-  same: (_, name) => `WHERE name = ${name}`,
-  by: (index) => ` FORCE INDEX (${index})`,
-  answer: (select) => `${select};\n    LEAVE step;`,
+  whereName: (alias, name) => `WHERE ${alias}.name = ${name}`,
+  whereLocked: (_, name) => `WHERE name = ${name}`,
+  forceIndex: (index) => ` FORCE INDEX (${index})`,
+  returnRows: (select) => `${select};\n    LEAVE step;`,
 };
 
-export const DIALECTS: Readonly<Record<Kind, Dialect>> = { postgres: POSTGRES, mysql: MYSQL };
+export const ROUTINE_DIALECTS: Readonly<Record<Kind, RoutineDialect>> = { postgres: POSTGRES, mysql: MYSQL };
 
 /** What makes a routine, where it is missing. */
-export function definitionOf({ kind }: Dialect, name: string, routine: Routine): string {
+export function definitionOf({ kind }: RoutineDialect, name: string, routine: Routine): string {
   return kind === 'postgres' ? postgresFunction(name, routine) : mysqlProcedure(name, routine);
 }
 
@@ -70,18 +70,18 @@ function listed(kind: Kind, types: Typed): readonly string[] {
   return Object.entries(types).map(([one, type]) => `${one} ${type === 'number' ? 'BIGINT' : textOf(type)}`);
 }
 
-function postgresFunction(name: string, { parameters, variables, given, body }: Routine): string {
-  const values = Object.values(given).map(
+function postgresFunction(name: string, { parameters, variables, cursorFields, body }: Routine): string {
+  const values = Object.values(cursorFields).map(
     (type, nth) => `(t.e->>${nth})${type === 'number' ? '::bigint' : ''}`,
   );
   const cursor = `given CURSOR FOR SELECT ${values.join(', ')} FROM jsonb_array_elements(p_doc) WITH ORDINALITY AS t(e, n) ORDER BY t.n`;
-  const declared = [...listed('postgres', { ...variables, ...given }), cursor];
+  const declared = [...listed('postgres', { ...variables, ...cursorFields }), cursor];
   return `CREATE OR REPLACE FUNCTION ${name}(${[...listed('postgres', parameters), 'p_doc jsonb'].join(', ')})
 RETURNS SETOF text LANGUAGE plpgsql ${BY_INDEX} AS $$
 #variable_conflict use_column
 DECLARE
   ${declared.map((one) => `${one};`).join('\n  ')}
-BEGIN${LOCK_LIMIT}
+BEGIN${LOCK_TIMEOUT}
 ${forPostgres(body)}
 END $$`;
 }
@@ -94,11 +94,11 @@ function forPostgres(body: string): string {
     .replaceAll(' AS SIGNED)', ' AS BIGINT)');
 }
 
-function mysqlProcedure(name: string, { parameters, variables, given, body }: Routine): string {
-  const fetched = Object.entries(given);
+function mysqlProcedure(name: string, { parameters, variables, cursorFields, body }: Routine): string {
+  const fetched = Object.entries(cursorFields);
   const cursor = `given CURSOR FOR SELECT ${fetched.map(([one]) => `t.${one}`).join(', ')}
-      FROM ${jsonTable('p_doc', given)} AS t ORDER BY t.n`;
-  const declared = [...listed('mysql', { ...variables, ...given }), cursor];
+      FROM ${jsonTable('p_doc', cursorFields)} AS t ORDER BY t.n`;
+  const declared = [...listed('mysql', { ...variables, ...cursorFields }), cursor];
   return `CREATE PROCEDURE IF NOT EXISTS ${name}(${[...listed('mysql', parameters), 'p_doc JSON'].join(', ')}) SQL SECURITY INVOKER
 BEGIN
   DECLARE v_limit BIGINT DEFAULT @@SESSION.innodb_lock_wait_timeout;

@@ -1,4 +1,4 @@
-import type { Dialect, Type } from './routine.js';
+import type { RoutineDialect, Type } from './routine.js';
 import { LENGTHS, SHELVES } from './tables.js';
 
 /** Full and quoted names. */
@@ -26,11 +26,11 @@ export const SOME_LOST = 1_000;
 const REMEMBERED_US = 60_000_000;
 const NOTED_US = 600_000_000;
 
-const FRONTS = Object.values(SHELVES);
+const COUNTERS = Object.values(SHELVES);
 const COLUMNS = [
   'last',
   'paused',
-  ...FRONTS.flatMap((count) => [count, `${count}_from`]),
+  ...COUNTERS.flatMap((count) => [count, `${count}_from`]),
   'behind',
   'ears',
 ] as const;
@@ -70,14 +70,14 @@ export const VARIABLES: Readonly<Record<string, Type>> = {
 };
 
 /** The number of all messages in a queue. */
-export const INSIDE = [...FRONTS, 'behind'].map((count) => `v_${count}`).join(' + ');
+export const TOTAL = [...COUNTERS, 'behind'].map((count) => `v_${count}`).join(' + ');
 /** Of those that can be taken. */
 export const READY = 'v_high + v_usual + v_low';
 
 /** Parts of steps on a queue. */
 export class QueueState {
   constructor(
-    readonly sql: Dialect,
+    readonly sql: RoutineDialect,
     readonly names: QueueNames,
   ) {}
 
@@ -86,21 +86,21 @@ export class QueueState {
     const { queues } = this.names;
     const columns = COLUMNS.map((column) => `q.${column}`).join(', ');
     const variables = COLUMNS.map((column) => `v_${column}`).join(', ');
-    return `SELECT ${columns} INTO ${variables} FROM ${queues} AS q ${this.sql.one('q', 'p_queue')}${lock};`;
+    return `SELECT ${columns} INTO ${variables} FROM ${queues} AS q ${this.sql.whereName('q', 'p_queue')}${lock};`;
   }
 
   /** Locks the row of the queue until the end of the step, and makes it first if need be. */
   begin(): string {
     return `${this.read(' FOR UPDATE')}
     IF v_last IS NULL THEN
-      ${this.make('p_queue')}
+      ${this.insertRow('p_queue')}
       ${this.read(' FOR UPDATE')}
     END IF;
     SET v_now = ${this.sql.now};
     SET v_soon = ${NEVER};`;
   }
 
-  make(name: string): string {
+  insertRow(name: string): string {
     const { sql, names } = this;
     const values = COLUMNS.map((column) => {
       if (column === 'last') return sql.now;
@@ -113,26 +113,26 @@ export class QueueState {
   save(): string {
     const { sql, names } = this;
     const changes = COLUMNS.map((column) => `${column} = v_${column}`).join(', ');
-    return `UPDATE ${names.queues} SET ${changes} ${sql.same(names.queues, 'p_queue')};`;
+    return `UPDATE ${names.queues} SET ${changes} ${sql.whereLocked(names.queues, 'p_queue')};`;
   }
 
   /** The last step of the sender; `v_did` is NULL when there is none. */
-  recall(): string {
+  readLastRequest(): string {
     const { sql, names } = this;
     const sender = "CONCAT(p_queue, ' s', p_sender)";
     return `SET v_did = NULL;
     IF p_sender <> '' THEN
-      SELECT n.mark, n.value, n.until INTO v_did, v_answer, v_until FROM ${names.notes} AS n ${sql.one('n', sender)};
+      SELECT n.mark, n.value, n.until INTO v_did, v_answer, v_until FROM ${names.notes} AS n ${sql.whereName('n', sender)};
     END IF;`;
   }
 
-  remember(answer: string): string {
+  saveLastRequest(answer: string): string {
     const { sql, names } = this;
     const sender = "CONCAT(p_queue, ' s', p_sender)";
     return `IF p_sender <> '' AND v_did IS NOT NULL AND v_until > v_now THEN
       UPDATE ${names.notes} SET mark = p_number, value = ${answer},
              until = CASE WHEN until < v_now + ${REMEMBERED_US} THEN v_now + ${NOTED_US} ELSE until END
-       ${sql.same(names.notes, sender)};
+       ${sql.whereLocked(names.notes, sender)};
     ELSEIF p_sender <> '' THEN
       DELETE FROM ${names.notes} WHERE name = ${sender};
       INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${sender}, p_number, ${answer}, v_now + ${NOTED_US});
@@ -154,7 +154,7 @@ export class QueueState {
    * Lets a message be taken, or puts it behind the first one of its key: by `v_line`, `v_place` and `v_heads` into `v_to`.
    * A `backdated` message, one that was delayed or in the outbox, goes ahead of a later one that has not been delivered.
    */
-  enter(id: string, { backdated = false } = {}): string {
+  enqueue(id: string, { backdated = false } = {}): string {
     const { sql, names } = this;
     const line = "CONCAT(p_queue, ' ', v_line)";
     const findLater = `SELECT CASE WHEN m.queue = p_queue AND m.heads = 1 AND m.deliveries = 0 AND ${this.timeOf('m.place')} > ${this.timeOf('v_place')}
@@ -163,15 +163,15 @@ export class QueueState {
           ${findLater}
           IF k_shelf IN ('1', '2', '3') THEN
             UPDATE ${names.messages} SET shelf = v_line, heads = 0 WHERE id = k_id;
-            UPDATE ${names.notes} SET mark = LEAST(v_front, k_place), value = ${id} ${sql.same(names.notes, line)};
-            ${this.leave('k_shelf')}
+            UPDATE ${names.notes} SET mark = LEAST(v_front, k_place), value = ${id} ${sql.whereLocked(names.notes, line)};
+            ${this.decrement('k_shelf')}
             SET v_behind = v_behind + 1;
             SET v_heads = 1;
           END IF;`;
     return `SET v_to = ${this.shelfOf('v_place')};
       IF v_line <> '' AND p_dead <> '' AND v_heads = 0 THEN
         SET v_front = NULL;
-        SELECT n.mark, n.value INTO v_front, k_id FROM ${names.notes} AS n ${sql.one('n', line)};
+        SELECT n.mark, n.value INTO v_front, k_id FROM ${names.notes} AS n ${sql.whereName('n', line)};
         IF v_front IS NULL THEN
           INSERT INTO ${names.notes} (name, mark, value, until) VALUES (${line}, ${NEVER}, ${id}, ${NEVER});
           SET v_heads = 1;
@@ -180,20 +180,20 @@ export class QueueState {
         IF v_heads = 0 THEN
           SET v_to = v_line;
           IF v_place < v_front THEN
-            UPDATE ${names.notes} SET mark = v_place ${sql.same(names.notes, line)};
+            UPDATE ${names.notes} SET mark = v_place ${sql.whereLocked(names.notes, line)};
           END IF;
         END IF;
       END IF;`;
   }
 
   /** Counts a message where it is now. */
-  arrive(to: string, spot: string): string {
+  increment(to: string, spot: string): string {
     return `${this.each(to, (count) => `SET v_${count} = v_${count} + 1; SET v_${count}_from = LEAST(v_${count}_from, ${spot});`)}
       IF ${to} LIKE 'k%' THEN SET v_behind = v_behind + 1; END IF;`;
   }
 
   /** And no longer where it was. */
-  leave(from: string): string {
+  decrement(from: string): string {
     return `${this.each(from, (count) => `SET v_${count} = v_${count} - 1; SET v_${count}_from = CASE v_${count} WHEN 0 THEN ${NEVER} ELSE v_${count}_from END;`)}
       IF ${from} LIKE 'k%' THEN SET v_behind = v_behind - 1; END IF;`;
   }
@@ -207,18 +207,18 @@ export class QueueState {
   }
 
   /** The message whose turn it was has left, and the next of its key may be taken. */
-  follow(): string {
+  promoteNext(): string {
     const { sql, names } = this;
     const line = "CONCAT(p_queue, ' ', v_line)";
     return `SET v_front = NULL;
-          SELECT n.mark INTO v_front FROM ${names.notes} AS n ${sql.one('n', line)};
+          SELECT n.mark INTO v_front FROM ${names.notes} AS n ${sql.whereName('n', line)};
           SET v_next = NULL;
           SET k_from = COALESCE(v_front, ${FIRST});
           -- places sort by priority first, so the earliest message is the first of one of the priorities
           WHILE k_from IS NOT NULL DO
             SET k_id = NULL;
             SET k_place = NULL;
-            SELECT m.id, m.spot INTO k_id, k_place FROM ${names.messages} AS m${sql.by('shelves')}
+            SELECT m.id, m.spot INTO k_id, k_place FROM ${names.messages} AS m${sql.forceIndex('shelves')}
              WHERE m.queue = p_queue AND m.shelf = v_line AND m.spot >= k_from ORDER BY m.spot LIMIT 1;
             IF v_next IS NULL THEN SET v_front = k_place; END IF;
             IF v_next IS NULL OR ${this.timeOf('k_place')} < ${this.timeOf('v_place')} THEN
@@ -228,18 +228,18 @@ export class QueueState {
             SET k_from = k_place - ${this.timeOf('k_place')} + ${PRIORITY};
           END WHILE;
           IF v_next IS NULL THEN
-            DELETE FROM ${names.notes} ${sql.same(names.notes, line)};
+            DELETE FROM ${names.notes} ${sql.whereLocked(names.notes, line)};
           ELSE
             SET v_to = ${this.shelfOf('v_place')};
             UPDATE ${names.messages} SET shelf = v_to, spot = v_place, heads = 1 WHERE id = v_next;
-            UPDATE ${names.notes} SET mark = v_front, value = v_next ${sql.same(names.notes, line)};
+            UPDATE ${names.notes} SET mark = v_front, value = v_next ${sql.whereLocked(names.notes, line)};
             SET v_behind = v_behind - 1;
-            ${this.arrive('v_to', 'v_place')}
+            ${this.increment('v_to', 'v_place')}
           END IF;`;
   }
 
   /** There is no message where one was counted: looks from the beginning, and then counts anew and leaves it for this time. */
-  lose(): string {
+  recount(): string {
     return `SET v_place = ${FIRST};
           IF v_from = ${FIRST} THEN
             SELECT COUNT(*) INTO v_place FROM ${this.names.messages} AS m WHERE m.queue = v_in AND m.shelf = v_seek;
@@ -266,7 +266,7 @@ export class QueueState {
   }
 
   /** On that condition, tells one process that waits that there is something, or at the time `due` will be. */
-  tell(condition: string, ears = 'v_ears', due = '0'): string {
+  notify(condition: string, ears = 'v_ears', due = '0'): string {
     const { sql, names } = this;
     if (sql.kind !== 'postgres') return '';
     return `IF ${condition} THEN

@@ -2,7 +2,7 @@ import type { Routine } from './routine.js';
 import { DEAD_VARIABLES, DeadLetters } from './dead-letters.js';
 import { Outbox, OUTBOX_VARIABLES } from './outbox.js';
 import {
-  INSIDE,
+  TOTAL,
   NEVER,
   PARAMETERS,
   READY,
@@ -14,7 +14,7 @@ import {
 import { LENGTHS } from './tables.js';
 
 /** So much of what is due, or too old, is seen to in one step. */
-const AT_ONCE = 100;
+const MAINTENANCE_BATCH = 100;
 /** When messages are looked for again that are not where they were. */
 const LOST_US = 250_000;
 /** Of a time of today. */
@@ -42,7 +42,7 @@ export function step(state: QueueState): Routine {
     IF v_flying > 0 THEN SET v_due = LEAST(v_due, v_flying_from); END IF;`;
   const part = (nth: number): string => `CAST(SUBSTRING(v_answer, ${nth * DIGITS + 1}, ${DIGITS}) AS SIGNED)`;
   const taken = `SELECT ${head} UNION ALL
-      SELECT CONCAT(m.id, ' ', m.fence, CASE m.until WHEN ${TIMED_OUT} THEN ' 0' ELSE ' ' END, m.deliveries, ' ', m.turn, ' ', m.death, ' ', m.data) FROM ${names.messages} AS m${sql.by('shelves')}
+      SELECT CONCAT(m.id, ' ', m.fence, CASE m.until WHEN ${TIMED_OUT} THEN ' 0' ELSE ' ' END, m.deliveries, ' ', m.turn, ' ', m.death, ' ', m.data) FROM ${names.messages} AS m${sql.forceIndex('shelves')}
        WHERE m.queue = p_queue AND m.shelf = 'f' AND m.spot = v_back AND m.fence > v_given AND m.fence <= v_last
          AND (p_dead = '' OR m.death = '')`;
   return {
@@ -102,11 +102,17 @@ export function step(state: QueueState): Routine {
       ...DEAD_VARIABLES,
       ...OUTBOX_VARIABLES,
     },
-    given: { e_how: 8, e_id: LENGTHS.id, e_fence: 'number', e_more: 'number', e_reason: LENGTHS.death },
+    cursorFields: {
+      e_how: 8,
+      e_id: LENGTHS.id,
+      e_fence: 'number',
+      e_more: 'number',
+      e_reason: LENGTHS.death,
+    },
     body: `
     -- to see whether it is there
     IF p_queue = '' THEN
-    ${sql.answer("SELECT ''")}
+    ${sql.returnRows("SELECT ''")}
     END IF;
     SET v_stuck = 0;
     SET v_done = 0;
@@ -119,21 +125,21 @@ export function step(state: QueueState): Routine {
     IF p_job = 'serve' AND p_count = 0 AND p_ear = '' AND d_overdue IS NULL THEN
       ${outbox.peek()}
       ${state.read()}
-      ${state.recall()}
+      ${state.readLastRequest()}
       SET v_now = ${sql.now};
       ${due}
       IF o_id IS NULL AND COALESCE(v_did, 0) < p_number AND v_due > v_now AND (COALESCE(v_paused, 0) = 1 OR COALESCE(${READY}, 0) = 0) THEN
         SET v_ended = ' ';
-    ${sql.answer(`SELECT ${head}`)}
+    ${sql.returnRows(`SELECT ${head}`)}
       END IF;
       SET v_last = NULL;
     END IF;
 
     ${state.begin()}
-    ${state.recall()}
+    ${state.readLastRequest()}
     IF v_did >= p_number AND v_until > v_now THEN
       IF v_did > p_number THEN
-    ${sql.answer("SELECT 'late'")}
+    ${sql.returnRows("SELECT 'late'")}
       END IF;
       SET v_given = ${part(0)};
       SET v_last = ${part(1)};
@@ -141,7 +147,7 @@ export function step(state: QueueState): Routine {
       SET v_ended = SUBSTRING(v_answer, ${3 * DIGITS + 1});
       SET v_due = v_now;
       SET v_more = LEAST(p_take, 1);
-    ${sql.answer(taken)}
+    ${sql.returnRows(taken)}
     END IF;
 
     IF p_job = 'pause' THEN SET v_paused = 1; END IF;
@@ -163,7 +169,7 @@ export function step(state: QueueState): Routine {
     SET v_goes = 1;
     IF p_job = 'redrive' THEN
       ${letters.read()}
-      IF p_only = '' THEN SET v_wanted = LEAST(v_wanted, p_room - (${INSIDE}), d_usual); END IF;
+      IF p_only = '' THEN SET v_wanted = LEAST(v_wanted, p_room - (${TOTAL}), d_usual); END IF;
     END IF;
     OPEN given;
     WHILE v_goes = 1 DO
@@ -177,10 +183,10 @@ export function step(state: QueueState): Routine {
         SET v_nth = v_nth + 1;
         ${message()} WHERE m.id = e_id AND m.queue = p_queue;
         IF v_id IS NULL THEN SET v_ended = CONCAT(v_ended, '0'); END IF;
-      ELSEIF v_lands = 1 AND v_later > 0 AND v_later_from <= v_now AND v_seen < ${AT_ONCE} THEN
+      ELSEIF v_lands = 1 AND v_later > 0 AND v_later_from <= v_now AND v_seen < ${MAINTENANCE_BATCH} THEN
         SET v_seek = 'l';
         SET v_from = v_later_from;
-      ELSEIF v_lands = 1 AND v_flying > 0 AND v_flying_from <= v_now AND v_seen < ${AT_ONCE} THEN
+      ELSEIF v_lands = 1 AND v_flying > 0 AND v_flying_from <= v_now AND v_seen < ${MAINTENANCE_BATCH} THEN
         SET v_seek = 'f';
         SET v_from = v_flying_from;
       ELSEIF p_dead = '' AND d_swept IS NULL AND (v_lands = 1 OR p_job IN ('expire', 'purge')) THEN
@@ -191,7 +197,7 @@ export function step(state: QueueState): Routine {
         ${message()} WHERE m.id = p_only AND m.queue = v_in;
         IF v_shelf <> '2' THEN
           SET v_id = NULL;
-        ELSEIF v_id IS NOT NULL AND p_job = 'redrive' AND ${INSIDE} >= p_room THEN
+        ELSEIF v_id IS NOT NULL AND p_job = 'redrive' AND ${TOTAL} >= p_room THEN
           SET v_id = NULL;
           SET v_done = -1;
         END IF;
@@ -199,14 +205,14 @@ export function step(state: QueueState): Routine {
         SET v_in = p_dead;
         SET v_seek = '2';
         SET v_from = d_from;
-      ELSEIF v_wanted > 0 AND ${READY} > 0 AND v_seen < ${2 * AT_ONCE} AND (p_job = 'purge' OR (p_job = 'serve' AND v_paused = 0)) THEN
+      ELSEIF v_wanted > 0 AND ${READY} > 0 AND v_seen < ${2 * MAINTENANCE_BATCH} AND (p_job = 'purge' OR (p_job = 'serve' AND v_paused = 0)) THEN
         SET v_seek = CASE WHEN v_high > 0 THEN '1' WHEN v_usual > 0 THEN '2' ELSE '3' END;
         SET v_from = CASE v_seek WHEN '1' THEN v_high_from WHEN '2' THEN v_usual_from ELSE v_low_from END;
       ELSEIF v_wanted > 0 AND p_job = 'purge' AND v_later > 0 THEN
         SET v_seek = 'l';
         SET v_from = v_later_from;
       ELSEIF v_wanted > 0 AND p_job = 'purge' AND v_behind > 0 THEN
-        ${message()}${sql.by('shelves')}
+        ${message()}${sql.forceIndex('shelves')}
          WHERE m.queue = p_queue AND m.shelf > 'k' AND m.shelf < 'l' ORDER BY m.shelf, m.spot LIMIT 1;
         IF v_id IS NULL THEN SET v_behind = 0; END IF;
       ELSE
@@ -214,11 +220,11 @@ export function step(state: QueueState): Routine {
       END IF;
 
       IF v_seek <> '' THEN
-        ${message('OCTET_LENGTH(m.data)')}${sql.by('shelves')}
+        ${message('OCTET_LENGTH(m.data)')}${sql.forceIndex('shelves')}
          WHERE m.queue = v_in AND m.shelf = v_seek AND m.spot >= v_from ORDER BY m.spot LIMIT 1 FOR UPDATE SKIP LOCKED;
         IF v_id IS NULL THEN
           -- somebody has it locked, or has changed the rows by hand: from the beginning, or as it is now
-          ${state.lose()}
+          ${state.recount()}
         ELSEIF v_in = p_queue THEN
           ${state.each('v_seek', (count) => `SET v_${count}_from = v_spot;`)}
         END IF;
@@ -299,7 +305,7 @@ export function step(state: QueueState): Routine {
         ELSEIF v_fate = 'gone' THEN
           DELETE FROM ${names.messages} WHERE id = v_id;
         ELSEIF v_fate = 'enter' THEN
-          ${state.enter('v_id', { backdated: true })}
+          ${state.enqueue('v_id', { backdated: true })}
           SET v_spot = v_place;
         ELSEIF v_fate = 'ready' THEN
           SET v_to = ${state.shelfOf('v_place')};
@@ -309,13 +315,13 @@ export function step(state: QueueState): Routine {
           SET v_spot = v_now + e_more;
           SET v_soon = LEAST(v_soon, v_spot);
         END IF;
-        ${state.leave('v_shelf')}
+        ${state.decrement('v_shelf')}
         IF v_to <> '' THEN
-          ${state.arrive('v_to', 'v_spot')}
+          ${state.increment('v_to', 'v_spot')}
           UPDATE ${names.messages} SET queue = p_queue, shelf = v_to, spot = v_spot, place = v_place, fence = v_fence, deliveries = v_deliveries, heads = v_heads,
                  until = v_ends, death = v_death WHERE id = v_id;
         ELSEIF v_heads = 1 THEN
-          ${state.follow()}
+          ${state.promoteNext()}
         END IF;
       END IF;
     END WHILE;
@@ -323,19 +329,19 @@ export function step(state: QueueState): Routine {
 
     ${due}
     SET v_ended = CONCAT(v_ended, ' ', d_buried);
-    IF v_more = 1 OR v_seen >= ${AT_ONCE} OR o_pending < ${NEVER} THEN
+    IF v_more = 1 OR v_seen >= ${MAINTENANCE_BATCH} OR o_pending < ${NEVER} THEN
       IF v_wanted > 0 AND v_paused = 0 THEN SET v_more = 1; END IF;
       SET v_due = v_now + CASE WHEN v_seen >= ${SOME_LOST} THEN ${LOST_US} ELSE 0 END;
     END IF;
     ${outbox.poll()}
     ${state.listen()}
-    ${state.tell(`v_soon < ${NEVER}`, 'v_ears', 'v_soon')}
+    ${state.notify(`v_soon < ${NEVER}`, 'v_ears', 'v_soon')}
     IF d_last IS NOT NULL THEN
-      ${state.tell("d_buried <> ''", 'd_ears')}
+      ${state.notify("d_buried <> ''", 'd_ears')}
       ${letters.save()}
     END IF;
     ${state.save()}
-    ${state.remember('CONCAT(v_given, v_last, v_back, v_ended)')}
-    ${sql.answer(taken)}`,
+    ${state.saveLastRequest('CONCAT(v_given, v_last, v_back, v_ended)')}
+    ${sql.returnRows(taken)}`,
   };
 }

@@ -1,0 +1,330 @@
+import { asError } from '../../common/errors.js';
+import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
+import { abandoned } from '../shared/denied-claim.js';
+import { holdersOf } from '../shared/queue-order.js';
+import { Waker } from '../shared/waker.js';
+import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
+import type { Entry } from './entry.js';
+import { QueueEntryWriter } from './queue-entry-writer.js';
+import type { Lease } from './lease.js';
+import type { QueueView } from './wait-queues.js';
+import { PredecessorWatcher } from './predecessor-watcher.js';
+import type { PiggybackedRelease } from './piggybacked-release.js';
+import type { ClaimHost } from './claim-host.js';
+
+/** Whoever waits and is not asked about for so long is dropped from the line: three polls, and a little. */
+const WAITER_TIMEOUT_MS = 1_000;
+/** Each look that comes to nothing is one at a line that changed under it. */
+const MAX_READS = 100;
+
+/**
+ * What one claim has on the servers: an entry that holds the key, or waits for it. The servers keep it for as long as the lease
+ * of the whole process lasts; so it is ended from here when its own time is over.
+ */
+export class ClaimState {
+  private state: 'waits' | 'holds' | 'over' = 'waits';
+  private readonly waker: Waker;
+  readonly writer: QueueEntryWriter;
+  lease: Lease | undefined;
+  /** ID of the dedicated lease that the lock had in the process it was adopted from; revoked at the end. */
+  inheritedLease: string | undefined;
+  /** Tracked only so that its entry expires. */
+  isOrphan = false;
+  /** Number of attempts so far. One that timed out for its caller may still be running. */
+  private attempts = 0;
+  /** Whoever does not wait joins a line only if it is sure, or almost, to hold the key then. */
+  private isAdmitted = false;
+  /** The lock, when it came with an event. */
+  private offered: Grant | undefined;
+  /** The lock may be had, or the place is lost. */
+  private isNotified = false;
+  /** Since the latest look began that nobody asked for. */
+  private isStale = false;
+  private refreshing: Promise<void> | undefined;
+  private hasWaited = false;
+  private readonly watcher: PredecessorWatcher;
+  /** What leaves in the step that this one joins by. */
+  private piggyback: PiggybackedRelease | undefined;
+  private ending: Promise<boolean> | undefined;
+  dueAtMs = Infinity;
+
+  constructor(
+    public claim: Claim,
+    private readonly registry: ClaimHost,
+  ) {
+    this.writer = new QueueEntryWriter(claim.key, registry);
+    this.waker = new Waker((error) => registry.report(error));
+    const onChange = (): void => void this.refresh();
+    this.watcher = new PredecessorWatcher(registry.watches, {
+      onChange,
+      onUnblocked: () => this.onUnblocked(),
+    });
+  }
+
+  private get own(): Entry | undefined {
+    return this.writer.entry;
+  }
+
+  /** Its entry, while it has the key. */
+  get held(): Entry | undefined {
+    return this.state === 'holds' ? this.own : undefined;
+  }
+
+  get hasEnded(): boolean {
+    return this.state === 'over';
+  }
+
+  /** It is being removed. */
+  get isBusy(): boolean {
+    return this.ending !== undefined;
+  }
+
+  /** Its lease, or the patience with its silence, counts anew. */
+  hold(entry: Entry, ttlMs: number): void {
+    if (this.state === 'over') return;
+    this.state = 'holds';
+    this.writer.entry = entry;
+    this.offered = undefined;
+    this.watcher.stop();
+    this.expireIn(ttlMs);
+  }
+
+  /** Takes charge of an untracked entry, and removes it after its TTL unless its owner returns. */
+  expireOrphan(entry: Entry, lease: Lease): void {
+    this.isOrphan = true;
+    this.writer.entry = entry;
+    this.lease = lease;
+    this.expireIn(entry.ttlMs);
+  }
+
+  /** A sign of life. */
+  heartbeat(): void {
+    if (this.state === 'waits') this.expireIn(WAITER_TIMEOUT_MS);
+  }
+
+  get shouldRetry(): boolean {
+    return this.state !== 'waits' || this.isNotified;
+  }
+
+  /** What does not change while it has to wait; undefined when only a look tells. */
+  get watchedEntries(): readonly Entry[] | undefined {
+    const { own, watcher } = this;
+    return own && watcher.blocker && [own, watcher.blocker];
+  }
+
+  /**
+   * Joins the line, or looks how it stands there.
+   *
+   * @param piggyback to be done in the same step
+   */
+  async acquire(piggyback?: PiggybackedRelease): Promise<Grant | Place> {
+    const attempt = ++this.attempts;
+    const { queue } = this.claim;
+    this.isOrphan = false;
+    this.piggyback = piggyback;
+    const offered = this.takeOver();
+    if (offered) return offered;
+    this.waker.reset();
+    if (this.state !== 'over') this.expireIn(WAITER_TIMEOUT_MS);
+    const response = await this.readUntilStable();
+    if (!response) throw new EtcdFailure('the wait queue changes faster than it can be read', false, false);
+    // A busy attempt that does not wait leaves nothing behind: no entry, lease or delayed request.
+    if (!queue && 'busy' in response && attempt === this.attempts) await this.end();
+    return response;
+  }
+
+  /** Removes all that it has; true when it had something. To be repeated when that fails. */
+  end(): Promise<boolean> {
+    this.state = 'over';
+    this.waker.close();
+    this.watcher.stop();
+    return (this.ending ??= this.finish());
+  }
+
+  private async finish(): Promise<boolean> {
+    try {
+      const wasThere = await this.writer.remove();
+      this.dispose();
+      return wasThere;
+    } finally {
+      this.ending = undefined;
+    }
+  }
+
+  /** Nothing of it is there any more, or what is there is somebody else's business. */
+  detach(): void {
+    this.state = 'over';
+    this.waker.close();
+    this.watcher.stop();
+    this.dispose();
+  }
+
+  private dispose(): void {
+    const { registry, lease, inheritedLease } = this;
+    registry.forget(this);
+    registry.leases.discard(lease);
+    if (inheritedLease !== undefined) registry.leases.revoke(inheritedLease);
+  }
+
+  /** All who were before it have gone, by the word of the servers, and it is there: so it holds the key. */
+  private onUnblocked(): void {
+    const { claim, own, lease, registry } = this;
+    const sentAtMs = lease?.coveredFrom(claim.ttlMs);
+    if (this.shouldRetry || !own || sentAtMs === undefined) return;
+    this.offered = { claim, fence: own.created, sentAtMs, cameAtMs: registry.clock.now() };
+    this.notify();
+  }
+
+  private notify(): void {
+    this.isNotified = true;
+    this.waker.notify();
+  }
+
+  /** Something happened to whoever is in the way: only a look tells what it means. Resolves when that is known. */
+  async refresh(): Promise<void> {
+    if (this.shouldRetry) return;
+    this.isStale = true;
+    this.refreshing ??= this.readInBackground().finally(() => {
+      this.refreshing = undefined;
+      if (this.isStale) void this.refresh();
+    });
+    await this.refreshing;
+  }
+
+  private async readInBackground(): Promise<void> {
+    try {
+      const response = await this.readUntilStable(true);
+      if (this.state !== 'waits' || (response && !('fence' in response))) return;
+      this.offered = response;
+    } catch (error) {
+      // it asks by itself, and hears what is wrong
+      if (!(error instanceof EtcdFailure) && !this.hasEnded) this.registry.report(asError(error));
+    }
+    this.notify();
+  }
+
+  private readonly isOwn = ({ owner }: Entry): boolean => owner === this.claim.owner;
+
+  private expireIn(ms: number): void {
+    this.dueAtMs = this.registry.clock.now() + ms;
+    this.registry.scheduleExpiry(this.dueAtMs);
+  }
+
+  private takeOver(): Grant | undefined {
+    const { offered, claim } = this;
+    this.offered = undefined;
+    if (!offered || !this.own || this.state !== 'waits') return undefined;
+    const isFresh = this.registry.clock.now() < offered.sentAtMs + claim.ttlMs / 2;
+    if (claim.firm || !isFresh) return undefined;
+    this.hold(this.own, claim.ttlMs);
+    return offered;
+  }
+
+  /**
+   * @param isBackground nobody asked: a lock that is found is kept for whoever is told, and a place that was lost is not taken anew
+   */
+  private async readUntilStable(isBackground = false): Promise<Grant | Place | undefined> {
+    for (let reads = 0; reads < MAX_READS; reads++) {
+      if (isBackground) {
+        if (!this.own || this.state !== 'waits') return undefined;
+        this.isStale = false;
+      }
+      const sentAtMs = this.registry.clock.now();
+      const view = await this.view();
+      if (this.state === 'over') throw abandoned(this.claim);
+      const response = view && (await this.evaluate(view, sentAtMs, isBackground));
+      if (response && ('fence' in response || !isBackground || !this.isStale)) return response;
+    }
+    return undefined;
+  }
+
+  /** Undefined when it has to be tried again. */
+  private async view(): Promise<QueueView | undefined> {
+    const { claim, registry, own } = this;
+    if (!this.lease) {
+      const granted = await registry.leases.for(claim.ttlMs);
+      this.lease ??= granted;
+      if (this.hasEnded || this.lease !== granted) registry.leases.discard(granted);
+    }
+    if (this.state === 'over') throw abandoned(claim);
+    const { lease } = this;
+    const alive = lease.cover(claim.ttlMs);
+    try {
+      const reading = own ? registry.queues.view(claim, own) : this.join(lease);
+      return alive ? (await Promise.all([reading, alive]))[0] : await reading;
+    } catch (error) {
+      if (!lease.hasEnded && !isRejection(error, ServerError.noLease)) throw error;
+      // the servers ended it, with all that was in it
+      lease.hasEnded = true;
+      if (this.lease === lease) this.lease = undefined;
+      this.writer.entry = undefined;
+      return undefined;
+    }
+  }
+
+  private join(lease: Lease): Promise<QueueView | undefined> {
+    const { claim, piggyback } = this;
+    const { epochKey } = this.registry;
+    if (!epochKey.isOpen) return epochKey.open().then(() => undefined);
+    this.piggyback = undefined;
+    return this.writer.join(claim, lease, !claim.queue && !this.isAdmitted, piggyback);
+  }
+
+  /** Undefined when the line changed meanwhile. */
+  private async evaluate(
+    view: QueueView,
+    sentAtMs: number,
+    isBackground: boolean,
+  ): Promise<Grant | Place | undefined> {
+    const { claim, registry } = this;
+    const { waitQueue } = view;
+    const at = waitQueue.findIndex(this.isOwn);
+    this.writer.entry = waitQueue[at];
+    if (!this.own) {
+      this.isAdmitted = holdersOf([...waitQueue, claim]).length > waitQueue.length;
+      if (claim.queue || this.isAdmitted) return undefined;
+      this.writer.recycleName();
+      const busy = await registry.describeBlocker(waitQueue, waitQueue.length);
+      return busy && this.place(busy);
+    }
+    if (at < holdersOf(waitQueue).length) {
+      this.notifySuccessor(waitQueue, at);
+      if (!isBackground) this.hold(this.own, claim.ttlMs);
+      return { claim, fence: this.own.created, sentAtMs };
+    }
+    this.hasWaited = true;
+    const busy = await registry.describeBlocker(waitQueue, at, view.count);
+    if (!busy) return undefined;
+    if (claim.queue) this.waitFor(view, at);
+    return this.place(busy);
+  }
+
+  private waitFor(view: QueueView, at: number): void {
+    if (this.state !== 'waits') return;
+    this.isNotified = false;
+    this.watcher.watch(this.claim, view, at);
+  }
+
+  private place(busy: Busy): Place {
+    return {
+      busy,
+      onHint: (wake) => this.waker.listen(wake),
+      retry: () => this.registry.acquire(this.claim),
+      takeOver: () => this.takeOver(),
+    };
+  }
+
+  /** Who wants permits goes by the one before, and cannot see that it has come in. */
+  private notifySuccessor(waitQueue: readonly Entry[], at: number): void {
+    const { claim, registry } = this;
+    if (claim.mode !== 'permits' || !this.hasWaited || at === waitQueue.length - 1) return;
+    this.hasWaited = false;
+    // whoever misses it asks again by itself
+    registry.queues.touch(waitQueue[at]!).then(
+      (modified) => {
+        if (this.own && modified) this.writer.entry = { ...this.own, modified };
+      },
+      () => undefined,
+    );
+  }
+}

@@ -1,0 +1,95 @@
+import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../spi/lock-backend.js';
+import { EtcdClient } from './client/etcd-client.js';
+import { Watcher } from './client/watcher.js';
+import { EntryNames } from './entry.js';
+import { rollbackWarning } from './etcd-error.js';
+import type { ResolvedEtcdSettings } from './etcd-settings.js';
+import { ProcessEpochKey } from './process-epoch-key.js';
+import { GrantManager } from './grant-manager.js';
+import { LeasePool } from './lease-pool.js';
+import { WaitQueues } from './wait-queues.js';
+import { QueueWatches } from './predecessor-watcher.js';
+import { healthOf } from './member-health.js';
+import { LockAdmin } from './lock-admin.js';
+import { Reconciler } from './reconciler.js';
+import { EtcdClaimRegistry } from './etcd-claim-registry.js';
+import { checkServer } from './startup-checks.js';
+
+/** Of a service that sets nothing. */
+const DEFAULT_TTL_MS = 30_000;
+
+/** All that a backend has while it runs. */
+export class EtcdRuntime {
+  private constructor(
+    private readonly client: EtcdClient,
+    private readonly watcher: Watcher,
+    private readonly reconciler: Reconciler,
+    private readonly context: BackendContext,
+    readonly registry: EtcdClaimRegistry,
+    readonly grantManager: GrantManager,
+    readonly admin: LockAdmin,
+  ) {}
+
+  /** Connects, and tries what a lock needs. */
+  static async open(
+    { addresses, tls, login, folder }: ResolvedEtcdSettings,
+    context: BackendContext,
+    acquire: (claim: Claim) => Promise<Grant | Place>,
+  ): Promise<EtcdRuntime> {
+    const { clock, identity, ttlMs = DEFAULT_TTL_MS } = context;
+    const client = await EtcdClient.open({ addresses, tls, login, clock });
+    const doubt = (): void => context.doubt();
+    const watcher = new Watcher(client, clock, doubt);
+    const leases = new LeasePool(client, clock, (lease) => registry.isUsed(lease), doubt);
+    const epochKey = new ProcessEpochKey(client, leases, folder, identity, ttlMs);
+    const names = new EntryNames(folder);
+    const queues = new WaitQueues(client, names, epochKey);
+    const registry = new EtcdClaimRegistry(
+      queues,
+      leases,
+      epochKey,
+      new QueueWatches(names, watcher, clock),
+      context,
+      acquire,
+    );
+    try {
+      const warnings = await checkServer(client, folder);
+      await leases.start();
+      await epochKey.open();
+      for (const warning of warnings) context.warn?.(warning);
+      const reconciler = new Reconciler(registry, context);
+      client.onInterruption = () => reconciler.recover();
+      client.onRollback = (from, to) => context.warn?.(rollbackWarning(from, to));
+      const grantManager = new GrantManager(queues, registry, reconciler);
+      return new EtcdRuntime(
+        client,
+        watcher,
+        reconciler,
+        context,
+        registry,
+        grantManager,
+        new LockAdmin(queues, registry),
+      );
+    } catch (error) {
+      leases.stopKeepAlive();
+      client.close();
+      throw error;
+    }
+  }
+
+  health(limitMs: number): Promise<NodeHealth[]> {
+    const { client, context, registry } = this;
+    return Promise.all(
+      client.members.map((member) =>
+        healthOf(client, member, registry.epochKey.name, context.clock, limitMs),
+      ),
+    );
+  }
+
+  async stop(): Promise<void> {
+    this.reconciler.close();
+    await this.registry.shutdown();
+    this.watcher.close();
+    this.client.close();
+  }
+}

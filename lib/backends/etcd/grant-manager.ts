@@ -1,0 +1,180 @@
+import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
+import { EtcdFailure } from './client/etcd-failure.js';
+import type { Operation } from './client/messages.js';
+import { entryOf, unchanged, type Entry, type Timed } from './entry.js';
+import type { Lease } from './lease.js';
+import type { WaitQueues } from './wait-queues.js';
+import type { Reconciler } from './reconciler.js';
+import type { ClaimState } from './claim-state.js';
+import type { EtcdClaimRegistry } from './etcd-claim-registry.js';
+
+/** Limit of read-then-write attempts on an entry that keeps changing. */
+const MAX_ATTEMPTS = 10;
+
+interface Held {
+  readonly index: number;
+  readonly grant: Grant;
+  readonly claimState: ClaimState;
+  readonly entry: Entry;
+}
+
+/** What is held, or was, here or by another process: who has the handle of a lock goes on with it by a lease of its own. */
+export class GrantManager {
+  constructor(
+    private readonly queues: WaitQueues,
+    private readonly registry: EtcdClaimRegistry,
+    private readonly reconciler: Reconciler,
+  ) {}
+
+  async renew(grants: readonly Grant[]): Promise<RenewOutcome[]> {
+    const outcomes = grants.map((): RenewOutcome => 'unknown');
+    const held: Held[] = [];
+    const others: Promise<void>[] = [];
+    for (const [index, grant] of grants.entries()) {
+      const claimState = this.registry.find(grant.claim);
+      const entry = claimState?.held;
+      if (claimState && entry?.ttlMs === grant.claim.ttlMs && !claimState.lease?.hasEnded)
+        held.push({ index, grant, claimState, entry });
+      else others.push(this.adopt(grant).then((outcome) => void (outcomes[index] = outcome)));
+    }
+    const confirmed = this.extendLeases(held).then((alive) =>
+      this.queues.batcher.run(held, (batch) => this.confirm(batch, alive, outcomes)),
+    );
+    const results = await Promise.allSettled([confirmed, ...others]);
+    const failure = results.find((result) => result.status === 'rejected');
+    // One failure must not discard the outcomes of the other locks.
+    if (failure && outcomes.every((outcome) => outcome === 'unknown')) throw failure.reason;
+    return outcomes;
+  }
+
+  /** True when it was held. */
+  async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
+    const claimState = this.registry.find(claim);
+    if (claimState?.held && lingerMs === 0 && (await claimState.end())) return true;
+    const entry = await this.remove(claim, lingerMs);
+    if (claimState?.held) claimState.detach();
+    const lease = entry && dedicatedLeaseOf(entry);
+    if (lease !== undefined && lease !== claimState?.lease?.id) this.registry.leases.revoke(lease);
+    return entry !== undefined;
+  }
+
+  /**
+   * Removes the owner's entry, whichever client created it, unless it is already lingering.
+   *
+   * @param lingerMs delays the removal
+   * @returns the entry as it was before, if there was one
+   */
+  async remove(claim: Claim, lingerMs = 0): Promise<Entry | undefined> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const entry = await this.queues.read(claim);
+      if (!entry || entry.timed === 'lingering') return entry;
+      if (await (lingerMs === 0 ? this.queues.removeIfUnchanged(entry) : this.linger(entry, lingerMs)))
+        return entry;
+    }
+    throw new EtcdFailure('another client keeps changing the lock', false, false);
+  }
+
+  private async linger(entry: Entry, lingerMs: number): Promise<boolean> {
+    const lease = await this.registry.leases.withoutMargin(lingerMs);
+    const left = await this.move(entry, lease, lingerMs, 'lingering');
+    if (left) this.registry.linger(lease.id, lingerMs);
+    return left !== undefined;
+  }
+
+  /** Moves an unchanged entry to a lease, and cleans up if that fails. */
+  private async move(entry: Entry, lease: Lease, ttlMs: number, timed?: Timed): Promise<Entry | undefined> {
+    try {
+      const moved = await this.queues.move(entry, lease, ttlMs, timed);
+      if (!moved) this.registry.leases.discard(lease);
+      return moved;
+    } catch (error) {
+      if (EtcdFailure.of(error).isDenied) this.registry.leases.discard(lease);
+      else {
+        lease.mayHoldUntrackedLock = true;
+        this.reconciler.requestScan();
+      }
+      throw error;
+    }
+  }
+
+  /** The leases that last as long as the locks in them are to; the others may, or not. */
+  private async extendLeases(held: readonly Held[]): Promise<ReadonlySet<unknown>> {
+    const longest = new Map<ClaimState['lease'], number>();
+    for (const { claimState, grant } of held)
+      longest.set(claimState.lease, Math.max(longest.get(claimState.lease) ?? 0, grant.claim.ttlMs));
+    const alive = new Set<unknown>();
+    const calls = [...longest].map(async ([lease, ttlMs]) => {
+      await lease?.cover(ttlMs);
+      alive.add(lease);
+    });
+    await Promise.allSettled(calls);
+    return alive;
+  }
+
+  /**
+   * Asks for the locks themselves: a lease may be alive, and what was in it gone. The question also passes the leader, so it was
+   * not one that had been deposed who prolonged the lease.
+   */
+  private async confirm(
+    held: readonly Held[],
+    alive: ReadonlySet<unknown>,
+    outcomes: RenewOutcome[],
+  ): Promise<void> {
+    const { succeeded, responses } = await this.queues.client.txn({
+      compare: held.map(({ entry }) => unchanged(entry)),
+      success: [{ requestRange: { key: this.registry.epochKey.name, countOnly: true } }],
+      failure: held.map(({ entry }): Operation => ({ requestRange: { key: entry.name } })),
+    });
+    for (const [at, { index, claimState, grant, entry }] of held.entries()) {
+      const found = succeeded ? undefined : responses[at]?.responseRange?.kvs[0];
+      const now = succeeded ? entry : found && entryOf(found);
+      if (!now || now.timed === 'lingering' || now.created !== entry.created || isMoveUndone(entry, now)) {
+        outcomes[index] = 'gone';
+        claimState.detach();
+      } else if (!claimState.hasEnded && alive.has(claimState.lease) && now.lease === claimState.lease?.id) {
+        claimState.hold(now, grant.claim.ttlMs);
+        outcomes[index] = 'renewed';
+      }
+    }
+  }
+
+  /** Takes a lock over into a lease of this process that is as long as it has to be. */
+  private async adopt({ claim }: Grant): Promise<RenewOutcome> {
+    const ending = this.registry.findEnding(claim);
+    if (ending) {
+      // it has gone when the servers say so
+      await ending.end();
+      return 'gone';
+    }
+    const tracked = this.registry.find(claim);
+    const entry = await this.queues.read(claim);
+    if (!entry || entry.timed === 'lingering') {
+      if (tracked?.held) tracked.detach();
+      return 'gone';
+    }
+    const { leases } = this.registry;
+    const lease = await leases.for(claim.ttlMs);
+    await lease.cover(claim.ttlMs);
+    const moved = await this.move(entry, lease, claim.ttlMs, lease.isShared ? undefined : 'lasting');
+    if (!moved) return 'unknown';
+    // It expired here meanwhile, and that removal also matches a moved entry in the same lease.
+    if (tracked?.hasEnded && tracked.writer.entry?.lease === lease.id) return 'unknown';
+    const claimState = this.registry.getOrCreate(claim);
+    // Revoking it now would make a previous process that still renews the lock adopt it back.
+    if (entry.lease !== claimState.lease?.id) claimState.inheritedLease ??= dedicatedLeaseOf(entry);
+    leases.discard(claimState.lease);
+    claimState.lease = lease;
+    claimState.hold(moved, claim.ttlMs);
+    return 'renewed';
+  }
+}
+
+/** The lease that this library granted for that entry alone. Leases of other clients may hold more keys. */
+function dedicatedLeaseOf({ timed, ttlMs, lease }: Entry): string | undefined {
+  return timed === 'lasting' && Number.isFinite(ttlMs) ? lease : undefined;
+}
+
+/** True if a restore put the entry back into a previous lease, which its holder no longer renews. */
+function isMoveUndone(known: Entry, found: Entry): boolean {
+  return found.lease !== known.lease && BigInt(found.modified) < BigInt(known.modified);
+}

@@ -1,0 +1,105 @@
+import type { Clock } from '../../common/clock.js';
+import type { Claim } from '../../spi/lock-backend.js';
+import { blockerOf } from '../shared/queue-order.js';
+import type { Watcher } from './client/watcher.js';
+import type { Entry, EntryNames } from './entry.js';
+import { QueueWatch } from './queue-watch.js';
+import { SHORT_QUEUE, type QueueView } from './wait-queues.js';
+
+/** What those who wait in this process look out for. */
+export class QueueWatches {
+  private readonly queues = new Map<string, QueueWatch>();
+
+  constructor(
+    readonly names: EntryNames,
+    readonly watcher: Watcher,
+    private readonly clock: Clock,
+  ) {}
+
+  forKey(key: string): QueueWatch {
+    let forKey = this.queues.get(key);
+    if (!forKey) {
+      forKey = new QueueWatch(this.names.rangeOf(key), this.watcher, this.clock, () =>
+        this.queues.delete(key),
+      );
+      this.queues.set(key, forKey);
+    }
+    return forKey;
+  }
+
+  close(): void {
+    for (const forKey of this.queues.values()) forKey.close();
+    this.queues.clear();
+  }
+}
+
+/** Who is told. */
+export interface PredecessorListener {
+  /** All who were before it have gone, and it has not. */
+  onUnblocked(): void;
+  /** Something happened, and only a look tells what it means. */
+  onChange(): void;
+}
+
+/** What one who waits looks out for. */
+export class PredecessorWatcher {
+  /** What is in the way; undefined when all of the line is watched. */
+  blocker: Entry | undefined;
+  private unwatch: (() => void) | undefined;
+
+  constructor(
+    private readonly watches: QueueWatches,
+    private readonly listener: PredecessorListener,
+  ) {}
+
+  /** @param at its place in the line */
+  watch(claim: Claim, view: QueueView, at: number): void {
+    const { waitQueue, isComplete } = view;
+    const { node } = blockerOf(waitQueue, at);
+    // in a longer one every departure would be told to very many
+    const tracksDeletions = claim.mode === 'exclusive' && isComplete && at < SHORT_QUEUE;
+    const isWatched = this.unwatch !== undefined && node?.name === this.blocker?.name;
+    this.blocker = node;
+    // a new watch may come with news, and with another look
+    if (isWatched && !tracksDeletions) return;
+    this.stop();
+    if (tracksDeletions) this.follow(claim, view, at);
+    else this.watchOne(claim, view, node);
+  }
+
+  stop(): void {
+    this.unwatch?.();
+    this.unwatch = undefined;
+  }
+
+  /** Whoever is not alone with others goes by who has gone: nobody comes in before it. */
+  private follow({ key }: Claim, { waitQueue, revision }: QueueView, at: number): void {
+    const own = waitQueue[at]?.name ?? '';
+    let ahead = waitQueue.slice(0, at);
+    // After a gap its own entry may be gone, so only a new read can grant the lock.
+    let hasGap = false;
+    const onGone = (names: ReadonlySet<string>): void => {
+      if (hasGap || names.has(own)) return this.listener.onChange();
+      ahead = ahead.filter(({ name }) => !names.has(name));
+      this.blocker = ahead.at(-1) ?? this.blocker;
+      if (ahead.length === 0) this.listener.onUnblocked();
+    };
+    const onGap = (): void => {
+      hasGap = true;
+      this.listener.onChange();
+    };
+    this.unwatch = this.watches.forKey(key).subscribe({ revision, onGone, onGap });
+  }
+
+  private watchOne({ key, mode }: Claim, view: QueueView, node: Entry | undefined): void {
+    const { names, watcher } = this.watches;
+    const where = node ? { key: node.name } : names.rangeOf(key);
+    const what = mode === 'permits' && node ? where : { ...where, filters: ['NOPUT'] as const };
+    let wasBroken = false;
+    this.unwatch = watcher.watch(what, {
+      onBreak: () => void (wasBroken = true),
+      onBegin: (revision) => (wasBroken || revision > view.revision) && this.listener.onChange(),
+      onEvents: () => this.listener.onChange(),
+    });
+  }
+}

@@ -1,0 +1,90 @@
+import type { EtcdClient } from './client/etcd-client.js';
+import { isRejection, ServerError } from './client/etcd-failure.js';
+import type { Compare, KeyValue } from './client/messages.js';
+import type { Lease } from './lease.js';
+import type { LeasePool } from './lease-pool.js';
+
+/** Of a gate that is not there. */
+const CLOSED = '0';
+
+/**
+ * A request without an answer may still be carried out, long after whoever sent it gave up: then a key would be held by nobody.
+ * So each claim of a process goes through its gate, a key of which it names the revision. Whoever gives up changes the gate, and
+ * nothing that was sent before comes through any more.
+ */
+export class ProcessEpochKey {
+  private lease: Lease | undefined;
+  private opening: Promise<void> | undefined;
+  revision = CLOSED;
+
+  constructor(
+    private readonly client: EtcdClient,
+    private readonly leases: LeasePool,
+    private readonly folder: string,
+    private readonly identity: string,
+    private readonly ttlMs: number,
+  ) {}
+
+  get name(): string {
+    return `${this.folder}/processes/${this.lease?.id ?? ''}`;
+  }
+
+  get isOpen(): boolean {
+    return this.revision !== CLOSED;
+  }
+
+  /** What a claim depends on. */
+  get condition(): Compare {
+    return { key: this.name, target: 'MOD', modRevision: this.revision };
+  }
+
+  /**
+   * Adopts the server's state. A lower revision counts too, as after a restore, unless a newer response has
+   * arrived since the request was sent.
+   *
+   * @param found undefined if the key is gone
+   * @param revisionBefore the value of `revision` when the request was sent
+   */
+  observe(found: Pick<KeyValue, 'modRevision'> | undefined, revisionBefore: string): void {
+    const revision = found?.modRevision ?? CLOSED;
+    if (this.revision === revisionBefore || BigInt(revision) > BigInt(this.revision))
+      this.revision = revision;
+  }
+
+  open(): Promise<void> {
+    this.opening ??= this.create().finally(() => {
+      this.opening = undefined;
+    });
+    return this.opening;
+  }
+
+  /** From now on nothing counts that was sent before. */
+  async advance(): Promise<void> {
+    const { name: key, revision } = this;
+    const advance = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
+    try {
+      const { header } = await this.client.txn({ success: [advance] });
+      this.observe({ modRevision: header.revision }, revision);
+    } catch (error) {
+      // A missing key blocks late claims as well, and a full server still accepts deletions.
+      if (isRejection(error, ServerError.noSpace))
+        await this.client.txn({ success: [{ requestDeleteRange: { key } }] });
+      else if (!isRejection(error, ServerError.noKey)) throw error;
+      this.observe(undefined, revision);
+    }
+  }
+
+  private async create(): Promise<void> {
+    const lease = await this.leases.for(this.ttlMs);
+    this.lease = lease;
+    const put = { key: this.name, value: this.identity, lease: lease.id };
+    try {
+      const { header } = await this.client.txn({ success: [{ requestPut: put }] });
+      this.revision = header.revision;
+    } catch (error) {
+      if (!isRejection(error, ServerError.noLease)) throw error;
+      // the next one is another
+      lease.hasEnded = true;
+    }
+  }
+}

@@ -1,0 +1,108 @@
+import type { Clock, Timer } from '../../common/clock.js';
+import type { Event } from './client/messages.js';
+import type { WatchListener, WatchTarget, Watcher } from './client/watcher.js';
+
+/** So many who went of late are remembered, for whoever joined just before and has not come to listen yet. */
+const MAX_HISTORY = 64;
+/** The next one of this process mostly comes at once, and would have to begin anew. */
+const IDLE_MS = 100;
+
+/** One who waits in the line. */
+export interface DeletionListener {
+  /** By which it knows the line. */
+  readonly revision: bigint;
+  /** These have gone, in one step, after that revision. */
+  onGone(names: ReadonlySet<string>): void;
+  /** Somebody may have gone unnoticed. */
+  onGap(): void;
+}
+
+interface Deletion {
+  readonly revision: bigint;
+  readonly names: ReadonlySet<string>;
+}
+
+/** Tells those of this process who wait in the line of a key of all who leave it, in the order in which they do. */
+export class QueueWatch implements WatchListener {
+  private readonly listeners = new Set<DeletionListener>();
+  private readonly history: Deletion[] = [];
+  /** Nothing that came after this revision has been missed; undefined until it is known. */
+  private since: bigint | undefined;
+  private wasBroken = false;
+  private readonly unwatch: () => void;
+  private timer: Timer | undefined;
+
+  constructor(
+    waitQueue: WatchTarget,
+    watcher: Watcher,
+    private readonly clock: Clock,
+    private readonly onIdle: () => void,
+  ) {
+    this.unwatch = watcher.watch({ ...waitQueue, filters: ['NOPUT'] }, this);
+  }
+
+  /** @returns what ends it */
+  subscribe(listener: DeletionListener): () => void {
+    this.listeners.add(listener);
+    if (this.since !== undefined && this.since > listener.revision) listener.onGap();
+    else for (const deletion of this.history) notify(listener, deletion);
+    return () => {
+      if (this.listeners.delete(listener) && this.listeners.size === 0) this.closeWhenIdle();
+    };
+  }
+
+  onBegin(revision: bigint): void {
+    this.since = revision;
+    this.history.length = 0;
+    for (const listener of this.listeners)
+      if (this.wasBroken || listener.revision < revision) listener.onGap();
+  }
+
+  onBreak(): void {
+    this.wasBroken = true;
+    this.since = undefined;
+    this.history.length = 0;
+  }
+
+  onEvents(events: readonly Event[]): void {
+    // what happened in one step comes in one message
+    for (const [revision, names] of byRevision(events)) {
+      const deletion = { revision: BigInt(revision), names };
+      this.history.push(deletion);
+      if (this.history.length > MAX_HISTORY) this.since = this.history.shift()!.revision;
+      for (const listener of this.listeners) notify(listener, deletion);
+    }
+  }
+
+  close(): void {
+    this.timer?.clear();
+    this.unwatch();
+  }
+
+  private closeWhenIdle(): void {
+    this.timer ??= this.clock.setTimer(
+      () => {
+        this.timer = undefined;
+        if (this.listeners.size > 0) return;
+        this.close();
+        this.onIdle();
+      },
+      IDLE_MS,
+      true,
+    );
+  }
+}
+
+function notify(listener: DeletionListener, { revision, names }: Deletion): void {
+  if (revision > listener.revision) listener.onGone(names);
+}
+
+function byRevision(events: readonly Event[]): Map<string, Set<string>> {
+  const all = new Map<string, Set<string>>();
+  for (const { kv } of events) {
+    const names = all.get(kv.modRevision);
+    if (names) names.add(kv.key);
+    else all.set(kv.modRevision, new Set([kv.key]));
+  }
+  return all;
+}

@@ -1,0 +1,122 @@
+import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
+import { check, multi, setData, type Request } from './client/requests.js';
+import { textOf, type LockTree } from './lock-tree.js';
+import { ownerIdOf, type LockNode } from './node-name.js';
+import type { ClaimState } from './claim-state.js';
+import type { SessionClaimRegistry } from './session-claim-registry.js';
+
+/** Limits of one renewal transaction. With the data of the nodes, it stays below the server's 1 MB. */
+const MAX_BATCH_SIZE = 500;
+const MAX_BATCH_PATH_BYTES = 512 * 1024;
+const MAX_ROUNDS = 3;
+
+interface Held {
+  readonly index: number;
+  readonly grant: Grant;
+  readonly claimState: ClaimState;
+  readonly name: string;
+}
+
+/** What is held, or was, here or by another process: who has the handle of a lease goes on with it in a session of its own. */
+export class GrantManager {
+  constructor(
+    private readonly tree: LockTree,
+    private readonly registry: SessionClaimRegistry,
+  ) {}
+
+  /** @param isLasting whether a lease is to last longer than a session can */
+  async renew(grants: readonly Grant[], isLasting: (grant: Grant) => boolean): Promise<RenewOutcome[]> {
+    const outcomes = grants.map((): RenewOutcome => 'unknown');
+    const held: Held[] = [];
+    const others: Promise<void>[] = [];
+    for (const [index, grant] of grants.entries()) {
+      const claimState = this.registry.find(grant.claim);
+      if (claimState?.held !== undefined && (claimState.isLasting || !isLasting(grant)))
+        held.push({ index, grant, claimState, name: claimState.held });
+      else
+        others.push(this.adopt(grant, isLasting(grant)).then((outcome) => void (outcomes[index] = outcome)));
+    }
+    const batches: Promise<void>[] = [];
+    const pathBytes = held.reduce((max, { grant }) => Math.max(max, this.tree.pathBytes(grant.claim.key)), 1);
+    const size = Math.min(MAX_BATCH_SIZE, Math.ceil(MAX_BATCH_PATH_BYTES / pathBytes));
+    for (let at = 0; at < held.length; at += size)
+      batches.push(this.confirm(held.slice(at, at + size), outcomes));
+    await Promise.all([...batches, ...others]);
+    return outcomes;
+  }
+
+  /** Gives back what another process has begun, or what was tried already. */
+  async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
+    const { key, owner } = claim;
+    const nodes = await this.nodesOf(claim);
+    const own = nodes.find(({ timed }) => timed !== 'lingering');
+    if (!own) {
+      // the response to an earlier attempt was lost, so its node is not scheduled for removal yet
+      if (lingerMs > 0) for (const { name } of nodes) await this.scheduleRemoval(key, name);
+      return nodes.length > 0;
+    }
+    if (lingerMs === 0) return this.tree.remove(key, own.name);
+    const name = await this.tree.replace(key, own, 'lingering', { owner, ttlMs: lingerMs });
+    if (name !== undefined) this.registry.linger(key, name, lingerMs);
+    return name !== undefined;
+  }
+
+  /** Removes whatever that owner has, by whichever client it came. */
+  async remove(claim: Claim): Promise<void> {
+    const own = (await this.nodesOf(claim)).filter(({ timed }) => timed !== 'lingering');
+    await Promise.all(own.map(({ name }) => this.tree.remove(claim.key, name)));
+  }
+
+  /**
+   * A transaction that changes nothing but what a lease lasts: it passes the majority, so it proves that the session is
+   * alive there, which the answer of a follower that is cut off from the others would not.
+   */
+  private async confirm(held: readonly Held[], outcomes: RenewOutcome[]): Promise<void> {
+    let left = held;
+    for (let round = 0; round < MAX_ROUNDS && left.length > 0; round++) {
+      const rejected = await this.tree.session.call(multi(left.map((one) => this.renewalRequest(one))));
+      if (!rejected) {
+        for (const { index, claimState, grant } of left) {
+          claimState.hold(grant.claim.ttlMs);
+          // it may have expired here while the renewal was in flight, and is then being deleted
+          outcomes[index] = claimState.hasEnded ? 'gone' : 'renewed';
+        }
+        return;
+      }
+      const found = await Promise.all(left.map(({ grant, name }) => this.tree.read(grant.claim.key, name)));
+      for (const [at, { index }] of left.entries()) if (!found[at]) outcomes[index] = 'gone';
+      left = left.filter((_, at) => found[at]);
+    }
+  }
+
+  private renewalRequest({ grant, claimState, name }: Held): Request<void> {
+    const { key, owner, ttlMs } = grant.claim;
+    const path = this.tree.pathOf(key, name);
+    if (ttlMs === claimState.ttlMs && !claimState.isLasting) return check(path);
+    return setData(path, textOf({ owner, ttlMs, fence: String(grant.fence) }));
+  }
+
+  private async adopt(grant: Grant, isLasting: boolean): Promise<RenewOutcome> {
+    const ending = this.registry.findEnding(grant.claim);
+    if (ending) {
+      // it has gone when the servers say so
+      await ending.end();
+      return 'gone';
+    }
+    if (!this.registry.accepts(grant.claim)) return 'unknown';
+    return (await this.registry.getOrCreate(grant.claim).adopt(grant, isLasting)) ? 'renewed' : 'gone';
+  }
+
+  private async scheduleRemoval(key: string, name: string): Promise<void> {
+    const state = await this.tree.read(key, name);
+    if (state) this.registry.linger(key, name, Math.max(0, this.tree.leftMs(state)));
+  }
+
+  private async nodesOf({ key, owner }: Claim): Promise<LockNode[]> {
+    return (await this.tree.waitQueue(key)).filter((node) => isOf(node, owner));
+  }
+}
+
+function isOf(node: LockNode, owner: string): boolean {
+  return node.ownerId === ownerIdOf(owner);
+}

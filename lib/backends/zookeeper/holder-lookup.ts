@@ -1,0 +1,42 @@
+import type { Busy } from '../../spi/lock-backend.js';
+import type { LockTree } from './lock-tree.js';
+import type { LockNode } from './node-name.js';
+import { holdersOf } from '../shared/queue-order.js';
+
+/** Finds out for one who waits who is in the way. A holder that stays the same is not read again. */
+export class HolderLookup {
+  private latest: { readonly name: string; readonly busy: Busy } | undefined;
+
+  constructor(
+    private readonly tree: LockTree,
+    private readonly key: string,
+  ) {}
+
+  /** Who it is, and until when at most; undefined when somebody has gone, and the line has to be read again. */
+  async busy(waitQueue: readonly LockNode[], at: number): Promise<Busy | undefined> {
+    const { tree, key } = this;
+    const holders = holdersOf(waitQueue);
+    const ahead = at - holders.length;
+    const [first] = holders;
+    if (!first) return undefined;
+    const timed = holders.filter((node) => node.timed);
+    if (timed.length === 0 && this.latest?.name === first.name) return { ...this.latest.busy, ahead };
+    const found = await tree.read(key, first.name);
+    if (!found) return undefined;
+    let expiresInMs = first.timed ? Infinity : found.data.ttlMs;
+    for (const { name } of timed) {
+      const one = name === first.name ? found : await tree.read(key, name);
+      if (!one) return undefined;
+      const leftMs = tree.leftMs(one);
+      if (leftMs <= 0) {
+        // whoever left it there may be gone
+        await tree.removeIfExpired(key, name, one);
+        return undefined;
+      }
+      expiresInMs = Math.min(expiresInMs, leftMs);
+    }
+    const busy = { holder: found.data.owner, expiresInMs };
+    this.latest = { name: first.name, busy };
+    return { ...busy, ahead };
+  }
+}

@@ -1,0 +1,414 @@
+import { createHash } from 'node:crypto';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { RenewOutcome } from '../../../spi/lock-backend.js';
+import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
+import { deadOf, isDead } from '../../queue-name.js';
+import type {
+  Arrival,
+  Arrived,
+  DeadLetterQuery,
+  Delivery,
+  Keeping,
+  QueueCounts,
+  QueueEar,
+  QueueRules,
+  QueueStore,
+  QueueTransaction,
+  RetryOutcome,
+  Served,
+  Service,
+  StepMark,
+  StoredDeadLetterPage,
+} from '../../queue-store.js';
+import {
+  decodeDeadLettered,
+  decodeDeath,
+  decodePayload,
+  encodeCause,
+  encodePayload,
+  withinBytes,
+} from '../../stored-format.js';
+import { queueNames } from '../../../sql/schema/queues/definitions.js';
+import { NoteSweeper } from './note-sweeper.js';
+import { outboxInsert } from '../../../sql/schema/queues/outbox.js';
+import { QueueReader } from './queue-reader.js';
+import { QueueRoutines, type RoutineValue } from './queue-routines.js';
+import { executorOf } from './user-transaction.js';
+
+const NO_REQUEST_ID: StepMark = { sender: '', number: 0 };
+/** Where nobody tells those who wait: how often a queue is asked for at first, and after a while. */
+const MIN_POLL_MS = 10;
+const MAX_POLL_MS = 250;
+/** More than any number of messages, and longer than any time. */
+const NO_LIMIT = 1e15;
+/** Limits of one statement. */
+const MAX_ROWS = 200;
+const MAX_INSERT_BYTES = 500_000;
+/** Anything else is no message's id, and MySQL would refuse it as a parameter. */
+const MESSAGE_ID = /^[\w-]{1,64}$/;
+
+/** A step on a queue, as its routine takes it. */
+interface StepRequest {
+  readonly rules?: QueueRules;
+  readonly take?: number;
+  readonly maxBytes?: number | undefined;
+  /** The id of a single dead letter. */
+  readonly only?: string;
+  readonly visibilityMs?: number;
+  readonly listener?: string;
+  readonly lookMs?: number;
+  readonly settlements?: readonly RoutineValue[][];
+}
+
+interface StepResult extends Served {
+  /** How many were taken, removed or put back. */
+  readonly count: number;
+}
+
+/** Queues in tables of a database; `tables.ts` has the format. */
+export class SqlQueueStore implements QueueStore {
+  private readonly subscription: ChannelSubscription;
+  private readonly routines: QueueRoutines;
+  private readonly reader: QueueReader;
+  private readonly sweeper: NoteSweeper;
+  private readonly outboxInsert: string;
+  /** By queue, where nobody tells: when it is asked for again. */
+  private readonly pollsMs = new Map<string, number>();
+
+  constructor(
+    link: SqlLink,
+    private readonly prefix: string,
+    private readonly listener: QueueEar,
+  ) {
+    this.routines = new QueueRoutines(link);
+    this.reader = new QueueReader(link, () => this.routines.isCurrent);
+    const names = queueNames(link);
+    this.sweeper = new NoteSweeper(link, names.notes);
+    this.outboxInsert = outboxInsert(link.kind, names);
+    this.subscription = link.listen({
+      // behind the name is what tells one message from the next
+      receive: (message) => listener.wake(message.slice(0, message.indexOf('#'))),
+      missed: () => listener.wakeAll(),
+    });
+  }
+
+  get warning(): string | undefined {
+    return this.routines.warning;
+  }
+
+  async open(): Promise<void> {
+    await this.routines.open();
+    await this.sweeper.sweep();
+  }
+
+  async pushInTransaction(
+    transaction: QueueTransaction,
+    { name, newestFirst }: QueueRules,
+    messages: readonly Arrival[],
+  ): Promise<void> {
+    const execute = executorOf(transaction);
+    this.routines.requireCurrent(`push to the queue ${name} in a transaction`);
+    for (let at = 0; at < messages.length;) {
+      const part = withinBytes(messages.slice(at, at + MAX_ROWS), MAX_INSERT_BYTES, ({ data }) =>
+        Buffer.byteLength(data),
+      );
+      const rows = part.map((message) => [this.nameOf(name), newestFirst ? -1 : 1, ...fieldsOf(message)]);
+      await execute(this.outboxInsert, [this.routines.documentOf(rows)]);
+      at += part.length;
+    }
+    this.sweeper.record(countDeduplicated(messages));
+  }
+
+  async push(
+    mark: StepMark,
+    { name, maxLength, newestFirst }: QueueRules,
+    batches: readonly (readonly Arrival[])[],
+  ): Promise<readonly (readonly Arrived[] | 'full')[]> {
+    const rows = batches.flatMap((batch, nth) => {
+      const marked = countDeduplicated(batch);
+      return batch.map((message) => [nth, batch.length, marked, ...fieldsOf(message)]);
+    });
+    const args = [...this.commonArguments(name, mark), limit(maxLength), newestFirst ? -1 : 1, rows.length];
+    const [response = ''] = await this.routines.call('push', `push to the queue ${name}`, args, rows);
+    rejectIfLate(response);
+    this.sweeper.record(countDeduplicated(batches.flat()));
+    this.notifyLocal(name);
+    return arrivedBy(response, batches);
+  }
+
+  async serve(mark: StepMark, rules: QueueRules, service: Service): Promise<Served> {
+    const { take, maxBytes, visibilityMs, waits, lookMs } = service;
+    const { name } = rules;
+    const { channel } = this.subscription;
+    const listener = waits && channel !== '' ? `${channel}|${this.subscription.mark}${name}` : '';
+    const settlements = service.endings.map((settlement) => [
+      settlement.how,
+      settlement.id,
+      Number(settlement.fence),
+      micros(settlement.delayMs),
+      encodeCause(settlement),
+    ]);
+    const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
+    const served = await this.step(
+      'serve',
+      what,
+      name,
+      { rules, take, maxBytes, visibilityMs, listener, lookMs, settlements },
+      mark,
+    );
+    return channel === '' && waits ? { ...served, nextMs: this.pollAfter(name, served, take) } : served;
+  }
+
+  async keep(deliveries: readonly Keeping[]): Promise<readonly RenewOutcome[]> {
+    const renewed = new Set<Keeping>();
+    for (const queue of new Set(deliveries.map((delivery) => delivery.queue))) {
+      const what = `renew a visibility timeout in the queue ${queue}`;
+      const own = deliveries.filter((delivery) => delivery.queue === queue);
+      for (let at = 0; at < own.length; at += MAX_ROWS) {
+        const part = own.slice(at, at + MAX_ROWS);
+        const settlements = part.map(({ id, fence, visibilityMs }) => [
+          'keep',
+          id,
+          Number(fence),
+          micros(visibilityMs),
+          '',
+        ]);
+        const { ended } = await this.step('keep', what, queue, { settlements });
+        for (const [nth, delivery] of part.entries()) if (ended[nth]) renewed.add(delivery);
+      }
+    }
+    return deliveries.map((delivery) => (renewed.has(delivery) ? 'renewed' : 'gone'));
+  }
+
+  serverOf(queue: string): unknown {
+    return queue;
+  }
+
+  async pause(queue: string, paused: boolean): Promise<void> {
+    const job = paused ? 'pause' : 'resume';
+    await this.step(job, `${job} the queue ${queue}`, queue, {});
+    if (!paused) this.notifyLocal(queue);
+  }
+
+  async count(queue: string): Promise<QueueCounts> {
+    const what = `inspect the queue ${queue}`;
+    const names = [this.nameOf(queue), this.nameOf(deadOf(queue))] as const;
+    const { counts, hasExpired } = await this.reader.count(what, ...names);
+    if (!hasExpired || !this.routines.isCurrent) return counts;
+    await this.step('expire', what, deadOf(queue), {});
+    return (await this.reader.count(what, ...names)).counts;
+  }
+
+  async *names(): AsyncGenerator<readonly string[]> {
+    const ours = this.nameOf('');
+    for await (const page of this.reader.namesOf('list the queues', ours))
+      yield page.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
+  }
+
+  async redrive(rules: QueueRules, max: number): Promise<number> {
+    const { name } = rules;
+    const what = `redrive the queue ${name}`;
+    await this.reclaim(what, name);
+    const { count } = await this.step('redrive', what, name, { rules, take: max });
+    this.notifyLocal(name);
+    return count;
+  }
+
+  async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
+    const what = `list the dead letters of the queue ${queue}`;
+    await this.reclaim(what, queue);
+    return this.reader.listDead(what, this.nameOf(deadOf(queue)), query);
+  }
+
+  async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
+    const { name } = rules;
+    const what = `retry a dead letter of the queue ${name}`;
+    this.routines.requireCurrent(what);
+    await this.reclaim(what, name);
+    if (!MESSAGE_ID.test(id)) return 'missing';
+    const { count } = await this.step('redrive', what, name, { rules, take: 1, only: id });
+    if (count <= 0) return count === 0 ? 'missing' : 'full';
+    this.notifyLocal(name);
+    return 'retried';
+  }
+
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    const what = `delete a dead letter of the queue ${queue}`;
+    this.routines.requireCurrent(what);
+    await this.reclaim(what, queue);
+    if (!MESSAGE_ID.test(id)) return false;
+    return (await this.step('purge', what, deadOf(queue), { take: 1, only: id })).count > 0;
+  }
+
+  async purge(queue: string, max: number): Promise<number> {
+    return (await this.step('purge', `purge the queue ${queue}`, queue, { take: max })).count;
+  }
+
+  close(): void {
+    this.subscription.close();
+    this.sweeper.close();
+  }
+
+  /** A dead-letter queue often has no consumer that would take back abandoned letters and delete expired ones. */
+  private async reclaim(what: string, queue: string): Promise<void> {
+    if (this.routines.isCurrent) await this.step('reclaim', what, deadOf(queue), {});
+  }
+
+  private async step(
+    job: string,
+    what: string,
+    queue: string,
+    {
+      rules,
+      take = 0,
+      maxBytes,
+      only = '',
+      visibilityMs = 0,
+      listener = '',
+      lookMs = 0,
+      settlements = [],
+    }: StepRequest,
+    mark = NO_REQUEST_ID,
+  ): Promise<StepResult> {
+    const args = [
+      ...this.commonArguments(queue, mark),
+      job,
+      limit(rules?.maxDeliveries),
+      limit(rules?.maxDead),
+      micros(rules?.keepDeadMs ?? Infinity),
+      take,
+      micros(visibilityMs),
+      limit(rules?.maxLength),
+      rules?.newestFirst ? -1 : 1,
+      listener,
+      micros(lookMs),
+      settlements.length,
+      limit(maxBytes),
+      only,
+    ];
+    const rows = await this.routines.call('step', what, args, settlements);
+    rejectIfLate(rows[0]);
+    this.sweeper.record(0);
+    return decodeStepResult(rows);
+  }
+
+  private commonArguments(queue: string, { sender, number }: StepMark): readonly RoutineValue[] {
+    return [this.nameOf(queue), isDead(queue) ? '' : this.nameOf(deadOf(queue)), sender, number];
+  }
+
+  private nameOf(queue: string): string {
+    return `${this.prefix}:${queue}`;
+  }
+
+  /** Whom the server cannot tell may at least be in this process. */
+  private notifyLocal(queue: string): void {
+    if (this.subscription.channel !== '') return;
+    this.pollsMs.delete(queue);
+    this.listener.wake(queue);
+  }
+
+  /** More and more seldom, as long as nothing comes. */
+  private pollAfter(queue: string, { taken, nextMs }: Served, wanted: number): number {
+    const pollMs = taken.length > 0 ? MIN_POLL_MS : (this.pollsMs.get(queue) ?? MIN_POLL_MS);
+    if (taken.length < wanted) this.pollsMs.set(queue, Math.min(1.5 * pollMs, MAX_POLL_MS));
+    return Math.min(nextMs, pollMs);
+  }
+}
+
+function limit(max = Infinity): number {
+  return Math.min(max, NO_LIMIT);
+}
+
+function micros(ms: number): number {
+  return limit(Math.ceil(ms * 1_000));
+}
+
+function countDeduplicated(messages: readonly Arrival[]): number {
+  return messages.filter(({ dedupe }) => dedupe).length;
+}
+
+/** The trailing fields of a row for the push routine or the outbox. */
+function fieldsOf(message: Arrival): readonly RoutineValue[] {
+  const { id, key, priority, delayMs, ttlMs, dedupe } = message;
+  const ends = ttlMs === Infinity ? -1 : micros(ttlMs);
+  const once = dedupe ? [hashOf('o', dedupe.id), micros(dedupe.ttlMs)] : ['', 0];
+  return [
+    id,
+    key && hashOf('k', key),
+    key,
+    priority,
+    micros(delayMs),
+    ends,
+    ...once,
+    ascii(encodePayload(message)),
+  ];
+}
+
+/** Of the same length for all texts. */
+function hashOf(letter: string, text: string): string {
+  return letter + createHash('sha256').update(text).digest('base64url').slice(0, 27);
+}
+
+/** The same JSON: every database keeps that as it is, whatever its encoding. */
+function ascii(json: string): string {
+  return json.replace(/[\u0080-\uffff]/g, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+function rejectIfLate(response: string | undefined): void {
+  if (response === 'late')
+    throw new BackendError(
+      'The database rejected an out-of-order request: a newer one was already applied.',
+      'denied',
+    );
+}
+
+/** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
+function arrivedBy(
+  response: string,
+  batches: readonly (readonly Arrival[])[],
+): (readonly Arrived[] | 'full')[] {
+  const notes = new Map<number, string>();
+  const words = response.split(' ');
+  for (let at = 0; at + 1 < words.length; at += 2) notes.set(Number(words[at]), words[at + 1] ?? '');
+  let first = 0;
+  return batches.map((batch) => {
+    const from = first;
+    first += batch.length;
+    if (notes.get(from) === 'full') return 'full';
+    return batch.map(({ id }, nth) => {
+      const earlier = notes.get(from + nth);
+      return { id: earlier ?? id, duplicate: earlier !== undefined };
+    });
+  });
+}
+
+function decodeStepResult(rows: readonly string[]): StepResult {
+  const head = (rows[0] ?? '').slice(1).split(' ');
+  const [dueUs = 0, stuck = 0, nowUs = 0, count = 0] = head.map(Number);
+  // the version 1 routine stops after `ended`
+  const [ended = '', buried = '', more] = head.slice(4);
+  const taken = rows.slice(1).map((row) => deliveryOf(row, nowUs));
+  return {
+    ended: Array.from(ended, (sign) => sign === '1'),
+    taken: taken.sort((a, b) => Number(a.fence) - Number(b.fence)),
+    nextMs: dueUs > Number.MAX_SAFE_INTEGER ? Infinity : Math.max(0, (dueUs - nowUs) / 1_000),
+    stuck,
+    more: more === '1',
+    deadLettered: decodeDeadLettered(buried),
+    count,
+  };
+}
+
+function deliveryOf(row: string, nowUs: number): Delivery {
+  const [id = '', fence = '', deliveries = '', key = '', death = ''] = row.split(' ', 5);
+  const data = row.slice([id, fence, deliveries, key, death].join(' ').length + 1);
+  return {
+    id,
+    fence,
+    key,
+    deliveries: Number(deliveries),
+    ...decodePayload(data),
+    ...(deliveries.startsWith('0') && { afterTimeout: true }),
+    ...decodeDeath(death, nowUs, 1_000),
+  };
+}

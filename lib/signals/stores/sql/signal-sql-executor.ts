@@ -1,0 +1,118 @@
+import type { SqlLink } from '../../../spi/server-link.js';
+import { provideTables, type SignalTables } from '../../../sql/schema/signal-tables.js';
+
+/** What stands in a text in the place of a value. */
+export type Bind = (value: string) => string;
+/** Writes the text of a statement. */
+export type BuildStatement = (bind: Bind) => string;
+
+/** A statement may have 65,535 values. */
+const MAX_ROWS = 5_000;
+/** So many visits and signals, and what nobody needs any more is looked for. */
+const SWEEP_INTERVAL = 500;
+/** An ear gets letters for so long after its lease: by then every step has ended that could have prolonged it. */
+export const GRACE_MS = 10_000;
+
+/** The tables, and what databases say differently. */
+export class SignalSqlExecutor {
+  readonly isPostgres: boolean;
+  /** The server's time in ms. */
+  readonly now: string;
+  private operations = 0;
+
+  private constructor(
+    private readonly link: SqlLink,
+    readonly tables: SignalTables,
+  ) {
+    this.isPostgres = link.kind === 'postgres';
+    this.now = this.isPostgres
+      ? 'floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
+      : "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000)";
+  }
+
+  static async open(link: SqlLink): Promise<SignalSqlExecutor> {
+    const executor = new SignalSqlExecutor(link, await provideTables(link));
+    await executor.sweep();
+    return executor;
+  }
+
+  query(what: string, build: BuildStatement): Promise<readonly string[]> {
+    const values: string[] = [];
+    const text = build((value) => {
+      values.push(value);
+      return this.isPostgres ? `$${values.length}::text` : '?';
+    });
+    return this.link.ask({ what, text, values });
+  }
+
+  /** @returns whether there was something to change */
+  async change(what: string, build: BuildStatement): Promise<boolean> {
+    const changed = await this.query(
+      what,
+      (bind) => `${build(bind)}${this.isPostgres ? " RETURNING ''" : ''}`,
+    );
+    return this.isPostgres ? changed.length > 0 : changed[0] !== '0';
+  }
+
+  /** Adds rows, and leaves those alone that are there. */
+  async insertIgnore(what: string, build: BuildStatement): Promise<void> {
+    const [into, unless] = this.isPostgres ? ['INTO', ' ON CONFLICT DO NOTHING'] : ['IGNORE INTO', ''];
+    await this.query(what, (bind) => `INSERT ${into} ${build(bind)}${unless}`);
+  }
+
+  /** Everything of these ears. A sender who writes to one of them holds its row, so that is waited for. */
+  async removeSubscribers(what: string, subscribers: readonly string[]): Promise<void> {
+    const { tables } = this;
+    await this.query(what, (bind) =>
+      this.isPostgres
+        ? `WITH dead AS (SELECT ear FROM unnest(string_to_array(${bind(subscribers.join(' '))}, ' ')) AS ear),
+            waited AS (DELETE FROM ${tables.waits} WHERE ear IN (SELECT ear FROM dead)),
+            got AS (DELETE FROM ${tables.mail} WHERE box IN (SELECT ear FROM dead))
+          DELETE FROM ${tables.ears} WHERE ear IN (SELECT ear FROM dead)`
+        : `DELETE ears, waits, mail FROM ${tables.ears} AS ears LEFT JOIN ${tables.waits} AS waits ON waits.ear = ears.ear
+            LEFT JOIN ${tables.mail} AS mail ON mail.box = ears.ear WHERE ears.ear IN ${listOf(subscribers, bind)}`,
+    );
+    // a statement of PostgreSQL does not see what was written while it waited
+    if (this.isPostgres)
+      await this.query(
+        what,
+        (bind) => `DELETE FROM ${tables.mail} WHERE box IN ${listOf(subscribers, bind)}`,
+      );
+  }
+
+  /** Notes that a step was made. */
+  recordOperation(): void {
+    if (++this.operations % SWEEP_INTERVAL === 0) void this.sweep();
+  }
+
+  /** Never rejects: the next one will do. */
+  private async sweep(): Promise<void> {
+    const { tables, now } = this;
+    const what = 'delete expired signals';
+    try {
+      const dead = `SELECT ear FROM ${tables.ears} WHERE expires < ${now} - ${2 * GRACE_MS} LIMIT 1000`;
+      const subscribers = await this.query(what, () => dead);
+      if (subscribers.length > 0) await this.removeSubscribers(what, subscribers);
+      // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
+      const over = `SELECT CONCAT(box, ' ', id) FROM ${tables.mail} WHERE expires < ${now} LIMIT 1000`;
+      const mail = (await this.query(what, () => over)).map((row) => row.split(' ') as [string, string]);
+      if (mail.length === 0) return;
+      await this.query(what, (bind) => {
+        const keys = mail.map(([box, id]) => `(${bind(box)}, ${bind(id)})`).join(', ');
+        return `DELETE FROM ${tables.mail} WHERE (box, id) IN (${keys}) AND expires < ${now}`;
+      });
+    } catch {
+      // there is time
+    }
+  }
+}
+
+/** A list in parentheses. */
+export function listOf(values: readonly string[], bind: Bind): string {
+  return `(${values.map((value) => bind(value)).join(', ')})`;
+}
+
+/** In parts that a statement can take. */
+export function* slicesOf<T>(all: readonly T[]): Iterable<readonly T[]> {
+  for (let from = 0; from < all.length; from += MAX_ROWS) yield all.slice(from, from + MAX_ROWS);
+}

@@ -1,0 +1,138 @@
+import type { Address } from '../../letter.js';
+import { MOST_OWED_BYTES, TAKEN_MS, type Posting } from '../../signal-server.js';
+import { retainedBox, waitKey } from './sql-subscriber.js';
+import { GRACE_MS, listOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
+import { escapeName, encodeContent } from './encoding.js';
+import { UnicastClaimBatcher } from './unicast-claim-batcher.js';
+
+/** PostgreSQL carries messages of less than 8,000 bytes; for a longer letter it is told that there is one. */
+const MAX_NOTIFY_LENGTH = 7_900;
+/** A listener has it in seconds, or is forgotten with all that is its own; this is for what nobody clears away. */
+const MESSAGE_TTL_MS = 2 * 86_400_000;
+
+/** What senders do. */
+export class SqlPublisher {
+  private readonly claims: UnicastClaimBatcher;
+
+  constructor(
+    private readonly executor: SignalSqlExecutor,
+    private readonly prefix: string,
+    private readonly address: Address,
+  ) {
+    this.claims = new UnicastClaimBatcher(executor, `${prefix}:one`);
+  }
+
+  async publish({
+    id,
+    names,
+    letter,
+    isForOne,
+    rememberMs,
+    patienceMs,
+  }: Posting): Promise<readonly string[]> {
+    const content = encodeContent(letter);
+    if (rememberMs > 0) await this.retain(names[0] ?? '', content, rememberMs);
+    const { isFull, isAsleep, ears } = await this.findSubscribers(names, patienceMs);
+    if (isFull.size > 0)
+      await this.executor.removeSubscribers('remove unresponsive subscribers', [...isFull]);
+    const reached = ears.filter((subscriber) => !isFull.has(subscriber));
+    if (reached.length === 0) return [];
+    await this.deliver(id, content, reached, isForOne);
+    // a signal for one is worth waiting for whoever may come back
+    const awaited = reached.filter((subscriber) => isForOne || !isAsleep.has(subscriber));
+    return awaited.map((subscriber) =>
+      subscriber.slice(subscriber.indexOf(':') + 1, subscriber.lastIndexOf('.')),
+    );
+  }
+
+  take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
+    return this.claims.take(id, taker);
+  }
+
+  /** The answers that came since the last time, where nobody can tell them. */
+  async collect(): Promise<readonly string[]> {
+    const { executor, address } = this;
+    const { mail } = executor.tables;
+    const what = 'read signal acknowledgements';
+    const rows = await executor.query(
+      what,
+      (bind) => `SELECT CONCAT(id, ' ', content) FROM ${mail} WHERE box = ${bind(address.mark)} LIMIT 1000`,
+    );
+    if (rows.length === 0) return [];
+    const ids = rows.map((row) => row.slice(0, row.indexOf(' ')));
+    const deletion = `DELETE FROM ${mail} WHERE box = `;
+    // those that stay come again, which does no harm
+    await executor
+      .query(what, (bind) => `${deletion}${bind(address.mark)} AND id IN ${listOf(ids, bind)}`)
+      .catch(() => undefined);
+    return rows.map((row) => row.slice(row.indexOf(' ') + 1));
+  }
+
+  private async findSubscribers(names: readonly string[], patienceMs: number) {
+    const { executor, prefix } = this;
+    const { ears, waits, mail } = executor.tables;
+    const keys = names.map((name) => waitKey(prefix, name));
+    const rows = await executor.query(
+      'send a signal',
+      (
+        bind,
+      ) => `SELECT CONCAT(ears.ear, ' ', COALESCE(SUM(OCTET_LENGTH(owed.content)), 0), ' ', ${executor.now} - COALESCE(MIN(owed.sent), ${executor.now}))
+        FROM ${ears} AS ears LEFT JOIN ${mail} AS owed ON owed.box = ears.ear
+        WHERE ears.expires > ${executor.now} - ${GRACE_MS} AND ears.ear IN (SELECT ear FROM ${waits} WHERE name IN ${listOf(keys, bind)})
+        GROUP BY ears.ear`,
+    );
+    const found = rows.map((row) => row.split(' '));
+    const of = (isSo: (bytes: number, ageMs: number) => boolean): Set<string> =>
+      new Set(
+        found
+          .filter(([, bytes, ageMs]) => isSo(Number(bytes), Number(ageMs)))
+          .map(([subscriber = '']) => subscriber),
+      );
+    return {
+      ears: found.map(([subscriber = '']) => subscriber),
+      isFull: of((bytes) => bytes > MOST_OWED_BYTES),
+      isAsleep: of((_, ageMs) => ageMs > patienceMs),
+    };
+  }
+
+  /** Into their boxes, and as a message to those who can be told. */
+  private async deliver(
+    id: string,
+    content: string,
+    ears: readonly string[],
+    isForOne: boolean,
+  ): Promise<void> {
+    const { executor, claims } = this;
+    const { tables, now } = executor;
+    const untaken = (bind: Bind): string =>
+      isForOne ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${TAKEN_MS} UNION ALL ` : '';
+    // nobody would clear away a letter to an ear that is just leaving; MySQL holds the rows by itself
+    const held = executor.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
+    const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${untaken(bind)}
+      SELECT ear, ${bind(id)}, ${bind(content)}, ${now}, ${now} + ${MESSAGE_TTL_MS}
+      FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(ears, bind)}${held}) AS staying`;
+    const what = 'send a signal';
+    if (!executor.isPostgres) return executor.insertIgnore(what, rows);
+    const message = content.length > MAX_NOTIFY_LENGTH ? '' : content;
+    await executor.query(
+      what,
+      (bind) => `WITH put AS (INSERT INTO ${rows(bind)} ON CONFLICT DO NOTHING)
+        SELECT CASE WHEN pg_notify(split_part(address, '|', 1), split_part(address, '|', 2) || ${bind(message)}) IS NULL THEN '' ELSE '' END
+        FROM ${tables.ears} WHERE address <> '|' AND ear IN ${listOf(ears, bind)}`,
+    );
+  }
+
+  private async retain(name: string, content: string, forMs: number): Promise<void> {
+    const { tables, now, isPostgres } = this.executor;
+    const values = ['content', 'sent', 'expires'].map(
+      (column) => `${column} = ${isPostgres ? `EXCLUDED.${column}` : `VALUES(${column})`}`,
+    );
+    const unless = isPostgres ? 'ON CONFLICT (box, id) DO UPDATE SET' : 'ON DUPLICATE KEY UPDATE';
+    await this.executor.query(
+      'retain a signal',
+      (bind) => `INSERT INTO ${tables.mail} (box, id, content, sent, expires)
+        VALUES (${bind(retainedBox(this.prefix))}, ${bind(escapeName(name))}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(forMs)})
+        ${unless} ${values.join(', ')}`,
+    );
+  }
+}

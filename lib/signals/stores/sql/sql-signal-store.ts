@@ -1,0 +1,158 @@
+import { randomBytes } from 'node:crypto';
+import { settledWithin } from '../../../common/timeouts.js';
+import { BackendError } from '../../../spi/backend-error.js';
+import type { Clock } from '../../../common/clock.js';
+import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
+import type { Address } from '../../letter.js';
+import type { Posting, Reception, SignalServer, Visit } from '../../signal-server.js';
+import { PollInterval } from './poll-interval.js';
+import { SqlSubscriber } from './sql-subscriber.js';
+import { SignalSqlExecutor, type Bind } from './signal-sql-executor.js';
+import { SqlPublisher } from './sql-publisher.js';
+import { decodeContent } from './encoding.js';
+
+/** Whoever has not heard its own message by then asks. */
+const ECHO_MS = 1_000;
+/** A listener that asks for itself, and a sender that does, need a few turns. */
+const MAX_ACK_DELAY_MS = 2_000;
+
+/**
+ * Signals in tables. A letter is in the box of each listener until that has answered, so whatever is lost on the way is found
+ * there; PostgreSQL tells of it as well. Where nobody can be told anything, listeners and senders ask.
+ *
+ * A step is a few statements, and each of these is a transaction. What is remembered is written before it is looked who waits,
+ * and who begins to wait is written before it is looked what is remembered: so one of them sees the other.
+ */
+export class SqlSignalStore implements SignalServer {
+  readonly address: Address;
+  readonly slowestAnswerMs = MAX_ACK_DELAY_MS;
+  readonly collect: (() => Promise<readonly string[]>) | undefined;
+  private readonly subscription: ChannelSubscription;
+  private readonly pollInterval: PollInterval;
+  private readonly subscriber: SqlSubscriber;
+  private readonly publisher: SqlPublisher;
+  private syncCount = 0;
+  private lastSync: Promise<unknown> = Promise.resolve();
+
+  private constructor(
+    link: SqlLink,
+    private readonly executor: SignalSqlExecutor,
+    prefix: string,
+    clock: Clock,
+    receiver: MessageListener,
+    lacksNotifications: boolean,
+  ) {
+    this.subscription = link.listen({
+      receive: (text) => {
+        this.pollInterval.recordNotification();
+        receiver.receive(decodeContent(text));
+      },
+      missed: () => receiver.missed(),
+    });
+    const { channel, mark } = this.subscription;
+    const own = { channel: '', mark: `${prefix}:${randomBytes(12).toString('base64url')}` };
+    this.address = lacksNotifications ? own : { channel, mark };
+    this.pollInterval = new PollInterval(lacksNotifications, clock);
+    this.subscriber = new SqlSubscriber(executor, prefix, this.address, clock);
+    this.publisher = new SqlPublisher(executor, prefix, this.address);
+    this.collect = lacksNotifications ? () => this.publisher.collect() : undefined;
+  }
+
+  static async open(
+    link: SqlLink,
+    prefix: string,
+    clock: Clock,
+    receiver: MessageListener,
+  ): Promise<SqlSignalStore> {
+    const executor = await SignalSqlExecutor.open(link);
+    return new SqlSignalStore(
+      link,
+      executor,
+      prefix,
+      clock,
+      receiver,
+      !(await receivesNotifications(link, executor, clock)),
+    );
+  }
+
+  /** One after the other, also when a caller has given up: a late statement of one could undo what the next has written. */
+  visit(visit: Visit): Promise<Reception> {
+    const sequence = ++this.syncCount;
+    const response = this.lastSync.then(() => {
+      if (sequence === this.syncCount) return this.syncNow(visit);
+      throw new BackendError('a newer subscription update superseded this one', 'denied');
+    });
+    this.lastSync = response.catch(() => undefined);
+    return response;
+  }
+
+  private async syncNow({
+    listener,
+    leaseMs,
+    wantsLetters,
+    looks,
+    left,
+    answers,
+  }: Visit): Promise<Reception> {
+    const { subscriber, pollInterval, executor } = this;
+    executor.recordOperation();
+    if (answers.length > 0) await subscriber.acknowledge(listener, answers);
+    const readsInbox = wantsLetters || pollInterval.mustPoll;
+    if (leaseMs === 0) {
+      // what came too late is answered all the same: its sender waits for that
+      const late = readsInbox ? await subscriber.inbox() : [];
+      await subscriber.leave();
+      return { wasKnown: true, letters: late, found: [] };
+    }
+    const wasKnown = await subscriber.renew(listener, leaseMs);
+    if (left.length > 0) await subscriber.unsubscribe(left);
+    const names = looks.map(({ name }) => name);
+    const known = names.length > 0 ? await subscriber.subscribe(names) : new Set<string>();
+    const inbox = readsInbox ? await subscriber.inbox() : [];
+    const kept = await subscriber.retained(looks);
+    return {
+      wasKnown,
+      letters: inbox,
+      found: names.map((name) => ({ isNew: !known.has(name), kept: kept.get(name) ?? [] })),
+      againMs: pollInterval.nextMs(names.length > 0, inbox.length > 0),
+    };
+  }
+
+  post(posting: Posting): Promise<readonly string[]> {
+    this.executor.recordOperation();
+    return this.publisher.publish(posting);
+  }
+
+  take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
+    return this.publisher.take(id, taker);
+  }
+
+  close(): void {
+    this.subscription.close();
+  }
+}
+
+/** A channel proves nothing: a pooler in between may look like the server, and then nobody hears what is told there. */
+async function receivesNotifications(
+  link: SqlLink,
+  executor: SignalSqlExecutor,
+  clock: Clock,
+): Promise<boolean> {
+  let onEcho = (): void => undefined;
+  const echo = new Promise<void>((resolve) => {
+    onEcho = resolve;
+  });
+  const probe = link.listen({ receive: () => onEcho(), missed: () => undefined });
+  const { channel, mark } = probe;
+  try {
+    if (channel === '') return false;
+    const notify = (bind: Bind): string => `pg_notify(${bind(channel)}, ${bind(mark)})`;
+    await executor.query(
+      'listen to signals',
+      (bind) => `SELECT CASE WHEN ${notify(bind)} IS NULL THEN '' ELSE '' END`,
+    );
+    return await settledWithin(clock, ECHO_MS, echo);
+  } finally {
+    probe.close();
+  }
+}
