@@ -1,6 +1,6 @@
 import type { ServerAccess } from '../core/server-access.js';
 import type { QueueService } from '../queues/queue.service.js';
-import { KINDS } from '../queues/workshop.js';
+import { KINDS } from '../queues/queue-runtime.js';
 import type { Clock } from '../common/clock.js';
 import { Gentle } from './gentle.js';
 import type { QueueRow } from './state.js';

@@ -1,3 +1,4 @@
+/** The public API of cyclic barriers. */
 import {
   Injectable,
   type BeforeApplicationShutdown,
@@ -9,13 +10,13 @@ import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockTimeoutError, quote } from '../common/errors.js';
-import { deskOf, type Desk } from './desk.js';
+import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { BarrierBrokenError } from './latch-errors.js';
 import { barrierServiceToken } from './latch.tokens.js';
-import type { Arrival, Standing } from './steps.js';
+import type { Arrival, BarrierStatus } from './latch-store.js';
 import type { WaitOptions } from './wait-options.js';
-import { Watch, type Sight } from './watch.js';
-import { wholeNumber } from './whole-number.js';
+import { StatePoller, type PollResult } from './state-poller.js';
+import { checkInteger } from './whole-number.js';
 
 /** Options of `BarrierService.wait`. */
 export interface BarrierOptions extends WaitOptions {
@@ -38,7 +39,7 @@ export interface BarrierRound {
 }
 
 const OPTIONS: ReadonlySet<string> = new Set(['parties', 'timeout', 'signal', 'ttl']);
-const MOST_PARTIES = 1_000;
+const MAX_PARTIES = 1_000;
 const TTL = { minMs: 1_000, maxMs: 86_400_000 };
 
 /**
@@ -48,7 +49,7 @@ const TTL = { minMs: 1_000, maxMs: 86_400_000 };
 @AliasFor(barrierServiceToken())
 @Injectable()
 export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
-  private readonly desk: Desk;
+  private readonly runtime: LatchRuntime;
   /**
    * The latest rounds known to have ended, kept while a server that lost that fact could still count a party as
    * arrived.
@@ -57,20 +58,20 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
 
   /** @internal */
   constructor(locks: LockService) {
-    this.desk = deskOf(locks);
+    this.runtime = runtimeOf(locks);
   }
 
   /** @throws LockConfigurationError if the lock backend does not support barriers */
   async onModuleInit(): Promise<void> {
-    await this.desk.start();
+    await this.runtime.start();
   }
 
   beforeApplicationShutdown(): void {
-    this.desk.cancelWaits();
+    this.runtime.cancelWaits();
   }
 
   onApplicationShutdown(): void {
-    this.desk.close();
+    this.runtime.close();
   }
 
   /**
@@ -85,45 +86,49 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
    */
   async wait(name: string, options: BarrierOptions): Promise<BarrierRound> {
     assertKnownKeys('option of wait', options, OPTIONS);
-    const { desk } = this;
-    const key = desk.keyOf('barrier', name);
-    const patience = desk.patienceOf(options);
+    const { runtime } = this;
+    const key = runtime.keyOf('barrier', name);
+    const limits = runtime.waitLimits(options);
     const ttlMs =
-      options.ttl === undefined ? Math.max(desk.ttlMs, TTL.minMs) : durationMs('ttl', options.ttl, TTL);
-    const parties = wholeNumber('parties', options.parties, 1, MOST_PARTIES);
-    const startedAtMs = desk.clock.now();
+      options.ttl === undefined ? Math.max(runtime.ttlMs, TTL.minMs) : durationMs('ttl', options.ttl, TTL);
+    const parties = checkInteger('parties', options.parties, 1, MAX_PARTIES);
+    const startedAtMs = runtime.clock.now();
     const over = this.over.get(key)?.round ?? 0;
-    let arrival: Arrival = { id: desk.nextId(), parties, ttlMs, round: 0, over };
-    const { pollMs } = await desk.start();
+    let arrival: Arrival = { id: runtime.nextId(), parties, ttlMs, round: 0, endedRound: over };
+    const { pollMs } = await runtime.start();
     const topic = `barrier:${key}`;
-    const look = async (): Promise<Standing> => {
+    const poll = async (): Promise<BarrierStatus> => {
       const what = `arrive at the barrier ${quote(name)}`;
-      const standing = await desk.once(what, (steps) => steps.arrive(key, arrival, topic));
-      if (standing.kind === 'waiting') arrival = { ...arrival, round: standing.round };
-      return standing;
+      const status = await runtime.request(what, (store) => store.arrive(key, arrival, topic));
+      if (status.kind === 'waiting') arrival = { ...arrival, round: status.round };
+      return status;
     };
-    const leave = (breaksMs: number): Promise<Standing> =>
-      desk.once(`leave the barrier ${quote(name)}`, (steps) => steps.leave(key, arrival, breaksMs));
-    const leaveBehind = (): void => void leave(0).catch(() => undefined);
+    const leave = (breaksMs: number): Promise<BarrierStatus> =>
+      runtime.request(`leave the barrier ${quote(name)}`, (store) => store.leave(key, arrival, breaksMs));
+    const leaveInBackground = (): void => void leave(0).catch(() => undefined);
 
-    const watch = new Watch(desk.clock, desk.bells, { topic, look, pollMs: Math.min(pollMs, ttlMs / 3) });
-    let sight: Sight<Standing>;
+    const poller = new StatePoller(runtime.clock, runtime.topics, {
+      topic,
+      poll,
+      pollMs: Math.min(pollMs, ttlMs / 3),
+    });
+    let result: PollResult<BarrierStatus>;
     try {
-      sight = await watch.until(({ kind }) => kind !== 'waiting', patience);
+      result = await poller.until(({ kind }) => kind !== 'waiting', limits);
     } catch (reason) {
-      leaveBehind();
+      leaveInBackground();
       throw reason;
     }
-    if ('error' in sight) {
-      leaveBehind();
-      throw sight.error;
+    if ('error' in result) {
+      leaveInBackground();
+      throw result.error;
     }
-    const { state } = sight;
-    // all may have come at the last moment
-    const end = state.kind === 'waiting' ? await leave(patience.timeoutMs) : state;
-    if (end.kind === 'passed' || end.kind === 'broken') this.note(key, end.round, ttlMs);
+    const { state } = result;
+    // the last party may have arrived just now
+    const end = state.kind === 'waiting' ? await leave(limits.timeoutMs) : state;
+    if (end.kind === 'passed' || end.kind === 'broken') this.recordEndedRound(key, end.round, ttlMs);
     if (end.kind === 'passed') return { round: end.round };
-    throw errorOf(name, parties, end, desk.clock.now() - startedAtMs);
+    throw errorOf(name, parties, end, runtime.clock.now() - startedAtMs);
   }
 
   /**
@@ -134,13 +139,15 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
    * @returns false if the barrier is not broken in that round
    */
   async reset(name: string, round: number): Promise<boolean> {
-    const key = this.desk.keyOf('barrier', name);
-    wholeNumber('round', round, 1, Number.MAX_SAFE_INTEGER);
-    return this.desk.persist(`reset the barrier ${quote(name)}`, (steps) => steps.reset(key, round));
+    const key = this.runtime.keyOf('barrier', name);
+    checkInteger('round', round, 1, Number.MAX_SAFE_INTEGER);
+    return this.runtime.requestWithRetry(`reset the barrier ${quote(name)}`, (store) =>
+      store.reset(key, round),
+    );
   }
 
-  private note(key: string, round: number, ttlMs: number): void {
-    const nowMs = this.desk.clock.now();
+  private recordEndedRound(key: string, round: number, ttlMs: number): void {
+    const nowMs = this.runtime.clock.now();
     this.over.delete(key);
     this.over.set(key, { round, untilMs: nowMs + ttlMs });
     for (const [oldest, { untilMs }] of this.over) {
@@ -150,7 +157,12 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
   }
 }
 
-function errorOf(name: string, parties: number, { kind, round, number }: Standing, waitedMs: number): Error {
+function errorOf(
+  name: string,
+  parties: number,
+  { kind, round, number }: BarrierStatus,
+  waitedMs: number,
+): Error {
   const barrier = `the barrier ${quote(name)}`;
   const missing = `${number} of ${parties} were missing in round ${round}`;
   switch (kind) {

@@ -1,3 +1,4 @@
+/** The public API of counters and unique ids. */
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { pause } from '../common/timeouts.js';
 import { StaleFenceError } from '../core/fence-guard.js';
@@ -5,9 +6,9 @@ import { assertKnownKeys } from '../core/options.js';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
-import { deskOf, type Desk } from './desk.js';
+import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { counterServiceToken } from './latch.tokens.js';
-import { wholeNumber } from './whole-number.js';
+import { checkInteger } from './whole-number.js';
 
 /** A range of unique ids, from `first` to `last` inclusive. */
 export interface IdBlock {
@@ -24,29 +25,29 @@ export interface AddOptions {
 }
 
 const ADD_OPTIONS: ReadonlySet<string> = new Set(['fence']);
-/** As many as may be ahead of the time; see `redis/reserve.lua`. */
-const LARGEST_BLOCK = 10_000;
-const MOST_TRIES = 100;
-const LARGEST = 2n ** 63n - 1n;
+/** Ids may run this far ahead of the clock; see `stores/redis/reserve.lua`. */
+const MAX_BLOCK = 10_000;
+const MAX_ATTEMPTS = 100;
+const MAX_INT64 = 2n ** 63n - 1n;
 
 /** Unique ids and distributed counters, stored on the lock server and shared by all replicas. */
 @AliasFor(counterServiceToken())
 @Injectable()
 export class CounterService implements OnModuleInit, OnApplicationShutdown {
-  private readonly desk: Desk;
+  private readonly runtime: LatchRuntime;
 
   /** @internal */
   constructor(locks: LockService) {
-    this.desk = deskOf(locks);
+    this.runtime = runtimeOf(locks);
   }
 
   /** @throws LockConfigurationError if the lock backend does not support counters */
   async onModuleInit(): Promise<void> {
-    await this.desk.start();
+    await this.runtime.start();
   }
 
   onApplicationShutdown(): void {
-    this.desk.close();
+    this.runtime.close();
   }
 
   /**
@@ -66,14 +67,14 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    * @throws LockUnavailableError if the server does not respond; this only leaves a gap
    */
   async reserve(name: string, count: number): Promise<IdBlock> {
-    const { desk } = this;
-    const key = desk.keyOf('counter', name);
-    wholeNumber('count', count, 1, LARGEST_BLOCK);
+    const { runtime } = this;
+    const key = runtime.keyOf('counter', name);
+    checkInteger('count', count, 1, MAX_BLOCK);
     const what = `reserve ids of ${quote(name)}`;
-    for (let tries = 0; tries < MOST_TRIES; tries++) {
-      const reserved = await desk.once(what, (steps) => steps.reserve(key, count));
+    for (let tries = 0; tries < MAX_ATTEMPTS; tries++) {
+      const reserved = await runtime.request(what, (store) => store.reserve(key, count));
       if ('first' in reserved) return { first: reserved.first, last: reserved.first + BigInt(count - 1) };
-      await pause(desk.clock, Math.ceil(reserved.waitMs));
+      await pause(runtime.clock, Math.ceil(reserved.waitMs));
     }
     throw new LockUnavailableError(
       `Could not ${what}: demand exceeds a million ids per second. Use a separate name for each purpose.`,
@@ -90,27 +91,27 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    */
   async add(name: string, by: bigint | number = 1, options: AddOptions = {}): Promise<bigint> {
     assertKnownKeys('option of add', options, ADD_OPTIONS);
-    const { desk } = this;
-    const key = desk.keyOf('counter', name);
-    const sum = wholeBigint(by);
+    const { runtime } = this;
+    const key = runtime.keyOf('counter', name);
+    const amount = checkInt64(by);
     const { fence } = options;
-    // one that is undefined comes from a lock that is not held
+    // an explicit undefined comes from a lock that is not held
     if ('fence' in options && (typeof fence !== 'bigint' || fence < 0n))
       throw new LockConfigurationError(
         `fence is ${show(fence)}; expected the lease's fencing token (lease.fence), a bigint.`,
       );
-    const id = desk.nextId();
+    const id = runtime.nextId();
     const what = `add to the counter ${quote(name)}`;
-    const given = fence === undefined ? '' : String(fence);
-    const result = await desk.once(what, (steps) => steps.add(key, id, sum, given));
+    const token = fence === undefined ? '' : String(fence);
+    const result = await runtime.request(what, (store) => store.add(key, id, amount, token));
     if ('value' in result) return result.value;
     throw new StaleFenceError(name, fence ?? 0n, result.refused);
   }
 
   /** Returns the counter's value, or 0 if it does not exist. */
   async get(name: string): Promise<bigint> {
-    const key = this.desk.keyOf('counter', name);
-    return this.desk.once(`read the counter ${quote(name)}`, (steps) => steps.value(key));
+    const key = this.runtime.keyOf('counter', name);
+    return this.runtime.request(`read the counter ${quote(name)}`, (store) => store.value(key));
   }
 
   /**
@@ -119,13 +120,13 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    * @returns false if the counter did not exist
    */
   async remove(name: string): Promise<boolean> {
-    const key = this.desk.keyOf('counter', name);
-    return this.desk.once(`remove the counter ${quote(name)}`, (steps) => steps.remove(key));
+    const key = this.runtime.keyOf('counter', name);
+    return this.runtime.request(`remove the counter ${quote(name)}`, (store) => store.remove(key));
   }
 }
 
-function wholeBigint(by: unknown): bigint {
+function checkInt64(by: unknown): bigint {
   if (typeof by === 'number' && Number.isSafeInteger(by)) return BigInt(by);
-  if (typeof by === 'bigint' && by <= LARGEST && by >= -LARGEST) return by;
+  if (typeof by === 'bigint' && by <= MAX_INT64 && by >= -MAX_INT64) return by;
   throw new LockConfigurationError(`by is ${show(by)}; expected a 64-bit integer (default 1).`);
 }

@@ -1,3 +1,4 @@
+/** The public API of countdown latches. */
 import {
   Injectable,
   type BeforeApplicationShutdown,
@@ -10,13 +11,13 @@ import type { LockService } from '../locks/lock.service.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockTimeoutError, quote, show } from '../common/errors.js';
 import { canonicalKey } from '../common/key.js';
-import { deskOf, type Desk } from './desk.js';
+import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { LatchNotOpenError } from './latch-errors.js';
 import { latchServiceToken } from './latch.tokens.js';
-import type { LatchState } from './steps.js';
+import type { LatchState } from './latch-store.js';
 import type { WaitOptions } from './wait-options.js';
-import { Watch } from './watch.js';
-import { wholeNumber } from './whole-number.js';
+import { StatePoller } from './state-poller.js';
+import { checkInteger } from './whole-number.js';
 
 /** Options of `LatchService.open`. */
 export interface LatchOptions {
@@ -40,7 +41,7 @@ export interface CountDownOptions {
 const OPEN_OPTIONS: ReadonlySet<string> = new Set(['count', 'ttl']);
 const WAIT_OPTIONS: ReadonlySet<string> = new Set(['timeout', 'signal']);
 const COUNT_DOWN_OPTIONS: ReadonlySet<string> = new Set(['id']);
-const MOST = 1_000_000;
+const MAX_COUNT = 1_000_000;
 const TTL = { minMs: 1_000, maxMs: 30 * 86_400_000 };
 const DEFAULT_TTL_MS = 12 * 3_600_000;
 
@@ -51,25 +52,25 @@ const DEFAULT_TTL_MS = 12 * 3_600_000;
 @AliasFor(latchServiceToken())
 @Injectable()
 export class LatchService implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown {
-  private readonly desk: Desk;
-  private readonly watches = new Map<string, Watch<LatchState | undefined>>();
+  private readonly runtime: LatchRuntime;
+  private readonly pollers = new Map<string, StatePoller<LatchState | undefined>>();
 
   /** @internal */
   constructor(locks: LockService) {
-    this.desk = deskOf(locks);
+    this.runtime = runtimeOf(locks);
   }
 
   /** @throws LockConfigurationError if the lock backend does not support latches */
   async onModuleInit(): Promise<void> {
-    await this.desk.start();
+    await this.runtime.start();
   }
 
   beforeApplicationShutdown(): void {
-    this.desk.cancelWaits();
+    this.runtime.cancelWaits();
   }
 
   onApplicationShutdown(): void {
-    this.desk.close();
+    this.runtime.close();
   }
 
   /**
@@ -81,13 +82,15 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    */
   async open(name: string, options: LatchOptions): Promise<boolean> {
     assertKnownKeys('option of open', options, OPEN_OPTIONS);
-    const key = this.desk.keyOf('latch', name);
-    const { mostParts } = await this.desk.start();
-    const count = wholeNumber('count', options.count, 0, Math.min(MOST, mostParts));
+    const key = this.runtime.keyOf('latch', name);
+    const { maxCount } = await this.runtime.start();
+    const count = checkInteger('count', options.count, 0, Math.min(MAX_COUNT, maxCount));
     const ttlMs = options.ttl === undefined ? DEFAULT_TTL_MS : durationMs('ttl', options.ttl, TTL);
-    const id = this.desk.nextId();
+    const id = this.runtime.nextId();
     const what = `open the latch ${quote(name)}`;
-    const found = await this.desk.persist(what, (steps) => steps.openLatch(key, id, count, ttlMs));
+    const found = await this.runtime.requestWithRetry(what, (store) =>
+      store.openLatch(key, id, count, ttlMs),
+    );
     if (found.count === count) return found.isNew;
     throw new LockConfigurationError(
       `The latch ${quote(name)} is already open with a count of ${found.count}, not ${count}. Use a unique name for each latch, such as 'import-12'.`,
@@ -102,11 +105,11 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    */
   async countDown(name: string, options: CountDownOptions = {}): Promise<number> {
     assertKnownKeys('option of countDown', options, COUNT_DOWN_OPTIONS);
-    const key = this.desk.keyOf('latch', name);
+    const key = this.runtime.keyOf('latch', name);
     const part = options.id === undefined ? '' : partOf(options.id);
-    const id = this.desk.nextId();
+    const id = this.runtime.nextId();
     const what = `count down the latch ${quote(name)}`;
-    const left = await this.desk.persist(what, (steps) => steps.countDown(key, id, part));
+    const left = await this.runtime.requestWithRetry(what, (store) => store.countDown(key, id, part));
     if (left === undefined) throw new LatchNotOpenError(name);
     return left;
   }
@@ -121,36 +124,36 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
    */
   async wait(name: string, options: WaitOptions = {}): Promise<void> {
     assertKnownKeys('option of wait', options, WAIT_OPTIONS);
-    const { desk } = this;
-    const key = desk.keyOf('latch', name);
-    const patience = desk.patienceOf(options);
-    const startedAtMs = desk.clock.now();
-    const { pollMs } = await desk.start();
-    const sight = await this.watchOf(key, name, pollMs).until((latch) => latch?.left === 0, patience);
-    if ('error' in sight) throw sight.error;
-    if (sight.state?.left === 0) return;
-    throw timeoutError(name, sight.state, desk.clock.now() - startedAtMs);
+    const { runtime } = this;
+    const key = runtime.keyOf('latch', name);
+    const limits = runtime.waitLimits(options);
+    const startedAtMs = runtime.clock.now();
+    const { pollMs } = await runtime.start();
+    const result = await this.pollerOf(key, name, pollMs).until((latch) => latch?.left === 0, limits);
+    if ('error' in result) throw result.error;
+    if (result.state?.left === 0) return;
+    throw timeoutError(name, result.state, runtime.clock.now() - startedAtMs);
   }
 
   /** Returns the latch's state, or null if it is not open. */
   async inspect(name: string): Promise<LatchState | null> {
-    const key = this.desk.keyOf('latch', name);
+    const key = this.runtime.keyOf('latch', name);
     const what = `read the latch ${quote(name)}`;
-    return (await this.desk.once(what, (steps) => steps.lookAtLatch(key, ''))) ?? null;
+    return (await this.runtime.request(what, (store) => store.readLatch(key, ''))) ?? null;
   }
 
   /** Returns the poller shared by this process's waiters on a latch. It lives as long as there are waiters. */
-  private watchOf(key: string, name: string, pollMs: number): Watch<LatchState | undefined> {
-    const { desk, watches } = this;
+  private pollerOf(key: string, name: string, pollMs: number): StatePoller<LatchState | undefined> {
+    const { runtime, pollers } = this;
     const topic = `latch:${key}`;
     const what = `read the latch ${quote(name)}`;
-    const look = (): Promise<LatchState | undefined> =>
-      desk.once(what, (steps) => steps.lookAtLatch(key, topic));
-    const watch =
-      watches.get(key) ??
-      new Watch(desk.clock, desk.bells, { topic, look, pollMs }, () => watches.delete(key));
-    watches.set(key, watch);
-    return watch;
+    const poll = (): Promise<LatchState | undefined> =>
+      runtime.request(what, (store) => store.readLatch(key, topic));
+    const poller =
+      pollers.get(key) ??
+      new StatePoller(runtime.clock, runtime.topics, { topic, poll, pollMs }, () => pollers.delete(key));
+    pollers.set(key, poller);
+    return poller;
   }
 }
 
@@ -163,7 +166,7 @@ function timeoutError(name: string, latch: LatchState | undefined, waitedMs: num
   );
 }
 
-/** By its canonical name: whatever a server thinks of letters, different parts are different. */
+/** Canonicalized, so that distinct ids stay distinct under any server collation. */
 function partOf(id: unknown): string {
   if (typeof id === 'string' && id !== '') return canonicalKey('', id);
   throw new LockConfigurationError(

@@ -1,26 +1,25 @@
 import type { ServerAccess } from '../core/server-access.js';
-import type { Bells } from './bells.js';
-import { CellSteps } from './stores/documents/cell-steps.js';
-import { MemoryCells } from './stores/memory/memory-cells.js';
-import { RedisSteps } from './stores/redis/redis-steps.js';
+import type { TopicEmitter } from './topic-emitter.js';
+import { DocumentLatchStore } from './stores/documents/document-latch-store.js';
+import { MemoryDocumentStore } from './stores/memory/memory-document-store.js';
+import { RedisLatchStore } from './stores/redis/redis-latch-store.js';
 import { SqlDocumentStore } from './stores/sql/sql-document-store.js';
-import type { Steps } from './steps.js';
+import type { LatchStore } from './latch-store.js';
 
-/** The servers that keep latches, barriers and counters. */
 export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
 
-/** @throws LockConfigurationError when the locks are on a server that is not known here */
-export async function openSteps(server: ServerAccess, bells: Bells): Promise<Steps> {
+/** @throws LockConfigurationError if the backend does not support latches */
+export async function openStore(server: ServerAccess, topics: TopicEmitter): Promise<LatchStore> {
   const link = await server.link('Latches, barriers and counters', KINDS);
   switch (link.kind) {
     case 'memory': {
-      const cells = new MemoryCells(link, bells);
-      return new CellSteps(link.intercept?.(cells) ?? cells);
+      const documents = new MemoryDocumentStore(link, topics);
+      return new DocumentLatchStore(link.intercept?.(documents) ?? documents);
     }
     case 'redis':
-      return new RedisSteps(link, bells);
+      return new RedisLatchStore(link, topics);
     case 'postgres':
     case 'mysql':
-      return new CellSteps(await SqlDocumentStore.open(link, server.settings.clock, bells));
+      return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings.clock, topics));
   }
 }

@@ -1,3 +1,4 @@
+/** Isolates the last delivery attempt of a message that may crash the process. */
 import { settledWithin } from '../common/timeouts.js';
 import type { Clock } from '../common/clock.js';
 

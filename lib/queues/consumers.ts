@@ -1,3 +1,4 @@
+/** The receive loops of `@Consumes` methods. */
 import { CombinedSignal, onceAborted } from '../common/abort.js';
 import { pause } from '../common/timeouts.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
@@ -11,7 +12,7 @@ import { CONSUMERS, type Consumer } from './consumes.decorator.js';
 import { HandlerRunner } from './handler-runner.js';
 import type { Message } from './message.js';
 
-/** After an error or a skipped message. */
+/** The delay after an error or a skipped message. */
 const PAUSE_MS = 1_000;
 
 interface MessageSource {
@@ -23,7 +24,7 @@ interface MessageSource {
   flush(): Promise<void>;
 }
 
-/** Receives messages for the `@Consumes` methods of an application. */
+/** Runs one loop per concurrency slot of each `@Consumes` method, from bootstrap to shutdown. */
 export class Consumers {
   private isStarted = false;
   private readonly clock: Clock;
@@ -104,7 +105,7 @@ export class Consumers {
     while (!suspended.aborted) {
       const message = await this.receive(method, Infinity, suspended);
       if (!message) continue;
-      if (suspended.aborted || message.isLost) message.handBack();
+      if (suspended.aborted || message.isLost) message.requeue();
       else if (message.needsIsolation) await this.isolate(method, message, limits);
       else if ((await this.handlers.run(method, message)) === 'skipped') await this.pauseAfterSkip(suspended);
     }
@@ -119,13 +120,13 @@ export class Consumers {
     const limit = new CombinedSignal(limits);
     const { signal } = limit;
     // A running handler could crash during the wait. The message keeps its position, so it is normally next.
-    if (!handlers.isIdle) suspect.handBack();
+    if (!handlers.isIdle) suspect.requeue();
     const drain = (): Promise<void> => handlers.drain().then(() => queues.flush());
     const attempt = async (): Promise<void> => {
       if (suspect.ended && signal.aborted) return;
       const message = suspect.ended ? await this.receive(method, 0, signal) : suspect;
       if (!message) return;
-      if (signal.aborted || message.isLost) return message.handBack();
+      if (signal.aborted || message.isLost) return message.requeue();
       this.runner.warn(
         `${method.site} handles message ${message.id} of queue ${message.queue} alone, because a last attempt follows a crash or visibility timeout. The other consumers of this process wait.`,
       );

@@ -4,7 +4,7 @@ import { checkName } from '../nest/tokens/lock.tokens.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { checkQueue } from './queue-name.js';
-import { countOf, VISIBILITY } from './queue-settings.js';
+import { checkCount, VISIBILITY } from './queue-settings.js';
 import { queueServiceToken } from './queue.tokens.js';
 
 /** The options of `@Consumes`. */
@@ -25,7 +25,7 @@ export interface ConsumesOptions {
   readonly locks?: string;
 }
 
-/** What the decorator has noted of a method. */
+/** The metadata that `@Consumes` records for a method. */
 export interface Consumer {
   readonly queue: string;
   readonly concurrency: number;
@@ -37,7 +37,7 @@ export interface Consumer {
 /** `Symbol.for`: this package may be loaded twice. */
 export const CONSUMERS: unique symbol = Symbol.for('nestjs-interlock.consumers');
 const OPTIONS: ReadonlySet<string> = new Set(['concurrency', 'visibility', 'timeout', 'locks']);
-const MOST_AT_ONCE = 1_000;
+const MAX_CONCURRENCY = 1_000;
 const TIMEOUT = { minMs: 1, maxMs: 30 * 86_400_000 };
 const MODULE = { decorator: '@Consumes', module: 'QueueModule', token: queueServiceToken };
 
@@ -58,7 +58,7 @@ export function Consumes(queue: string, options: ConsumesOptions = {}): MethodDe
     if (locks !== undefined) checkName(locks);
     return {
       queue: checkQueue(queue),
-      concurrency: countOf('concurrency', concurrency, MOST_AT_ONCE),
+      concurrency: checkCount('concurrency', concurrency, MAX_CONCURRENCY),
       visibility,
       timeoutMs: timeout === undefined ? undefined : durationMs('timeout', timeout, TIMEOUT),
       locks,

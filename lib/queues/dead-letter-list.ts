@@ -1,7 +1,8 @@
+/** Options and results of listing dead letters. */
 import { assertKnownKeys } from '../core/options.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { keyOf } from './push-options.js';
-import { countOf, MAX_RESPONSE_BYTES } from './queue-settings.js';
+import { decodeKey } from './push-options.js';
+import { checkCount, MAX_RESPONSE_BYTES } from './queue-settings.js';
 import {
   DEAD_LETTER_CURSOR,
   type DeadLetterQuery,
@@ -45,7 +46,7 @@ const MAX_LIMIT = 100;
 export function queryOf(options: ListDeadOptions): DeadLetterQuery {
   assertKnownKeys('option of listDead', options, OPTIONS);
   const { limit = DEFAULT_LIMIT, cursor } = options;
-  const query = { limit: countOf('limit', limit, MAX_LIMIT), maxBytes: MAX_RESPONSE_BYTES };
+  const query = { limit: checkCount('limit', limit, MAX_LIMIT), maxBytes: MAX_RESPONSE_BYTES };
   if (cursor === undefined) return query;
   if (typeof cursor === 'string' && DEAD_LETTER_CURSOR.test(cursor)) return { ...query, after: cursor };
   throw new LockConfigurationError(`cursor is ${show(cursor)}; expected the cursor of the previous page.`);
@@ -55,7 +56,7 @@ export function pageOf<T>({ letters, next }: StoredDeadLetterPage): DeadLetterPa
   const messages = letters.map(({ id, data, key, death }) => ({
     id,
     data: JSON.parse(data) as T,
-    key: keyOf(key),
+    key: decodeKey(key),
     death,
   }));
   return { messages, cursor: next };

@@ -111,7 +111,7 @@ export class HandlerRunner {
   private settle(message: Message, outcome: Outcome, error: unknown): Promise<boolean> | undefined {
     if (outcome === 'completed') return message.settle('ack');
     if (outcome === 'skipped' || outcome === 'interrupted') {
-      message.handBack();
+      message.requeue();
       return undefined;
     }
     const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (message.deliveries - 1), MAX_BACKOFF_MS);

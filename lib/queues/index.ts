@@ -1,3 +1,5 @@
+/** The entry point `nestjs-interlock/queues`. */
+
 export { QueueModule, type QueueModuleOptions } from './queue.module.js';
 export { QueueService, type PopOptions, type RedriveOptions, type TakeOptions } from './queue.service.js';
 export { queueServiceToken } from './queue.tokens.js';

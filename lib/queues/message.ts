@@ -1,23 +1,23 @@
+/** A received queue message and the methods that settle it. */
 import { durationMs, type Duration } from '../common/duration.js';
 import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { assertKnownKeys } from '../core/options.js';
-import type { Desk, Handed } from './desk.js';
-import type { MessageHold, MessageKeeper } from './message-keeper.js';
-import { keyOf } from './push-options.js';
+import type { QueueReceiver, TimedDelivery } from './queue-receiver.js';
+import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
+import { decodeKey } from './push-options.js';
 import { VISIBILITY } from './queue-settings.js';
 import type { Death, Ending } from './queue-store.js';
 
 const NACK: ReadonlySet<string> = new Set(['delay', 'error']);
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };
-const LONGEST_REASON = 200;
+const MAX_REASON_LENGTH = 200;
 const MAX_ERROR_LENGTH = 1_000;
 
-/** Where a message came from. */
-export interface Origin {
+export interface MessageOrigin {
   readonly queue: string;
   readonly maxDeliveries: number;
-  readonly desk: Desk;
-  readonly keeper: MessageKeeper;
+  readonly receiver: QueueReceiver;
+  readonly renewer: VisibilityRenewer;
 }
 
 /**
@@ -38,26 +38,26 @@ export class Message<T = unknown> implements AsyncDisposable {
   /** Why and when the message was dead-lettered; undefined unless it is a dead letter. */
   readonly death: Death | undefined;
   /** @internal */
-  readonly hold: MessageHold;
+  readonly hold: MessageLease;
   /** @internal The trace context of its push. */
   readonly metadata: string | undefined;
   /** @internal Whether this is the last attempt and the previous one may have crashed its process. */
   readonly needsIsolation: boolean;
   /** @internal */
   isSignalUsed = false;
-  private end: { readonly how: Ending['how']; readonly done: Promise<boolean> } | undefined;
+  private end: { readonly action: Ending['action']; readonly done: Promise<boolean> } | undefined;
 
   /** @internal */
   constructor(
-    private readonly origin: Origin,
-    { delivery }: Handed,
+    private readonly origin: MessageOrigin,
+    { delivery }: TimedDelivery,
     data: unknown,
-    hold: MessageHold,
+    hold: MessageLease,
   ) {
     this.id = delivery.id;
     this.queue = origin.queue;
     this.data = data as T;
-    this.key = keyOf(delivery.key);
+    this.key = decodeKey(delivery.key);
     this.deliveries = delivery.deliveries;
     this.fence = hold.grant.fence;
     this.death = delivery.death;
@@ -71,14 +71,14 @@ export class Message<T = unknown> implements AsyncDisposable {
    * `LockError` at the handler's `timeout`. `ack`, `nack` and `reject` never abort it.
    */
   get signal(): AbortSignal {
-    this.origin.keeper.notice(this.hold);
+    this.origin.renewer.checkExpiry(this.hold);
     this.isSignalUsed = true;
     return this.hold.signal;
   }
 
   /** @internal Cheaper than creating the signal. */
   get isLost(): boolean {
-    this.origin.keeper.notice(this.hold);
+    this.origin.renewer.checkExpiry(this.hold);
     return this.hold.state === 'lost';
   }
 
@@ -123,7 +123,7 @@ export class Message<T = unknown> implements AsyncDisposable {
       throw new LockConfigurationError(
         `The reason passed to reject is ${show(reason)}; pass a string or omit it.`,
       );
-    return this.finish('bury', 0, truncate(reason, LONGEST_REASON));
+    return this.finish('bury', 0, truncate(reason, MAX_REASON_LENGTH));
   }
 
   /**
@@ -136,7 +136,7 @@ export class Message<T = unknown> implements AsyncDisposable {
     const { hold, origin } = this;
     const visibilityMs = durationMs('visibility', visibility, VISIBILITY);
     if (this.end) return false;
-    if (await origin.keeper.extend(hold, visibilityMs)) return true;
+    if (await origin.renewer.extend(hold, visibilityMs)) return true;
     if (hold.state !== 'held') return false;
     throw new LockUnavailableError(
       `Could not extend a message of the queue ${this.queue}: the server did not confirm it. Try again.`,
@@ -148,35 +148,35 @@ export class Message<T = unknown> implements AsyncDisposable {
     if (!this.end) await this.nack().catch(() => false);
   }
 
-  /** @internal Nobody has begun with it. */
-  handBack(): void {
-    this.origin.keeper.release(this.hold);
-    this.end = { how: 'return', done: Promise.resolve(true) };
-    this.origin.desk.handBack(this.id, String(this.fence));
+  /** @internal Returns an unprocessed message without counting the delivery. */
+  requeue(): void {
+    this.origin.renewer.release(this.hold);
+    this.end = { action: 'return', done: Promise.resolve(true) };
+    this.origin.receiver.requeue(this.id, String(this.fence));
   }
 
   /** @internal Like `ack` and `nack`, but keeps retrying through an outage. */
-  settle(how: 'ack' | 'nack', delayMs = 0, error?: unknown): Promise<boolean> {
-    return this.finish(how, delayMs, '', error, true);
+  settle(action: 'ack' | 'nack', delayMs = 0, error?: unknown): Promise<boolean> {
+    return this.finish(action, delayMs, '', error, true);
   }
 
   private finish(
-    how: Ending['how'],
+    action: Ending['action'],
     delayMs = 0,
     reason = '',
     error?: unknown,
     isRetried = false,
   ): Promise<boolean> {
     const { origin, hold, id, fence, end } = this;
-    if (end) return end.how === how ? end.done : end.done.then(() => false);
-    origin.keeper.release(hold);
-    const ending = { how, id, fence: String(fence), delayMs, reason };
-    const done = origin.desk.end(
-      error === undefined ? ending : { ...ending, error: describe(error) },
+    if (end) return end.action === action ? end.done : end.done.then(() => false);
+    origin.renewer.release(hold);
+    const settlement = { how: action, id, fence: String(fence), delayMs, reason };
+    const done = origin.receiver.settle(
+      error === undefined ? settlement : { ...settlement, error: describe(error) },
       isRetried,
     );
-    this.end = { how, done };
-    // whoever was not told may ask again
+    this.end = { action, done };
+    // an unconfirmed settlement may be retried
     done.catch(() => {
       this.end = undefined;
     });

@@ -1,8 +1,9 @@
+/** Options of a push, and their validation. */
 import { assertKnownKeys } from '../core/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { Arrival, QueueTransaction } from './queue-store.js';
+import type { NewMessage, QueueTransaction } from './queue-store.js';
 
 /** Options of `QueueService.pushAll`. */
 export interface PushAllOptions {
@@ -49,9 +50,8 @@ export interface Pushed {
 const DAY_MS = 86_400_000;
 const DELAY = { minMs: 0, maxMs: 365 * DAY_MS };
 const TTL = { minMs: 1, maxMs: 365 * DAY_MS };
-const LONGEST_TEXT = 200;
-/** Of the JSON; what is larger belongs into a store of its own, and its address into the message. */
-const MOST_CHARACTERS = 1_000_000;
+const MAX_KEY_LENGTH = 200;
+const MAX_PAYLOAD_LENGTH = 1_000_000;
 const PRIORITIES: ReadonlyMap<unknown, -1 | 0 | 1> = new Map([
   ['high', -1],
   ['normal', 0],
@@ -60,8 +60,8 @@ const PRIORITIES: ReadonlyMap<unknown, -1 | 0 | 1> = new Map([
 const OPTIONS: ReadonlySet<string> = new Set(['key', 'delay', 'priority', 'ttl', 'dedupe', 'transaction']);
 const DEDUPE: ReadonlySet<string> = new Set(['id', 'ttl']);
 
-/** @throws LockConfigurationError when that is no list of messages */
-export function listOf(messages: unknown): readonly PushedMessage[] {
+/** @throws LockConfigurationError unless it is an array of messages */
+export function checkMessages(messages: unknown): readonly PushedMessage[] {
   if (!Array.isArray(messages))
     throw new LockConfigurationError(
       `The messages are ${show(messages)}; expected an array such as [{ data: 1 }].`,
@@ -78,14 +78,14 @@ export function listOf(messages: unknown): readonly PushedMessage[] {
   });
 }
 
-/** @throws LockConfigurationError when something is wrong with the message */
-export function arrivalOf(
+/** @throws LockConfigurationError if the payload or an option is invalid */
+export function createMessage(
   id: string,
   data: unknown,
   options: PushOptions | undefined,
   { newestFirst, name }: ResolvedQueue,
-): Arrival {
-  const json = jsonOf(data);
+): NewMessage {
+  const json = serialize(data);
   if (options === undefined) return { id, data: json, key: '', priority: 0, delayMs: 0, ttlMs: Infinity };
   assertKnownKeys('option of push', options, OPTIONS);
   const { key, delay = 0, priority = 'normal', ttl, dedupe } = options;
@@ -99,36 +99,36 @@ export function arrivalOf(
   return {
     id,
     data: json,
-    key: key === undefined ? '' : textOf('key', key),
+    key: key === undefined ? '' : encodeKey('key', key),
     priority: rank,
     delayMs: durationMs('delay', delay, DELAY),
     ttlMs: ttl === undefined ? Infinity : durationMs('ttl', ttl, TTL),
-    ...(dedupe !== undefined && { dedupe: markOf(dedupe) }),
+    ...(dedupe !== undefined && { dedupe: resolveDedupe(dedupe) }),
   };
 }
 
-function markOf(dedupe: unknown): { readonly id: string; readonly ttlMs: number } {
+function resolveDedupe(dedupe: unknown): { readonly id: string; readonly ttlMs: number } {
   assertKnownKeys('option of dedupe', dedupe, DEDUPE);
   const { id, ttl = '5m' } = dedupe as { readonly id: unknown; readonly ttl?: Duration };
-  return { id: textOf('dedupe.id', id), ttlMs: durationMs('dedupe.ttl', ttl, TTL) };
+  return { id: encodeKey('dedupe.id', id), ttlMs: durationMs('dedupe.ttl', ttl, TTL) };
 }
 
-/** Any text, in signs that every server takes. */
-function textOf(option: string, value: unknown): string {
-  const isText = typeof value === 'string' && value !== '' && value.length <= LONGEST_TEXT;
-  // half of a character cannot be sent
+/** Validates a string and URL-encodes it, so that every server can store it. */
+function encodeKey(option: string, value: unknown): string {
+  const isText = typeof value === 'string' && value !== '' && value.length <= MAX_KEY_LENGTH;
+  // a lone surrogate cannot be encoded
   if (isText && !/\p{Surrogate}/u.test(value)) return encodeURIComponent(value);
   throw new LockConfigurationError(
-    `${option} is ${show(value)}; expected a string of 1 to ${LONGEST_TEXT} characters, such as 'customer-42'.`,
+    `${option} is ${show(value)}; expected a string of 1 to ${MAX_KEY_LENGTH} characters, such as 'customer-42'.`,
   );
 }
 
-/** The text that {@link Arrival.key} was made of. */
-export function keyOf(key: string): string | undefined {
+/** Decodes {@link NewMessage.key}. */
+export function decodeKey(key: string): string | undefined {
   return key === '' ? undefined : decodeURIComponent(key);
 }
 
-function jsonOf(data: unknown): string {
+function serialize(data: unknown): string {
   let json: unknown;
   try {
     json = JSON.stringify(data);
@@ -142,8 +142,8 @@ function jsonOf(data: unknown): string {
     throw new LockConfigurationError(
       `The message is ${show(data)}, which JSON cannot represent. Push a JSON value such as { to: 'anna' } or null.`,
     );
-  if (json.length <= MOST_CHARACTERS) return json;
+  if (json.length <= MAX_PAYLOAD_LENGTH) return json;
   throw new LockConfigurationError(
-    `The message is ${json.length} characters of JSON, over the limit of ${MOST_CHARACTERS}. Store the data elsewhere and push a reference to it.`,
+    `The message is ${json.length} characters of JSON, over the limit of ${MAX_PAYLOAD_LENGTH}. Store the data elsewhere and push a reference to it.`,
   );
 }

@@ -1,10 +1,11 @@
+/** Validates queue names and maps them to and from their dead-letter queues. */
 import { LockConfigurationError, show } from '../common/errors.js';
 
 /** The suffix does not count towards the limit, so that every queue has an addressable dead-letter queue. */
 const NAME = /^[A-Za-z0-9_./@:-]{1,100}(?::dead)?$/;
 const DEAD = ':dead';
 
-/** @throws LockConfigurationError when it cannot name a queue */
+/** @throws LockConfigurationError if the name is invalid */
 export function checkQueue(name: unknown): string {
   if (typeof name === 'string' && NAME.test(name) && !name.startsWith(':')) return name;
   throw new LockConfigurationError(
@@ -12,17 +13,15 @@ export function checkQueue(name: unknown): string {
   );
 }
 
-/** Whether it is the queue of the dead letters of another one. */
-export function isDead(name: string): boolean {
+export function isDeadLetterQueue(name: string): boolean {
   return name.endsWith(DEAD);
 }
 
-/** Where the dead letters of a queue are. */
-export function deadOf(name: string): string {
-  return isDead(name) ? name : name + DEAD;
+export function deadLetterQueueOf(name: string): string {
+  return isDeadLetterQueue(name) ? name : name + DEAD;
 }
 
-/** The queue that these are the dead letters of; any other stands for itself. */
-export function queueOf(name: string): string {
-  return isDead(name) ? name.slice(0, -DEAD.length) : name;
+/** Returns any name other than that of a dead-letter queue unchanged. */
+export function sourceQueueOf(name: string): string {
+  return isDeadLetterQueue(name) ? name.slice(0, -DEAD.length) : name;
 }

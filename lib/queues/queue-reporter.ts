@@ -2,7 +2,7 @@ import type { Failure } from '../core/outcome.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { Served } from './queue-store.js';
+import type { ReceiveResponse } from './queue-store.js';
 
 /** Reports what no caller of a queue would see, through the log, events and health. */
 export class QueueReporter {
@@ -13,7 +13,7 @@ export class QueueReporter {
     private readonly queue: ResolvedQueue,
   ) {}
 
-  served({ deadLettered, stuck }: Served): void {
+  reportDeadLetters({ deadLettered, stuck }: ReceiveResponse): void {
     const { name, maxDead } = this.queue;
     for (const letter of deadLettered) this.runner.announce({ type: 'message-dead', queue: name, ...letter });
     if (stuck === 0) return;

@@ -1,7 +1,7 @@
 import { flag, assertKnownKeys } from '../core/options.js';
 import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, show } from '../common/errors.js';
-import { checkQueue, isDead } from './queue-name.js';
+import { checkQueue, isDeadLetterQueue } from './queue-name.js';
 import type { QueueRules } from './queue-store.js';
 
 /** Options of a queue. All processes that use the queue should use the same values. */
@@ -40,14 +40,13 @@ export interface QueueSettings extends QueueOptions {
   readonly queues?: Readonly<Record<string, QueueOptions>>;
 }
 
-/** The rules of a queue, for its store and for those who take from it. */
+/** The validated options of a queue, with defaults applied. */
 export interface ResolvedQueue extends QueueRules {
   readonly visibilityMs: number;
   readonly strictPayloads: boolean;
 }
 
-/** What holds for more queues than that is found out anew. */
-const MOST_KNOWN = 1_000;
+const MAX_CACHED = 1_000;
 const DAY_MS = 86_400_000;
 export const VISIBILITY = { minMs: 20, maxMs: DAY_MS };
 /** Keeps a response well within `callTimeout` on a slow link. A larger message is sent alone. */
@@ -64,35 +63,35 @@ const OPTIONS: ReadonlySet<string> = new Set([
 ]);
 const SETTINGS: ReadonlySet<string> = new Set([...OPTIONS, 'queues']);
 
-/** The settings of all queues, checked. */
-export class QueuePlan {
-  private readonly usual: QueueOptions;
-  private readonly special: ReadonlyMap<string, QueueOptions>;
+/** Validates the module's settings and resolves them per queue. */
+export class QueueSettingsResolver {
+  private readonly defaults: QueueOptions;
+  private readonly overrides: ReadonlyMap<string, QueueOptions>;
   private readonly resolved = new Map<string, ResolvedQueue>();
 
-  /** @throws LockConfigurationError when one of them is wrong */
+  /** @throws LockConfigurationError if a setting is invalid */
   constructor(settings: QueueSettings = {}) {
     assertKnownKeys('option of queues', settings, SETTINGS);
-    const { queues = {}, ...usual } = settings;
+    const { queues = {}, ...defaults } = settings;
     if (typeof queues !== 'object' || queues === null)
       throw new LockConfigurationError(
         `queues is ${show(queues)}; expected an object such as { mail: { maxLength: 1000 } }.`,
       );
-    this.usual = usual;
-    this.special = new Map(Object.entries(queues));
-    resolve('any', usual);
-    for (const [name, options] of this.special) {
+    this.defaults = defaults;
+    this.overrides = new Map(Object.entries(queues));
+    resolve('any', defaults);
+    for (const [name, options] of this.overrides) {
       assertKnownKeys(`option of the queue ${name}`, options, OPTIONS);
       this.of(name);
     }
   }
 
-  /** @throws LockConfigurationError when it is no name */
+  /** @throws LockConfigurationError if the name is invalid */
   of(name: string): ResolvedQueue {
     const known = this.resolved.get(name);
     if (known) return known;
-    if (this.resolved.size >= MOST_KNOWN) this.resolved.clear();
-    const resolved = resolve(checkQueue(name), { ...this.usual, ...this.special.get(name) });
+    if (this.resolved.size >= MAX_CACHED) this.resolved.clear();
+    const resolved = resolve(checkQueue(name), { ...this.defaults, ...this.overrides.get(name) });
     this.resolved.set(name, resolved);
     return resolved;
   }
@@ -112,21 +111,21 @@ function resolve(name: string, options: QueueOptions): ResolvedQueue {
   return {
     name,
     newestFirst: order === 'lifo',
-    maxLength: countOf('maxLength', maxLength),
-    // nobody would look for what was dead twice
-    maxDeliveries: isDead(name) ? Infinity : countOf('maxDeliveries', maxDeliveries),
-    maxDead: countOf('maxDead', maxDead),
+    maxLength: checkCount('maxLength', maxLength),
+    // a dead-letter queue has no dead-letter queue of its own
+    maxDeliveries: isDeadLetterQueue(name) ? Infinity : checkCount('maxDeliveries', maxDeliveries),
+    maxDead: checkCount('maxDead', maxDead),
     keepDeadMs: durationMs('keepDead', keepDead, KEEP_DEAD),
     visibilityMs: durationMs('visibility', visibility, VISIBILITY),
     strictPayloads: flag('strictPayloads', options.strictPayloads, false),
   };
 }
 
-/** @throws LockConfigurationError when it is none */
-export function countOf(option: string, value: unknown = Infinity, most = Infinity): number {
+/** @throws LockConfigurationError unless the value is a positive integer, or Infinity, within the limit */
+export function checkCount(option: string, value: unknown = Infinity, max = Infinity): number {
   const isCount =
     typeof value === 'number' && value >= 1 && (Number.isSafeInteger(value) || value === Infinity);
-  if (isCount && value <= most) return value;
-  const limit = most === Infinity ? 'of at least 1, or Infinity' : `from 1 to ${most}`;
+  if (isCount && value <= max) return value;
+  const limit = max === Infinity ? 'of at least 1, or Infinity' : `from 1 to ${max}`;
   throw new LockConfigurationError(`${option} is ${show(value)}; expected an integer ${limit}.`);
 }

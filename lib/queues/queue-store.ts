@@ -1,37 +1,34 @@
+/** The interface that the memory, Redis and SQL queue stores implement. */
 import type { RenewOutcome } from '../spi/lock-backend.js';
 
-/**
- * By which the server knows a step again when its answer was lost, and it is sent once more. The steps of one sender on one
- * queue come one at a time, with rising numbers.
- */
-export interface StepMark {
-  /** Out of `[A-Za-z0-9_-]`, at most 32 characters. */
+/** Makes a resent request idempotent. A sender has one request in flight per queue, and its numbers increase. */
+export interface RequestId {
+  /** At most 32 characters of `[A-Za-z0-9_-]`. */
   readonly sender: string;
   readonly number: number;
 }
 
-/** What holds for a queue; those who share one say the same of it. */
+/** The settings that a store enforces. All users of a queue must pass the same values. */
 export interface QueueRules {
-  /** Out of `[A-Za-z0-9_./@:-]`, at most 128 characters; with `:dead` at its end, the dead letters of the queue before that. */
+  /** At most 128 characters of `[A-Za-z0-9_./@:-]`. The suffix `:dead` denotes a dead-letter queue. */
   readonly name: string;
-  /** Whether what came last is taken first. */
+  /** True for LIFO order. */
   readonly newestFirst: boolean;
-  /** How many messages may be inside: waiting, delayed and in flight. `Infinity`: no limit. */
+  /** Counts waiting, delayed and in-flight messages. `Infinity`: no limit. */
   readonly maxLength: number;
-  /** After so many deliveries a message is a dead letter. `Infinity`: never. */
+  /** The number of deliveries after which a message is dead-lettered. `Infinity`: never. */
   readonly maxDeliveries: number;
-  /** How many dead letters there may be. `Infinity`: no limit. */
+  /** The capacity of the dead-letter queue. `Infinity`: no limit. */
   readonly maxDead: number;
   /**
-   * How long a dead letter is kept, from its death. Only `serve` on the source queue reads this value, and records it on the
-   * server for all other operations. A tool that runs with default settings therefore cannot shorten the retention.
+   * The retention of a dead letter. Only `receive` on the source queue reads this value, and records it on the server
+   * for all other operations. A tool that runs with default settings therefore cannot shorten the retention.
    */
   readonly keepDeadMs: number;
 }
 
-/** A message that is to be put into a queue. */
-export interface Arrival {
-  /** Unique; out of `[A-Za-z0-9_-]`, at most 48 characters. */
+export interface NewMessage {
+  /** Unique; at most 48 characters of `[A-Za-z0-9_-]`. */
   readonly id: string;
   /** JSON. */
   readonly data: string;
@@ -41,33 +38,33 @@ export interface Arrival {
   readonly key: string;
   /** -1 is taken before 0, and that before 1. Never reorders the messages of one key. */
   readonly priority: -1 | 0 | 1;
-  /** It counts as pushed when so much time has passed; until then it is in nobody's way. */
+  /** The message counts as pushed after this delay, and blocks no other until then. */
   readonly delayMs: number;
-  /** When no delivery has begun by then, it becomes a dead letter. `Infinity`: never. */
+  /** The message is dead-lettered unless delivered within this time. `Infinity`: never. */
   readonly ttlMs: number;
-  /** While a message with that `id` is remembered, whatever has become of it, this one is not added. */
+  /** The message is dropped while an earlier push with this `id` is on record, even if that was consumed. */
   readonly dedupe?: { readonly id: string; readonly ttlMs: number };
 }
 
-/** What came of an arrival: its own id, or that of the message before it that had the same `dedupe.id`. */
-export interface Arrived {
+/** `id` is the message's own or, for a duplicate, that of the original. */
+export interface PushReceipt {
   readonly id: string;
   readonly duplicate: boolean;
 }
 
-/** One message, in the hands of one consumer. */
+/** One delivery of a message to a consumer. */
 export interface Delivery {
   readonly id: string;
   readonly data: string;
   readonly key: string;
-  /** The number of this delivery: above all that this queue gave out before, over restarts and fail-overs as well. */
+  /** Fencing token: increases monotonically per queue, also across restarts and failovers. */
   readonly fence: string;
-  /** This one included. */
+  /** Includes this delivery. */
   readonly deliveries: number;
   readonly metadata?: string;
   /** Set if the previous attempt ended by visibility timeout, as after a crash. A `return` keeps it; a `nack` clears it. */
   readonly afterTimeout?: true;
-  /** Of a dead letter. */
+  /** Set for a dead letter. */
   readonly death?: Death;
 }
 
@@ -97,7 +94,7 @@ export interface DeadLetterQuery {
   readonly after?: string;
   /** From 1 to 100. */
   readonly limit: number;
-  /** As {@link Service.maxBytes}. */
+  /** As {@link ReceiveRequest.maxBytes}. */
   readonly maxBytes: number;
 }
 
@@ -124,16 +121,15 @@ export interface QueueTransaction {
 }
 
 /**
- * How a delivery ends. It counts when no later delivery of the message has begun, also after its time: then the work is done,
- * and nobody else has begun it.
+ * Ends a delivery. Applies unless the message has been redelivered, even after the visibility timeout.
  *
- * - `ack`: the message is gone, and the next one of its key may go.
- * - `nack`: it takes its old place, after `delayMs`; a dead letter, when this was its last delivery.
- * - `return`: nobody began with it: it takes its old place, and the delivery does not count.
- * - `bury`: it is a dead letter from now on, for that `reason`.
+ * - `ack`: deletes the message and unblocks the next one of its key.
+ * - `nack`: restores its position after `delayMs`, or dead-letters it after its last delivery.
+ * - `return`: restores the position of an unprocessed message; the delivery does not count.
+ * - `bury`: dead-letters it with `reason`.
  */
 export interface Ending {
-  readonly how: 'ack' | 'nack' | 'return' | 'bury';
+  readonly action: 'ack' | 'nack' | 'return' | 'bury';
   readonly id: string;
   readonly fence: string;
   readonly delayMs: number;
@@ -142,43 +138,40 @@ export interface Ending {
   readonly error?: string;
 }
 
-/** What a process wants of a queue at one moment. */
-export interface Service {
-  /** Done before anything is taken, so that what they free can be taken. */
-  readonly endings: readonly Ending[];
-  /** How many messages to take at most; 0 for none. */
+/** Settles deliveries and receives further messages in one round trip. */
+export interface ReceiveRequest {
+  /** Applied first, so that the same request can receive the messages they unblock. */
+  readonly settlements: readonly Ending[];
+  /** The maximum number of messages to receive; may be 0. */
   readonly take: number;
   /** Limits the total stored size of the payloads taken. The first message is taken whatever its size. Default: no limit. */
   readonly maxBytes?: number;
-  /** How long each of them is kept from others, from now on by the server's clock. */
+  /** Counted from now, on the server's clock. */
   readonly visibilityMs: number;
   /**
-   * Whether this process waits for more when it gets fewer than `take`: then it is told by `QueueEar.wake`, and it asks
-   * again by itself after `lookMs` or `Served.nextMs`, whichever is sooner.
+   * Whether to subscribe to `QueueListener.wake` if fewer than `take` messages are available. The process also polls
+   * after `pollMs` or `ReceiveResponse.nextMs`, whichever is sooner.
    */
   readonly waits: boolean;
-  readonly lookMs: number;
+  readonly pollMs: number;
+  /** Whether the store may send a waiting process the message itself (`QueueListener.deliver`). */
+  readonly acceptsDirect: boolean;
   /**
-   * Whether this process, while it waits, takes a message that is handed to it (`QueueEar.hand`) in place of being told to ask;
-   * a store may do so.
+   * The highest of `ReceiveResponse.lastFence` and the tokens of accepted direct deliveries; initially '0'. A direct
+   * delivery with a higher token was lost, and this request receives it.
    */
-  readonly byHand: boolean;
-  /**
-   * `Served.last`, or the fence of what was handed over since; '0' at first. A message that was handed to this process with a
-   * higher one has not arrived, and is taken by this step.
-   */
-  readonly seen: string;
-  /** Nobody waits here any more: this process need not be told. `visibilityMs` and `byHand` are those of the step that waited. */
-  readonly leaves: boolean;
+  readonly seenFence: string;
+  /** Ends the subscription. `visibilityMs` and `acceptsDirect` must be those it was created with. */
+  readonly unsubscribes: boolean;
 }
 
-export interface Served {
-  /** Of each ending, whether it counted. */
-  readonly ended: readonly boolean[];
+export interface ReceiveResponse {
+  /** For each settlement, whether it was applied. */
+  readonly settled: readonly boolean[];
   readonly taken: readonly Delivery[];
-  /** When the next message may come back or come due, for who waits; `Infinity` when nothing is on its way. */
+  /** For a waiting process: the time until the next delay or visibility timeout ends, or `Infinity`. */
   readonly nextMs: number;
-  /** How many messages would be dead letters, had there been room for them: nobody gets them. */
+  /** The number of undeliverable messages that did not fit into the dead-letter queue. */
   readonly stuck: number;
   /**
    * Fewer than `take` were taken because of `maxBytes` or the work limit of one operation. The queue may not be empty, so
@@ -186,12 +179,11 @@ export interface Served {
    */
   readonly more: boolean;
   readonly deadLettered: readonly DeadLettered[];
-  /** Where messages are handed over: all that were before this answer have no higher fence. */
-  readonly last?: string;
+  /** Set by stores with direct delivery: no earlier delivery has a higher fencing token. */
+  readonly lastFence?: string;
 }
 
-/** A delivery that goes on. */
-export interface Keeping {
+export interface Renewal {
   readonly queue: string;
   readonly id: string;
   readonly fence: string;
@@ -210,43 +202,40 @@ export interface QueueCounts {
   readonly oldestAgeMs?: number;
 }
 
-/** Who hears that there may be something to take. */
-export interface QueueEar {
-  /** A hint: late, lost and for nothing are legal; the server's answer decides. Must not throw. */
+/** Receives a store's notifications. No method may throw. */
+export interface QueueListener {
+  /** A message may be available. The notification may be late, lost or spurious. */
   wake(queue: string): void;
-  /** Hints may have been lost: everybody who waits had better ask. Must not throw. */
+  /** Notifications may have been lost, so all waiting consumers should poll. */
   wakeAll(): void;
   /**
-   * A message that was taken for this process while it waited, for `visibilityMs` from then on. It may come late, twice or
-   * never; as long as `Service.seen` is below its fence, the next step brings it. Must not throw.
+   * A direct delivery, hidden for `visibilityMs` from when it was sent. It may arrive late, twice or never; the next
+   * response repeats it while `ReceiveRequest.seenFence` is below its token.
    */
-  hand(queue: string, delivery: Delivery, visibilityMs: number): void;
+  deliver(queue: string, delivery: Delivery, visibilityMs: number): void;
 }
 
 /**
- * Where queues are kept: single steps on a server. Time, waiting, renewal, retries and the order of steps are above it, once
- * for all stores.
+ * Stores queues on a server. Timeouts, waiting, renewal, retries and request order are implemented above it.
  *
- * 1. A method is one atomic step. No timers, retries or logs in it. It rejects with a `BackendError` only, which says whether
- *    the step is `denied` (nothing was done) or `unknown`. To settle never is legal.
- * 2. A step with a {@link StepMark} is done once. The last one of its sender, sent again, is answered as it was, but for
- *    deliveries that are others' by now; it is remembered for a minute at least. An older one is `denied`.
- * 3. The server's clock decides, and no client's.
- * 4. Nothing takes longer because a queue is long. What there may be many of is done in parts of a few hundred.
- * 5. Whoever takes sees to what is due: deliveries whose time is over take their old place, or are dead letters after the last
- *    one, and delayed messages come in. Nobody else has to live for that.
- * 6. Those without a key are taken in the order in which they were pushed, and so are those of one key, the next of which is
- *    out of reach until the one before it has gone or is dead. A delayed message counts as pushed when it is due.
- * 7. A message is in exactly one queue. One that would be a dead letter when there is no room for more stays where it is, and
- *    no consumer sees it.
- * 8. What is pushed, comes back or comes due wakes one process that waits; whoever takes and leaves some wakes the next.
- * 9. Receiving, counting and every operation on dead letters first delete a batch of those whose retention has ended.
+ * 1. Each method is atomic and has no timers, retries or logging. It may hang, and rejects only with a `BackendError`:
+ * `denied` (nothing changed) or `unknown`.
+ * 2. A request with a {@link RequestId} is idempotent. For at least a minute, a sender's latest request gets the same
+ * response, minus messages redelivered since. An older request is `denied`.
+ * 3. Only the server's clock is used.
+ * 4. No operation slows down with queue length. Bulk work is done a few hundred messages at a time.
+ * 5. Receiving enqueues due messages and requeues or dead-letters expired deliveries; there is no background task.
+ * 6. Messages are delivered in push order; those of one key only after their predecessor has left the queue. A delayed
+ * message counts as pushed when it is due.
+ * 7. A message is in exactly one queue. If the dead-letter queue is full, it stays in its source queue, hidden.
+ * 8. A message that becomes available wakes one waiting process. A receive that leaves messages wakes the next.
+ * 9. Receiving, counting and all dead-letter operations first delete a batch of expired dead letters.
  */
 export interface QueueStore {
   /**
-   * Before anything else, where there is one: makes what is missing on the server.
+   * Creates missing server objects. Called before any other method.
    *
-   * @throws BackendError: `unknown` when it may succeed in a moment, else it says what to do
+   * @throws BackendError that is `unknown` if a retry may succeed, and otherwise states the remedy
    */
   open?(): Promise<void>;
 
@@ -263,41 +252,36 @@ export interface QueueStore {
   pushInTransaction?(
     transaction: QueueTransaction,
     rules: QueueRules,
-    arrivals: readonly Arrival[],
+    messages: readonly NewMessage[],
   ): Promise<void>;
 
   /** Each batch is added as a whole, or refused as a whole (`full`) when the queue has no room for it. */
   push(
-    mark: StepMark,
+    requestId: RequestId,
     rules: QueueRules,
-    batches: readonly (readonly Arrival[])[],
-  ): Promise<readonly (readonly Arrived[] | 'full')[]>;
+    batches: readonly (readonly NewMessage[])[],
+  ): Promise<readonly (readonly PushReceipt[] | 'full')[]>;
 
-  /** Ends deliveries, and begins others. */
-  serve(mark: StepMark, rules: QueueRules, service: Service): Promise<Served>;
+  receive(requestId: RequestId, rules: QueueRules, request: ReceiveRequest): Promise<ReceiveResponse>;
 
-  /**
-   * Sets the time of each delivery to its `visibilityMs` from now on. `gone` when a later one has begun, or the message has
-   * gone. All of them are of one server.
-   */
-  keep(deliveries: readonly Keeping[]): Promise<readonly RenewOutcome[]>;
+  /** Restarts visibility timeouts, all on one server. `gone`: the message was redelivered or removed. */
+  renew(deliveries: readonly Renewal[]): Promise<readonly RenewOutcome[]>;
 
-  /** Anything that is equal for two queues whose deliveries one `keep` may have. */
+  /** Returns equal values for queues that can share a `renew` request. */
   serverOf(queue: string): unknown;
 
-  /** After that nothing is taken from it, until it is resumed. */
+  /** A paused queue delivers nothing. */
   pause(queue: string, paused: boolean): Promise<void>;
 
   count(queue: string): Promise<QueueCounts>;
 
-  /** Which queues there are, without those of dead letters: some in each step, or none, and some more than once. */
+  /** Lists the source queues in pages. A page may be empty, and a name may repeat. */
   names(): AsyncIterable<readonly string[]>;
 
   /**
-   * Puts dead letters back to the end of their queue, as if they were new, at most `most` of them and as many as there is room
-   * for. Says how many.
+   * Moves up to `max` dead letters to the end of their queue as new messages, within `maxLength`. Returns their number.
    */
-  redrive(rules: QueueRules, most: number): Promise<number>;
+  redrive(rules: QueueRules, max: number): Promise<number>;
 
   /**
    * Lists the dead letters of the source queue `queue`. Like `redrive`, `retryDead` and `deleteDead`, it ignores those that a
@@ -311,9 +295,9 @@ export interface QueueStore {
   /** Deletes one dead letter of the source queue `queue`; false if it is missing. `id` may be any string. */
   deleteDead(queue: string, id: string): Promise<boolean>;
 
-  /** Removes messages that are not in flight, at most `most` of them. Says how many. */
-  purge(queue: string, most: number): Promise<number>;
+  /** Deletes up to `max` messages that are not in flight, and returns their number. */
+  purge(queue: string, max: number): Promise<number>;
 
-  /** Nobody waits any more. */
+  /** Stops listening for notifications. */
   close(): void;
 }

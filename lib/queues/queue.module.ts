@@ -1,6 +1,6 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { featureModule, type FeatureExtras } from '../locks/feature-module.js';
-import { QueuePlan, type QueueSettings } from './queue-settings.js';
+import { QueueSettingsResolver, type QueueSettings } from './queue-settings.js';
 import { QueueService } from './queue.service.js';
 import { queueServiceToken } from './queue.tokens.js';
 
@@ -13,8 +13,8 @@ export class QueueModule {
   /** @throws LockConfigurationError synchronously if an option is invalid */
   static forRoot(options: QueueModuleOptions = {}): DynamicModule {
     const { locks, global, ...settings } = options;
-    // checked here, and not when the application starts
-    void new QueuePlan(settings);
+    // validates the settings before the application starts
+    void new QueueSettingsResolver(settings);
     return featureModule(
       {
         module: QueueModule,

@@ -1,3 +1,4 @@
+/** The public API of work queues. */
 import { AsyncResource } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import {
@@ -20,24 +21,30 @@ import { durationMs, type Duration } from '../common/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { Consumers } from './consumers.js';
 import { pageOf, queryOf, type DeadLetterPage, type ListDeadOptions } from './dead-letter-list.js';
-import type { Handed } from './desk.js';
+import type { TimedDelivery } from './queue-receiver.js';
 import type { Message } from './message.js';
-import { unavailable } from './push-line.js';
+import { unavailable } from './push-batcher.js';
 import {
-  arrivalOf,
-  listOf,
+  createMessage,
+  checkMessages,
   type PushAllOptions,
   type Pushed,
   type PushedMessage,
   type PushOptions,
 } from './push-options.js';
 import { QueueFullError } from './queue-errors.js';
-import { isDead } from './queue-name.js';
-import { countOf, QueuePlan, VISIBILITY, type QueueSettings, type ResolvedQueue } from './queue-settings.js';
-import type { Arrival, QueueCounts, QueueTransaction } from './queue-store.js';
+import { isDeadLetterQueue } from './queue-name.js';
+import {
+  checkCount,
+  QueueSettingsResolver,
+  VISIBILITY,
+  type QueueSettings,
+  type ResolvedQueue,
+} from './queue-settings.js';
+import type { NewMessage, QueueCounts, QueueTransaction } from './queue-store.js';
 import { queueServiceToken } from './queue.tokens.js';
-import type { Office } from './sender.js';
-import { Workshop } from './workshop.js';
+import type { QueueContext } from './request-sender.js';
+import { QueueRuntime } from './queue-runtime.js';
 
 /** Options for waiting for a message. */
 export interface PopOptions {
@@ -70,11 +77,11 @@ const TAKE: ReadonlySet<string> = new Set([...POP, 'visibility', 'renew']);
 const TAKE_MANY: ReadonlySet<string> = new Set(['max', ...TAKE]);
 const REDRIVE: ReadonlySet<string> = new Set(['max']);
 const WAIT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
-const MOST_AT_ONCE = 1_000;
-const MOST_TAKEN = 100;
-/** What is done to very many messages is done to so many at a time, and the server is left to others most of the time. */
-const SLICE = 100;
-const REST_MS = 1;
+const MAX_ATOMIC_PUSH = 1_000;
+const MAX_TAKE = 100;
+/** Bulk operations run in batches with pauses, which leave the server to other clients. */
+const BATCH_SIZE = 100;
+const BATCH_PAUSE_MS = 1;
 
 /**
  * Work queues on the lock server, shared between processes. Each message is delivered to one consumer at a
@@ -84,17 +91,17 @@ const REST_MS = 1;
 @Injectable()
 export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApplicationShutdown {
   private readonly runner: GuardRunner;
-  private readonly plan: QueuePlan;
+  private readonly resolver: QueueSettingsResolver;
   private readonly nonce = randomBytes(9).toString('base64url');
   private readonly payloads = new PayloadChecker((message) => this.runner.warn(message));
   /** Aborts when receiving stops. Pending requests are still sent until `closed` aborts. */
   private readonly closing = new AbortController();
   private readonly closed = new AbortController();
   private closure: Promise<void> | undefined;
-  private readonly office: Office;
+  private readonly context: QueueContext;
   private readonly consumers: Consumers;
-  private workshop: Workshop | undefined;
-  private starting: Promise<Workshop> | undefined;
+  private runtime: QueueRuntime | undefined;
+  private starting: Promise<QueueRuntime> | undefined;
   private pushed = 0;
 
   /** @internal */
@@ -105,12 +112,12 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     name?: string,
   ) {
     this.runner = runnerOf(locks);
-    this.plan = new QueuePlan(settings);
+    this.resolver = new QueueSettingsResolver(settings);
     const { clock, callTimeoutMs } = this.runner.server.settings;
     const rootClock = new RootClock(clock);
     const root = new AsyncResource('nestjs-interlock.queues');
     const calls = new CallRunner(rootClock, callTimeoutMs);
-    this.office = { clock: rootClock, calls, closed: this.closed.signal, root };
+    this.context = { clock: rootClock, calls, closed: this.closed.signal, root };
     this.consumers = new Consumers(this, this.runner, this.closing.signal, providers, name);
   }
 
@@ -124,7 +131,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * @throws the driver's error if a push in a `transaction` fails; roll the transaction back
    */
   async push(queue: string, data: unknown, options?: PushOptions): Promise<Pushed> {
-    const rules = this.plan.of(queue);
+    const rules = this.resolver.of(queue);
     const pushed = await this.send(rules, [this.prepare(rules, data, options)], options?.transaction);
     return pushed[0] as Pushed;
   }
@@ -140,13 +147,13 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     messages: readonly PushedMessage[],
     options: PushAllOptions = {},
   ): Promise<readonly Pushed[]> {
-    const rules = this.plan.of(queue);
+    const rules = this.resolver.of(queue);
     assertKnownKeys('option of pushAll', options, PUSH_ALL);
-    const arrivals = listOf(messages).map(({ data, ...rest }) => this.prepare(rules, data, rest));
-    if (arrivals.length === 0) return [];
+    const batch = checkMessages(messages).map(({ data, ...rest }) => this.prepare(rules, data, rest));
+    if (batch.length === 0) return [];
     if (rules.maxLength < Infinity)
-      countOf('The number of messages for a queue with a maxLength', arrivals.length, MOST_AT_ONCE);
-    return this.send(rules, arrivals, options.transaction);
+      checkCount('The number of messages for a queue with a maxLength', batch.length, MAX_ATOMIC_PUSH);
+    return this.send(rules, batch, options.transaction);
   }
 
   /**
@@ -158,7 +165,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    */
   async take<T = unknown>(queue: string, options: TakeOptions = {}): Promise<Message<T> | null> {
     assertKnownKeys('option of take', options, TAKE);
-    const [message = null] = await this.takeSome<T>(queue, 1, options);
+    const [message = null] = await this.receive<T>(queue, 1, options);
     return message;
   }
 
@@ -173,7 +180,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     options: TakeOptions & { readonly max: number },
   ): Promise<readonly Message<T>[]> {
     assertKnownKeys('option of takeMany', options, TAKE_MANY);
-    return this.takeSome<T>(queue, countOf('max', options.max, MOST_TAKEN), options);
+    return this.receive<T>(queue, checkCount('max', options.max, MAX_TAKE), options);
   }
 
   /**
@@ -190,7 +197,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   ): Promise<Pick<Message<T>, 'id' | 'data' | 'key'> | null> {
     assertKnownKeys('option of pop', options, POP);
     for (;;) {
-      const [message] = await this.takeSome<T>(queue, 1, options);
+      const [message] = await this.receive<T>(queue, 1, options);
       if (!message) return null;
       const { id, data, key } = message;
       if (await message.ack()) return { id, data, key };
@@ -202,27 +209,27 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * settled.
    */
   pause(queue: string): Promise<void> {
-    return this.ask(`pause the queue ${queue}`, queue, ({ store }) => store.pause(queue, true));
+    return this.request(`pause the queue ${queue}`, queue, ({ store }) => store.pause(queue, true));
   }
 
   /** Resumes a paused queue. */
   resume(queue: string): Promise<void> {
-    return this.ask(`resume the queue ${queue}`, queue, ({ store }) => store.pause(queue, false));
+    return this.request(`resume the queue ${queue}`, queue, ({ store }) => store.pause(queue, false));
   }
 
   /** Returns the queue's message counts, including dead letters. */
   inspect(queue: string): Promise<QueueCounts> {
-    return this.ask(`inspect the queue ${queue}`, queue, ({ store }) => store.count(queue));
+    return this.request(`inspect the queue ${queue}`, queue, ({ store }) => store.count(queue));
   }
 
-  /** @internal Which queues there are, some in each step. */
+  /** @internal Lists the queues in pages. */
   async *names(): AsyncGenerator<readonly string[]> {
-    const { store } = this.workshop ?? (await this.start());
+    const { store } = this.runtime ?? (await this.start());
     const pages = store.names()[Symbol.asyncIterator]();
     for (;;) {
-      const step = await this.runner.server.ask('list the queues', () => pages.next());
-      if (step.done) return;
-      yield step.value;
+      const page = await this.runner.server.ask('list the queues', () => pages.next());
+      if (page.done) return;
+      yield page.value;
     }
   }
 
@@ -236,8 +243,8 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     assertKnownKeys('option of redrive', options, REDRIVE);
     const rules = this.sourceQueue(queue, 'redrive');
     const { dead } = await this.inspect(queue);
-    return this.inSlices(Math.min(countOf('max', options.max), dead), (most) =>
-      this.ask(`redrive the queue ${queue}`, queue, ({ store }) => store.redrive(rules, most)),
+    return this.inBatches(Math.min(checkCount('max', options.max), dead), (max) =>
+      this.request(`redrive the queue ${queue}`, queue, ({ store }) => store.redrive(rules, max)),
     );
   }
 
@@ -250,7 +257,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     this.sourceQueue(queue, 'listDead');
     const query = queryOf(options);
     const what = `list the dead letters of the queue ${queue}`;
-    return pageOf(await this.ask(what, queue, ({ store }) => store.listDead(queue, query)));
+    return pageOf(await this.request(what, queue, ({ store }) => store.listDead(queue, query)));
   }
 
   /**
@@ -263,7 +270,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     const rules = this.sourceQueue(queue, 'retryDead');
     checkId(id);
     const what = `retry a dead letter of the queue ${queue}`;
-    const outcome = await this.ask(what, queue, ({ store }) => store.retryDead(rules, id));
+    const outcome = await this.request(what, queue, ({ store }) => store.retryDead(rules, id));
     if (outcome === 'full') throw new QueueFullError(queue, rules.maxLength);
     return outcome === 'retried';
   }
@@ -277,7 +284,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     this.sourceQueue(queue, 'deleteDead');
     checkId(id);
     const what = `delete a dead letter of the queue ${queue}`;
-    return this.ask(what, queue, ({ store }) => store.deleteDead(queue, id));
+    return this.request(what, queue, ({ store }) => store.deleteDead(queue, id));
   }
 
   /**
@@ -288,8 +295,8 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    */
   async purge(queue: string): Promise<number> {
     const { waiting, delayed } = await this.inspect(queue);
-    return this.inSlices(waiting + delayed, (most) =>
-      this.ask(`purge the queue ${queue}`, queue, ({ store }) => store.purge(queue, most)),
+    return this.inBatches(waiting + delayed, (max) =>
+      this.request(`purge the queue ${queue}`, queue, ({ store }) => store.purge(queue, max)),
     );
   }
 
@@ -314,42 +321,42 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
 
   /** @internal Waits up to `callTimeout` for pending pushes and settlements. */
   async flush(): Promise<void> {
-    await this.workshop?.flush();
+    await this.runtime?.flush();
   }
 
   /** The number of messages that this process has received and not yet settled. */
   get held(): number {
-    return this.workshop?.keeper.size ?? 0;
+    return this.runtime?.renewer.size ?? 0;
   }
 
-  private prepare(rules: ResolvedQueue, data: unknown, options: PushOptions | undefined): Arrival {
-    const arrival = arrivalOf(this.nextId(), data, options, rules);
-    this.payloads.check(`a message for the queue ${rules.name}`, data, arrival.data, rules.strictPayloads);
-    return arrival;
+  private prepare(rules: ResolvedQueue, data: unknown, options: PushOptions | undefined): NewMessage {
+    const message = createMessage(this.nextId(), data, options, rules);
+    this.payloads.check(`a message for the queue ${rules.name}`, data, message.data, rules.strictPayloads);
+    return message;
   }
 
   private send(
     rules: ResolvedQueue,
-    arrivals: readonly Arrival[],
+    batch: readonly NewMessage[],
     transaction: QueueTransaction | undefined,
   ): Promise<readonly Pushed[]> {
     const { tracer } = this.runner.queueTelemetry;
-    if (!tracer) return this.enqueue(rules, arrivals, transaction);
-    return tracer.sending(rules.name, arrivals.length, (metadata) =>
-      this.enqueue(rules, metadata ? arrivals.map((one) => ({ ...one, metadata })) : arrivals, transaction),
+    if (!tracer) return this.enqueue(rules, batch, transaction);
+    return tracer.sending(rules.name, batch.length, (metadata) =>
+      this.enqueue(rules, metadata ? batch.map((one) => ({ ...one, metadata })) : batch, transaction),
     );
   }
 
   private async enqueue(
     rules: ResolvedQueue,
-    arrivals: readonly Arrival[],
+    batch: readonly NewMessage[],
     transaction: QueueTransaction | undefined,
   ): Promise<readonly Pushed[]> {
-    const workshop = this.workshop ?? (await this.start());
-    const { pushes } = workshop.of(rules);
+    const runtime = this.runtime ?? (await this.start());
+    const { pushes } = runtime.of(rules);
     const pushed = await (transaction === undefined
-      ? pushes.push(arrivals)
-      : pushes.pushInTransaction(transaction, arrivals));
+      ? pushes.push(batch)
+      : pushes.pushInTransaction(transaction, batch));
     if (pushed === 'full') throw new QueueFullError(rules.name, rules.maxLength);
     if (this.runner.isObserved)
       for (const one of pushed) this.runner.announce({ type: 'message-pushed', queue: rules.name, ...one });
@@ -357,19 +364,19 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   }
 
   private sourceQueue(queue: string, method: string): ResolvedQueue {
-    const rules = this.plan.of(queue);
-    if (!isDead(queue)) return rules;
+    const rules = this.resolver.of(queue);
+    if (!isDeadLetterQueue(queue)) return rules;
     throw new LockConfigurationError(
       `${queue} is a dead-letter queue; pass the name of its source queue to ${method}.`,
     );
   }
 
-  private async takeSome<T>(
+  private async receive<T>(
     queue: string,
-    most: number,
+    max: number,
     { wait = 0, visibility, signal, renew = true }: TakeOptions,
   ): Promise<Message<T>[]> {
-    const rules = this.plan.of(queue);
+    const rules = this.resolver.of(queue);
     const waitMs = durationMs('wait', wait, WAIT);
     const visibilityMs =
       visibility === undefined ? rules.visibilityMs : durationMs('visibility', visibility, VISIBILITY);
@@ -377,7 +384,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
       throw new LockConfigurationError(`renew is ${show(renew)}; expected true or false.`);
     if (signal !== undefined && !(signal instanceof AbortSignal))
       throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
-    const workshop = this.workshop ?? (await this.start());
+    const runtime = this.runtime ?? (await this.start());
     const { signal: closing } = this.closing;
     if (closing.aborted)
       throw unavailable(`take from the queue ${queue}`, {
@@ -385,44 +392,49 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
         certainty: 'denied',
         error: closing.reason as Error,
       });
-    const counter = workshop.of(rules);
-    const handed = await counter.desk.take({ most, visibilityMs, waitMs, signal, renew });
-    return handed.map((one: Handed) => counter.messageOf<T>(one, visibilityMs, renew));
+    const handle = runtime.of(rules);
+    const deliveries = await handle.receiver.take({ max, visibilityMs, waitMs, signal, renew });
+    return deliveries.map((one: TimedDelivery) => handle.messageOf<T>(one, visibilityMs, renew));
   }
 
-  private async inSlices(count: number, step: (most: number) => Promise<number>): Promise<number> {
+  private async inBatches(count: number, operation: (max: number) => Promise<number>): Promise<number> {
     let done = 0;
     while (done < count) {
-      const some = await step(Math.min(SLICE, count - done));
-      done += some;
-      if (some === 0 || done >= count) break;
+      const processed = await operation(Math.min(BATCH_SIZE, count - done));
+      done += processed;
+      if (processed === 0 || done >= count) break;
       // the memory store has no other clients, and a test's clock may be stopped
-      if (this.runner.server.kind !== 'memory') await pause(this.office.clock, REST_MS, this.closing.signal);
+      if (this.runner.server.kind !== 'memory')
+        await pause(this.context.clock, BATCH_PAUSE_MS, this.closing.signal);
     }
     return done;
   }
 
-  private async ask<T>(what: string, queue: string, step: (workshop: Workshop) => Promise<T>): Promise<T> {
-    this.plan.of(queue);
-    const workshop = this.workshop ?? (await this.start());
-    return this.runner.server.ask(what, () => step(workshop));
+  private async request<T>(
+    what: string,
+    queue: string,
+    operation: (runtime: QueueRuntime) => Promise<T>,
+  ): Promise<T> {
+    this.resolver.of(queue);
+    const runtime = this.runtime ?? (await this.start());
+    return this.runner.server.ask(what, () => operation(runtime));
   }
 
   private nextId(): string {
     return `${this.nonce}-${(++this.pushed).toString(36)}`;
   }
 
-  private start(): Promise<Workshop> {
-    const open = async (): Promise<Workshop> => {
+  private start(): Promise<QueueRuntime> {
+    const open = async (): Promise<QueueRuntime> => {
       this.closing.signal.throwIfAborted();
-      const { runner, office, nonce } = this;
-      const workshop = await Workshop.open(runner, office, nonce);
-      if (this.closure) workshop.close();
+      const { runner, context, nonce } = this;
+      const runtime = await QueueRuntime.open(runner, context, nonce);
+      if (this.closure) runtime.close();
       else {
         runner.features.closers.add(this.close);
-        runner.queueTelemetry.samplers.add(workshop.sample);
+        runner.queueTelemetry.samplers.add(runtime.sample);
       }
-      return (this.workshop = workshop);
+      return (this.runtime = runtime);
     };
     this.starting ??= open().catch((error: unknown) => {
       this.starting = undefined;
@@ -434,17 +446,17 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   private readonly close = (): Promise<void> => (this.closure ??= this.closeNow());
 
   private async closeNow(): Promise<void> {
-    const { workshop, runner } = this;
+    const { runtime, runner } = this;
     const reason = new LockUnavailableError('the queues are closed because the application has shut down');
     this.closing.abort(reason);
-    workshop?.stopReceiving(reason, this.plan);
-    const flushed = workshop?.flush();
+    runtime?.stopReceiving(reason, this.resolver);
+    const flushed = runtime?.flush();
     if (flushed) await flushed;
     this.closed.abort(reason);
-    workshop?.close();
-    this.office.calls.stop();
+    runtime?.close();
+    this.context.calls.stop();
     runner.features.closers.delete(this.close);
-    if (workshop) runner.queueTelemetry.samplers.delete(workshop.sample);
+    if (runtime) runner.queueTelemetry.samplers.delete(runtime.sample);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Encodings that all queue stores share. Processes of earlier releases read them too. */
 import {
   DEAD_LETTER_CURSOR,
-  type Arrival,
+  type NewMessage,
   type DeadLettered,
   type Death,
   type Ending,
@@ -9,7 +9,7 @@ import {
   type StoredDeadLetterPage,
 } from './queue-store.js';
 
-type Payload = Pick<Arrival, 'data' | 'metadata'>;
+type Payload = Pick<NewMessage, 'data' | 'metadata'>;
 
 /** The four whitespace characters of JSON, used as base-4 digits. */
 const DIGITS = ' \t\r\n';
@@ -43,9 +43,9 @@ export function decodePayload(stored: string): Payload {
 }
 
 /** Returns `reason` or `reason,error`, URL-encoded; '' for a settlement that cannot dead-letter its message. */
-export function encodeCause({ how, reason, error }: Ending): string {
-  if (how === 'ack' || how === 'return') return '';
-  let cause = how === 'nack' ? 'nack' : encodeURIComponent(reason);
+export function encodeCause({ action, reason, error }: Ending): string {
+  if (action === 'ack' || action === 'return') return '';
+  let cause = action === 'nack' ? 'nack' : encodeURIComponent(reason);
   if (!error) return cause;
   cause += ',';
   // The round trip through UTF-8 replaces lone surrogates, which cannot be URL-encoded.

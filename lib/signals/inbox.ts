@@ -1,81 +1,81 @@
-import type { Crowd } from './crowd.js';
-import { answerText, type Letter } from './letter.js';
-import type { SignalServer, Visit } from './signal-server.js';
+/** Deduplicates, delivers and acknowledges incoming signals. */
+import type { SubscriberRegistry } from './subscriber-registry.js';
+import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
+import type { SignalServer, SyncRequest } from './signal-store.js';
 
-export type Step<T> = (server: SignalServer) => Promise<T>;
+export type StoreOperation<T> = (store: SignalServer) => Promise<T>;
 
-/** Carries out one step on the server, within a limit. */
-export type Ask = <T>(what: string, step: Step<T>) => Promise<T>;
+/** Runs one store operation with a timeout. */
+export type StoreCaller = <T>(what: string, operation: StoreOperation<T>) => Promise<T>;
 
-export type AnswerToLetter = Visit['answers'][number];
+export type OutgoingAck = SyncRequest['answers'][number];
 
-/** A letter comes by a message, and once more when the server still has it at the next visit. */
-const MOST_REMEMBERED = 10_000;
+/** An envelope arrives as a notification, and again with each sync until it is acknowledged. */
+const MAX_SEEN = 10_000;
 
-/** Opens the letters to this process, each once, and has an answer for each. */
+/** Delivers each envelope once, and a unicast only after claiming it on the server. */
 export class Inbox {
-  /** How many each signal has reached; undefined while that is being found out. */
-  private readonly opened = new Map<string, number | undefined>();
-  /** How many signals for one alone are being taken. */
-  private taking = 0;
-  /** More of these than there are who wait here. */
-  private readonly surplus: Letter[] = [];
+  /** Signal id → subscribers reached; undefined while a claim is pending. */
+  private readonly seen = new Map<string, number | undefined>();
+  private claimsInFlight = 0;
+  /** Unicasts beyond the current capacity, reconsidered after each claim. */
+  private readonly surplus: SignalEnvelope[] = [];
 
-  /** @param listener under which the server knows this process */
+  /** @param listener this service's id on the server */
   constructor(
     private readonly listener: string,
-    private readonly crowd: Crowd,
-    private readonly ask: Ask,
-    private readonly answer: (answer: AnswerToLetter) => void,
+    private readonly subscribers: SubscriberRegistry,
+    private readonly callStore: StoreCaller,
+    private readonly ack: (ack: OutgoingAck) => void,
   ) {}
 
-  /** One that comes again is answered again: the first answer may have been lost. */
-  receive(letter: Letter): void {
-    const { id } = letter;
-    if (!this.opened.has(id)) {
-      if (letter.isForOne) this.consider(letter);
-      else this.settle(letter, this.crowd.pass(letter));
+  /** Acknowledges duplicates too, because the first acknowledgement may have been lost. */
+  receive(envelope: SignalEnvelope): void {
+    const { id } = envelope;
+    if (!this.seen.has(id)) {
+      if (envelope.isUnicast) this.offerUnicast(envelope);
+      else this.settle(envelope, this.subscribers.deliver(envelope));
       return;
     }
-    const reached = this.opened.get(id);
-    if (reached !== undefined) this.settle(letter, reached);
+    const reached = this.seen.get(id);
+    if (reached !== undefined) this.settle(envelope, reached);
   }
 
-  /** No more are taken than are wanted: others wait as well, elsewhere. */
-  private consider(letter: Letter): void {
-    const room = this.crowd.room(letter.name);
-    if (room === 0) return this.settle(letter, 0);
-    this.note(letter.id, undefined);
-    if (this.taking < room) void this.take(letter);
-    else this.surplus.push(letter);
+  /** Claims no more unicasts than local subscribers can accept, leaving the rest to other processes. */
+  private offerUnicast(envelope: SignalEnvelope): void {
+    const capacity = this.subscribers.capacity(envelope.name);
+    if (capacity === 0) return this.settle(envelope, 0);
+    this.record(envelope.id, undefined);
+    if (this.claimsInFlight < capacity) void this.claim(envelope);
+    else this.surplus.push(envelope);
   }
 
-  /** Whoever takes a signal that is for one alone has it, also when the answer to that is lost and it is asked again. */
-  private async take(letter: Letter): Promise<void> {
-    const { id } = letter;
-    this.taking++;
+  /** Claiming is idempotent, so a lost response does not lose the signal. */
+  private async claim(envelope: SignalEnvelope): Promise<void> {
+    const { id } = envelope;
+    this.claimsInFlight++;
     try {
-      const outcome = await this.ask('claim a signal', (server) => server.take(id, this.listener));
-      // whoever has waited for it may have left meanwhile: then it goes back
-      this.settle(letter, outcome === 'mine' ? this.crowd.pass(letter, 1) || -1 : 0);
+      const outcome = await this.callStore('claim a signal', (store) => store.claim(id, this.listener));
+      // -1 returns the signal to its sender, if the subscriber has left meanwhile
+      this.settle(envelope, outcome === 'mine' ? this.subscribers.deliver(envelope, 1) || -1 : 0);
     } catch {
-      // the server keeps the letter, and it comes again
-      this.opened.delete(id);
+      // the server redelivers the unacknowledged envelope
+      this.seen.delete(id);
     }
-    this.taking--;
-    for (const other of this.surplus.splice(0)) this.consider(other);
+    this.claimsInFlight--;
+    for (const other of this.surplus.splice(0)) this.offerUnicast(other);
   }
 
-  private settle({ id, sender }: Letter, reached: number): void {
-    this.note(id, reached);
-    this.answer({ id, to: sender, text: answerText({ id, listener: this.listener, reached }) });
+  private settle({ id, sender }: SignalEnvelope, reached: number): void {
+    this.record(id, reached);
+    this.ack({ id, to: sender, text: encodeAck({ id, listener: this.listener, reached }) });
   }
 
-  private note(id: string, reached: number | undefined): void {
-    this.opened.set(id, reached);
-    if (this.opened.size <= MOST_REMEMBERED) return;
-    for (const oldest of this.opened.keys()) {
-      this.opened.delete(oldest);
+  private record(id: string, reached: number | undefined): void {
+    this.seen.set(id, reached);
+    if (this.seen.size <= MAX_SEEN) return;
+    for (const oldest of this.seen.keys()) {
+      this.seen.delete(oldest);
       return;
     }
   }

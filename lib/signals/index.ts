@@ -1,4 +1,4 @@
-/** Processes that tell each other that something has happened. */
+/** The entry point `nestjs-interlock/signals`: publish/subscribe between processes. */
 export { SignalModule, type SignalModuleOptions } from './signal.module.js';
 export { SignalService, type BroadcastOptions, type SignalWaitOptions } from './signal.service.js';
 export { OnSignal, type OnSignalOptions } from './on-signal.decorator.js';

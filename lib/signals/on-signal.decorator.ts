@@ -4,18 +4,18 @@ import { parametersOf } from '../locks/parameter-names.js';
 import { methodLabel } from '../nest/discovery/method-label.js';
 import { requireModule } from '../nest/discovery/unserved-handlers.js';
 import { LockConfigurationError, quote } from '../common/errors.js';
-import { checkPattern, PLACE } from './signal-name.js';
+import { checkPattern, PLACEHOLDER } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
 
-/** By which the marked methods are found. */
+/** The metadata key by which methods decorated with `@OnSignal` are discovered. */
 export const ON_SIGNAL = Symbol.for('nestjs-interlock.on-signal');
 
-/** `Symbol.for` and plain data: the decorator may be of another copy of this package. */
-export interface OnSignalNote {
+/** Plain data, because the decorator may come from another copy of this package. */
+export interface OnSignalMetadata {
   readonly pattern: string;
-  /** Which of the parts that are `*` have a name, so that the method gets them. */
+  /** For each `*`, whether it is a named placeholder whose value the method receives. */
   readonly isNamed: readonly boolean[];
-  /** Of the lock service whose server it is; undefined for the one without a name. */
+  /** The name of the lock service; undefined for the default. */
   readonly locks: string | undefined;
 }
 
@@ -36,7 +36,9 @@ export interface OnSignalOptions {
 export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDecorator {
   return (target, property, descriptor: PropertyDescriptor) => {
     assertKnownKeys(`option of @OnSignal on ${methodLabel(target, property)}`, options, OPTIONS);
-    const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) => noteOf(name, options, site, descriptor.value));
+    const mark = markMethod(ON_SIGNAL, '@OnSignal', (site) =>
+      metadataOf(name, options, site, descriptor.value),
+    );
     mark(target, property, descriptor);
     requireModule({ ...MODULE, locks: options.locks })(target, property, descriptor);
   };
@@ -45,26 +47,35 @@ export function OnSignal(name: string, options: OnSignalOptions = {}): MethodDec
 const OPTIONS: ReadonlySet<string> = new Set(['locks']);
 const MODULE = { decorator: '@OnSignal', module: 'SignalModule', token: signalServiceToken };
 
-function noteOf(name: unknown, { locks }: OnSignalOptions, site: string, method: unknown): OnSignalNote {
+function metadataOf(
+  name: unknown,
+  { locks }: OnSignalOptions,
+  site: string,
+  method: unknown,
+): OnSignalMetadata {
   const parts = typeof name === 'string' ? name.split('.') : [];
-  const places = parts.map((part) => PLACE.exec(part)?.[1]);
-  const broken = parts.find((part, index) => /[<>]/.test(part) && places[index] === undefined);
+  const placeholders = parts.map((part) => PLACEHOLDER.exec(part)?.[1]);
+  const broken = parts.find((part, index) => /[<>]/.test(part) && placeholders[index] === undefined);
   if (broken !== undefined) {
     throw new LockConfigurationError(
       `${quote(broken)} in the signal of ${site} is not a valid placeholder; "<name>" matches a whole segment between dots, as in "order.<id>.paid".`,
     );
   }
-  const names = places.filter((place) => place !== undefined);
+  const names = placeholders.filter((placeholder) => placeholder !== undefined);
   const known = parametersOf(method as () => unknown)?.names ?? [];
-  const moved = names.find((place, index) => known.includes(place) && known.indexOf(place) !== index + 1);
+  const moved = names.find(
+    (placeholder, index) => known.includes(placeholder) && known.indexOf(placeholder) !== index + 1,
+  );
   if (moved !== undefined) {
     throw new LockConfigurationError(
       `The parameter ${moved} of ${site} would not receive <${moved}>: the arguments are the signal, then the placeholders in order. Write (${['signal', ...names].join(', ')}).`,
     );
   }
   const pattern = checkPattern(
-    places.some(Boolean) ? parts.map((part, index) => (places[index] ? '*' : part)).join('.') : name,
+    placeholders.some(Boolean)
+      ? parts.map((part, index) => (placeholders[index] ? '*' : part)).join('.')
+      : name,
   );
-  const stars = parts.flatMap((part, index) => (places[index] ? [true] : part === '*' ? [false] : []));
+  const stars = parts.flatMap((part, index) => (placeholders[index] ? [true] : part === '*' ? [false] : []));
   return { pattern, isNamed: stars, locks };
 }

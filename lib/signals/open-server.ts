@@ -1,11 +1,10 @@
 import type { Clock } from '../common/clock.js';
 import type { MessageListener, ServerLink } from '../spi/server-link.js';
-import { MemorySignals } from './stores/memory/memory-signals.js';
-import { RedisSignals } from './stores/redis/redis-signals.js';
-import type { SignalServer } from './signal-server.js';
+import { MemorySignalStore } from './stores/memory/memory-signal-store.js';
+import { RedisSignalStore } from './stores/redis/redis-signal-store.js';
+import type { SignalServer } from './signal-store.js';
 import { SqlSignalStore } from './stores/sql/sql-signal-store.js';
 
-/** The servers that have signals. */
 export const KINDS = [
   'memory',
   'redis',
@@ -15,21 +14,21 @@ export const KINDS = [
 
 type Link = Extract<ServerLink, { readonly kind: (typeof KINDS)[number] }>;
 
-export async function openServer(
+export async function openStore(
   link: Link,
   prefix: string,
   clock: Clock,
-  mail: MessageListener,
+  listener: MessageListener,
 ): Promise<SignalServer> {
   switch (link.kind) {
     case 'memory': {
-      const store = new MemorySignals(link, prefix, mail);
+      const store = new MemorySignalStore(link, prefix, listener);
       return link.intercept?.(store) ?? store;
     }
     case 'redis':
-      return new RedisSignals(link, prefix, clock, mail);
+      return new RedisSignalStore(link, prefix, clock, listener);
     case 'postgres':
     case 'mysql':
-      return SqlSignalStore.open(link, prefix, clock, mail);
+      return SqlSignalStore.open(link, prefix, clock, listener);
   }
 }

@@ -1,44 +1,44 @@
+/** Subscribes and invokes `@OnSignal` methods. */
 import { AsyncResource } from 'node:async_hooks';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
 import { errorMessage, quote } from '../common/errors.js';
-import type { Waiting } from './crowd.js';
-import type { Exchange } from './exchange.js';
-import type { Letter } from './letter.js';
-import { ON_SIGNAL, type OnSignalNote } from './on-signal.decorator.js';
+import type { SignalSubscriber } from './subscriber-registry.js';
+import type { SignalRuntime } from './signal-runtime.js';
+import type { SignalEnvelope } from './signal-envelope.js';
+import { ON_SIGNAL, type OnSignalMetadata } from './on-signal.decorator.js';
 import { valuesIn } from './signal-name.js';
 import { signalOf } from './wait.js';
 import { settledWithin } from '../common/timeouts.js';
 import { onceAborted } from '../common/abort.js';
 
-/** A remembered signal comes once more when the server had forgotten that this method waits. */
-const MOST_HEARD = 1_000;
+/** Ids are kept because resubscribing replays retained signals. */
+const MAX_SEEN = 1_000;
 /** Per method, for signals that arrive during bootstrap. */
 const MAX_BUFFERED = 1_000;
 
-/** The methods of providers that want signals. */
 export class SignalMethods {
   private listeners: readonly SignalMethod[] = [];
-  /** They run in nobody's request, whoever was the last to use the connection. */
+  /** Detaches handlers from the async context that last used the connection. */
   private readonly root = new AsyncResource('nestjs-interlock.signals');
 
   constructor(
     private readonly providers: NestProviders,
     private readonly locks: string | undefined,
-    private readonly exchange: Exchange,
+    private readonly runtime: SignalRuntime,
     private readonly guards: GuardRunner,
   ) {}
 
   /** Resolves when the server knows the subscriptions. Signals are buffered until bootstrap has finished. */
   async start(): Promise<void> {
-    const methods = [...markedMethods<OnSignalNote>(ON_SIGNAL, this.providers)];
+    const methods = [...markedMethods<OnSignalMetadata>(ON_SIGNAL, this.providers)];
     this.listeners = methods
       .filter(({ note }) => note.locks === this.locks)
       .map((method) => new SignalMethod(method, this.guards, this.root));
     for (const listener of this.listeners) {
       this.guards.features.afterBootstrap(() => listener.start());
-      this.exchange.join(listener);
+      this.runtime.subscribe(listener);
     }
     if (this.listeners.length === 0) return;
     // shutdown would not wait for a handler that starts after draining has begun
@@ -48,26 +48,26 @@ export class SignalMethods {
   }
 
   stop(): void {
-    for (const listener of this.listeners) this.exchange.leave(listener);
+    for (const listener of this.listeners) this.runtime.unsubscribe(listener);
     this.listeners = [];
   }
 }
 
-class SignalMethod implements Waiting {
-  readonly lasts = true;
+class SignalMethod implements SignalSubscriber {
+  readonly isPersistent = true;
   private markAttempted: () => void = () => undefined;
   /** Resolves after the first attempt to subscribe, successful or not. */
   readonly attempted = new Promise<void>((resolve) => {
     this.markAttempted = resolve;
   });
-  private readonly heard = new Set<string>();
+  private readonly seen = new Set<string>();
   /** Undefined once the method has started. */
-  private buffered: Letter[] | undefined = [];
+  private buffered: SignalEnvelope[] | undefined = [];
   private dropped = 0;
   private hasProblem = false;
 
   constructor(
-    private readonly method: MarkedMethod<OnSignalNote>,
+    private readonly method: MarkedMethod<OnSignalMetadata>,
     private readonly guards: GuardRunner,
     private readonly root: AsyncResource,
   ) {}
@@ -80,33 +80,33 @@ class SignalMethod implements Waiting {
     const { buffered = [], guards, method } = this;
     this.buffered = undefined;
     if (guards.work.closing.aborted) this.dropped += buffered.length;
-    else for (const letter of buffered) this.dispatch(letter);
+    else for (const envelope of buffered) this.dispatch(envelope);
     if (this.dropped === 0) return;
     guards.warn(
       `${method.site} missed ${this.dropped} signals: bootstrap failed, or more than ${MAX_BUFFERED} arrived during it. Use a queue for messages that must not be lost.`,
     );
   }
 
-  hear(letter: Letter): boolean {
-    if (this.heard.has(letter.id)) return false;
+  onSignal(envelope: SignalEnvelope): boolean {
+    if (this.seen.has(envelope.id)) return false;
     if (this.buffered?.length === MAX_BUFFERED) {
       this.dropped++;
       return false;
     }
-    this.heard.add(letter.id);
-    if (this.heard.size > MOST_HEARD) this.heard.delete(this.heard.values().next().value ?? '');
-    if (this.buffered) this.buffered.push(letter);
-    else this.dispatch(letter);
+    this.seen.add(envelope.id);
+    if (this.seen.size > MAX_SEEN) this.seen.delete(this.seen.values().next().value ?? '');
+    if (this.buffered) this.buffered.push(envelope);
+    else this.dispatch(envelope);
     return true;
   }
 
-  looked(): void {
+  onSubscribed(): void {
     this.markAttempted();
     if (this.hasProblem) this.guards.server.problems.clear(`signal ${this.method.site}`);
     this.hasProblem = false;
   }
 
-  unanswered(error: Error): void {
+  onSubscribeFailed(error: Error): void {
     const { guards, method } = this;
     this.markAttempted();
     const problem = `${method.site} cannot subscribe to signals and keeps retrying: ${error.message}`;
@@ -131,18 +131,18 @@ class SignalMethod implements Waiting {
     }
   }
 
-  private dispatch(letter: Letter): void {
-    this.root.runInAsyncScope(() => void this.guards.work.run(() => this.call(letter)));
+  private dispatch(envelope: SignalEnvelope): void {
+    this.root.runInAsyncScope(() => void this.guards.work.run(() => this.call(envelope)));
   }
 
-  private async call(letter: Letter): Promise<void> {
+  private async call(envelope: SignalEnvelope): Promise<void> {
     const { site, note, call } = this.method;
-    const values = valuesIn(note.pattern, letter.name).filter((_, index) => note.isNamed[index]);
+    const values = valuesIn(note.pattern, envelope.name).filter((_, index) => note.isNamed[index]);
     try {
-      await call(signalOf(letter), ...values);
+      await call(signalOf(envelope), ...values);
     } catch (error) {
       this.guards.warn(
-        `${site} failed to handle the signal ${quote(letter.name)}: ${errorMessage(error)}`,
+        `${site} failed to handle the signal ${quote(envelope.name)}: ${errorMessage(error)}`,
         error,
       );
     }

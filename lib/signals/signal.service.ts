@@ -1,3 +1,4 @@
+/** The public API of signals. */
 import {
   Injectable,
   type BeforeApplicationShutdown,
@@ -14,12 +15,12 @@ import { PayloadChecker } from '../common/payload-checker.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import { durationMs, type Duration, type DurationLimits } from '../common/duration.js';
 import { LockKeyError, LockTimeoutError, show } from '../common/errors.js';
-import { Exchange } from './exchange.js';
-import { dataText } from './signal-data.js';
+import { SignalRuntime } from './signal-runtime.js';
+import { serializePayload } from './signal-data.js';
 import { SignalMethods } from './signal-methods.js';
 import { checkName, checkPattern } from './signal-name.js';
 import { signalServiceToken } from './signal.tokens.js';
-import type { Signal, WaitTerms } from './wait.js';
+import type { Signal, WaitLimits } from './wait.js';
 
 /** Options for waiting for a signal. */
 export interface SignalWaitOptions {
@@ -57,14 +58,14 @@ export class SignalService
   implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown
 {
   private readonly guards: GuardRunner;
-  private readonly exchange: Exchange;
+  private readonly runtime: SignalRuntime;
   private readonly payloads = new PayloadChecker((message) => this.guards.warn(message));
   private methods: SignalMethods | undefined;
 
   /** `SignalModule` creates the service. Construct it directly only in tests. */
   constructor(private readonly locks: LockService) {
     this.guards = runnerOf(locks);
-    this.exchange = new Exchange(this.guards.server);
+    this.runtime = new SignalRuntime(this.guards.server);
   }
 
   /**
@@ -73,7 +74,7 @@ export class SignalService
    * @param name of the lock service
    */
   serve(providers: NestProviders, name: string | undefined): this {
-    this.methods = new SignalMethods(providers, name, this.exchange, this.guards);
+    this.methods = new SignalMethods(providers, name, this.runtime, this.guards);
     return this;
   }
 
@@ -86,7 +87,7 @@ export class SignalService
    * @throws the reason of `signal` if it aborts first
    */
   async wait<T = unknown>(name: string, options: SignalWaitOptions = {}): Promise<Signal<T>> {
-    const signals = await this.exchange.wait([checkPattern(name)], false, this.terms(options));
+    const signals = await this.runtime.wait([checkPattern(name)], false, this.waitLimits(options));
     return signals[0] as Signal<T>;
   }
 
@@ -102,7 +103,7 @@ export class SignalService
 
   /** Waits for the first signal that has one of these names. */
   async waitAny<T = unknown>(names: readonly string[], options: SignalWaitOptions = {}): Promise<Signal<T>> {
-    const [first] = await this.exchange.wait(patternsIn(names), false, this.terms(options));
+    const [first] = await this.runtime.wait(patternsIn(names), false, this.waitLimits(options));
     return first as Signal<T>;
   }
 
@@ -111,7 +112,7 @@ export class SignalService
     names: readonly string[],
     options: SignalWaitOptions = {},
   ): Promise<Signal<T>[]> {
-    const signals = await this.exchange.wait(patternsIn(names), true, this.terms(options));
+    const signals = await this.runtime.wait(patternsIn(names), true, this.waitLimits(options));
     return [...signals] as Signal<T>[];
   }
 
@@ -125,9 +126,9 @@ export class SignalService
    */
   async broadcast(name: string, data: unknown = null, options: BroadcastOptions = {}): Promise<number> {
     assertKnownKeys('option of broadcast', options, BROADCAST_OPTIONS);
-    const rememberMs = durationMs('remember', options.remember ?? 0, REMEMBER);
+    const retainMs = durationMs('remember', options.remember ?? 0, REMEMBER);
     const checked = checkName(name);
-    return this.exchange.toAll({ name: checked, data: this.serialize(checked, data), rememberMs });
+    return this.runtime.broadcast({ name: checked, data: this.serialize(checked, data), retainMs });
   }
 
   /**
@@ -140,13 +141,13 @@ export class SignalService
    */
   async unicast(name: string, data: unknown = null): Promise<boolean> {
     const checked = checkName(name);
-    return this.exchange.toOne({ name: checked, data: this.serialize(checked, data), rememberMs: 0 });
+    return this.runtime.unicast({ name: checked, data: this.serialize(checked, data), retainMs: 0 });
   }
 
   /** @throws LockConfigurationError if the lock backend does not support signals */
   async onModuleInit(): Promise<void> {
-    // what tests provide in the place of a lock service is no reason not to come up
-    if (RUNNER in this.locks) await this.exchange.open();
+    // a test double for the lock service must not prevent startup
+    if (RUNNER in this.locks) await this.runtime.open();
   }
 
   async onApplicationBootstrap(): Promise<void> {
@@ -166,22 +167,22 @@ export class SignalService
 
   /** Cancels all waits and removes this process's subscriptions from the server. */
   stop(): Promise<void> {
-    return this.exchange.close();
+    return this.runtime.close();
   }
 
   private serialize(name: string, data: unknown): string {
-    const json = dataText(name, data);
+    const json = serializePayload(name, data);
     // without the name, which often contains an id and would repeat the warning
     this.payloads.check('a signal', data, json);
     return json;
   }
 
-  private terms(options: SignalWaitOptions): WaitTerms {
+  private waitLimits(options: SignalWaitOptions): WaitLimits {
     assertKnownKeys('option of a wait', options, WAIT_OPTIONS);
     const { timeout } = options;
     const { waitMs, callTimeoutMs } = this.guards.server.settings;
     return {
-      lookMs: callTimeoutMs,
+      retryMs: callTimeoutMs,
       timeoutMs: timeout === undefined ? waitMs : durationMs('timeout', timeout, TIMEOUT),
       signal: checkSignal(options.signal),
     };

@@ -1,9 +1,10 @@
+/** Implements one-shot waits for any or all of several signals. */
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { LockTimeoutError, LockUnavailableError, quote } from '../common/errors.js';
-import type { Attendance } from './attendance.js';
-import type { Waiting } from './crowd.js';
-import type { Letter } from './letter.js';
+import type { SubscriptionManager } from './subscription-manager.js';
+import type { SignalSubscriber } from './subscriber-registry.js';
+import type { SignalEnvelope } from './signal-envelope.js';
 import { matches } from './signal-name.js';
 
 /** A received signal. */
@@ -14,44 +15,43 @@ export interface Signal<T = unknown> {
   readonly data: T;
 }
 
-export function signalOf({ name, data }: Letter): Signal {
-  // each gets data of its own: one of them may change it
+export function signalOf({ name, data }: SignalEnvelope): Signal {
+  // parsed per subscriber, because one may mutate it
   return { name, data: JSON.parse(data) as unknown };
 }
 
-/** How long, and until when. */
-export interface WaitTerms {
+export interface WaitLimits {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
-  /** For how long a failed look is repeated for somebody who gives no time to wait. */
-  readonly lookMs: number;
+  /** How long subscribing is retried if the timeout is 0. */
+  readonly retryMs: number;
 }
 
-/** Whoever could not look yet has so long beyond its time: else nobody knows what is remembered, or was sent meanwhile. */
-const LAST_LOOK_MS = 200;
+/** Extends a wait whose subscription is unconfirmed, when it is still unknown whether the signal was sent. */
+const SUBSCRIBE_GRACE_MS = 200;
 
-/** One of the names of a wait. */
-class Place implements Waiting {
-  readonly lasts = false;
+/** The subscriber for one pattern of a wait. */
+class PatternSubscriber implements SignalSubscriber {
+  readonly isPersistent = false;
   signal: Signal | undefined;
-  isLooked = false;
+  isSubscribed = false;
 
   constructor(
     readonly pattern: string,
     private readonly wait: Wait,
   ) {}
 
-  hear(letter: Letter): boolean {
-    return this.wait.hear(letter);
+  onSignal(envelope: SignalEnvelope): boolean {
+    return this.wait.onSignal(envelope);
   }
 
-  looked(): void {
-    this.isLooked = true;
-    this.wait.looked();
+  onSubscribed(): void {
+    this.isSubscribed = true;
+    this.wait.onSubscribed();
   }
 
-  unanswered(error: Error): void {
-    this.wait.unanswered(error);
+  onSubscribeFailed(error: Error): void {
+    this.wait.onSubscribeFailed(error);
   }
 
   fail(error: Error): void {
@@ -59,99 +59,99 @@ class Place implements Waiting {
   }
 }
 
-/** Waits for one of several names, or for all of them. */
+/** Settles once: with the signals, or on timeout, abort or failure. */
 class Wait {
-  private readonly places: readonly Place[];
+  private readonly subscribers: readonly PatternSubscriber[];
   private readonly startMs: number;
   private timer: Timer | undefined;
-  private isLate: boolean;
-  private isOver = false;
-  private readonly onAbort = (): void => this.end(this.terms.signal?.reason);
+  private isTimedOut: boolean;
+  private isSettled = false;
+  private readonly onAbort = (): void => this.end(this.limits.signal?.reason);
 
   constructor(
     patterns: readonly string[],
     private readonly needsAll: boolean,
-    private readonly terms: WaitTerms,
-    private readonly attendance: Attendance,
+    private readonly limits: WaitLimits,
+    private readonly subscriptions: SubscriptionManager,
     private readonly clock: Clock,
     private readonly resolve: (signals: readonly Signal[]) => void,
     private readonly reject: (reason: unknown) => void,
   ) {
     this.startMs = clock.now();
-    this.isLate = terms.timeoutMs === 0;
-    this.places = patterns.map((pattern) => new Place(pattern, this));
+    this.isTimedOut = limits.timeoutMs === 0;
+    this.subscribers = patterns.map((pattern) => new PatternSubscriber(pattern, this));
   }
 
   begin(): void {
-    const { timeoutMs, signal } = this.terms;
+    const { timeoutMs, signal } = this.limits;
     if (signal) onceAborted(signal, this.onAbort);
-    // without any time there is still a look at what is remembered
+    // a timeout of 0 still checks for a retained signal
     if (timeoutMs > 0 && timeoutMs < Infinity)
       this.timer = this.clock.setTimer(() => this.expire(), timeoutMs);
-    for (const place of this.places) this.attendance.join(place);
+    for (const subscriber of this.subscribers) this.subscriptions.subscribe(subscriber);
   }
 
   private expire(): void {
-    this.isLate = true;
-    // after an event loop that stood still, timers fire before a signal is read that has long been there
+    this.isTimedOut = true;
+    // after an event-loop stall, timers fire before a signal that has already arrived is read
     this.timer = this.clock.setTimer(
-      () => this.giveUp(),
-      this.hasLooked || this.attendance.trouble ? 0 : LAST_LOOK_MS,
+      () => this.timeOut(),
+      this.isSubscribed || this.subscriptions.lastError ? 0 : SUBSCRIBE_GRACE_MS,
     );
   }
 
-  /** Whichever of its names the signal has come by, it counts once. */
-  hear(letter: Letter): boolean {
-    if (this.isOver) return false;
+  /** Counts a signal once, however many patterns match it. */
+  onSignal(envelope: SignalEnvelope): boolean {
+    if (this.isSettled) return false;
     const signals: Signal[] = [];
-    let isOfUse = false;
-    for (const place of this.places) {
-      if (!place.signal && matches(place.pattern, letter.name)) {
-        isOfUse = true;
-        place.signal = signalOf(letter);
-        if (this.needsAll) this.attendance.leave(place);
+    let isAccepted = false;
+    for (const subscriber of this.subscribers) {
+      if (!subscriber.signal && matches(subscriber.pattern, envelope.name)) {
+        isAccepted = true;
+        subscriber.signal = signalOf(envelope);
+        if (this.needsAll) this.subscriptions.unsubscribe(subscriber);
       }
-      if (place.signal) signals.push(place.signal);
+      if (subscriber.signal) signals.push(subscriber.signal);
     }
-    if (isOfUse && (!this.needsAll || signals.length === this.places.length)) {
-      this.leave();
+    if (isAccepted && (!this.needsAll || signals.length === this.subscribers.length)) {
+      this.unsubscribe();
       this.resolve(signals);
     }
-    return isOfUse;
+    return isAccepted;
   }
 
-  looked(): void {
-    if (this.isLate && this.hasLooked) this.giveUp();
+  onSubscribed(): void {
+    if (this.isTimedOut && this.isSubscribed) this.timeOut();
   }
 
-  unanswered(error: Error): void {
-    const { timeoutMs, lookMs } = this.terms;
-    if (timeoutMs === 0 && this.clock.now() - this.startMs >= lookMs) this.end(error);
+  onSubscribeFailed(error: Error): void {
+    const { timeoutMs, retryMs } = this.limits;
+    if (timeoutMs === 0 && this.clock.now() - this.startMs >= retryMs) this.end(error);
   }
 
-  private get hasLooked(): boolean {
-    return this.places.every(({ isLooked, signal }) => isLooked || signal);
+  private get isSubscribed(): boolean {
+    return this.subscribers.every(({ isSubscribed, signal }) => isSubscribed || signal);
   }
 
   end(reason: unknown): void {
-    this.leave();
+    this.unsubscribe();
     this.reject(reason);
   }
 
-  private giveUp(): void {
-    if (this.isOver) return;
-    const missing = this.places.filter(({ signal }) => !signal).map(({ pattern }) => quote(pattern));
-    const trouble =
-      this.attendance.trouble ??
-      (this.hasLooked ? undefined : new Error('the server did not respond in time'));
+  private timeOut(): void {
+    if (this.isSettled) return;
+    const missing = this.subscribers.filter(({ signal }) => !signal).map(({ pattern }) => quote(pattern));
+    const cause =
+      this.subscriptions.lastError ??
+      (this.isSubscribed ? undefined : new Error('the server did not respond in time'));
     const waitedMs = Math.round(this.clock.now() - this.startMs);
-    const [{ pattern: key } = { pattern: '' }] = this.places;
+    const [{ pattern: key } = { pattern: '' }] = this.subscribers;
     const what = missing.join(this.needsAll ? ' and ' : ' or ');
     this.end(
-      trouble
+      cause
         ? new LockUnavailableError(
-            `Could not determine whether the signal ${what} was sent within ${waitedMs} ms: ${trouble.message}`,
-            { key, cause: trouble },
+            `Could not determine whether the signal ${what} was sent within ${waitedMs} ms: ${cause.message}`,
+            { key, cause: cause },
           )
         : new LockTimeoutError(
             `The signal ${what} did not arrive within ${waitedMs} ms. Increase timeout, or use tryWait, which returns null on timeout.`,
@@ -160,12 +160,12 @@ class Wait {
     );
   }
 
-  private leave(): void {
-    const { signal } = this.terms;
-    this.isOver = true;
+  private unsubscribe(): void {
+    const { signal } = this.limits;
+    this.isSettled = true;
     this.timer?.clear();
     if (signal) forgetAbort(signal, this.onAbort);
-    for (const place of this.places) this.attendance.leave(place);
+    for (const subscriber of this.subscribers) this.subscriptions.unsubscribe(subscriber);
   }
 }
 
@@ -177,11 +177,11 @@ class Wait {
 export function waitFor(
   patterns: readonly string[],
   needsAll: boolean,
-  terms: WaitTerms,
-  attendance: Attendance,
+  limits: WaitLimits,
+  subscriptions: SubscriptionManager,
   clock: Clock,
 ): Promise<readonly Signal[]> {
   return new Promise((resolve, reject) => {
-    new Wait(patterns, needsAll, terms, attendance, clock, resolve, reject).begin();
+    new Wait(patterns, needsAll, limits, subscriptions, clock, resolve, reject).begin();
   });
 }

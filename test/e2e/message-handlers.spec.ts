@@ -12,7 +12,7 @@ import {
   type Message,
 } from 'nestjs-interlock/queues';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
+import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/apps/handler-app.js';
@@ -223,7 +223,7 @@ describe('a consumer', () => {
     await queues.push('q', 1);
     await apps.clock.settle();
     const serve = jest
-      .spyOn(MemoryQueues.prototype, 'serve')
+      .spyOn(MemoryQueueStore.prototype, 'serve')
       .mockRejectedValue(new BackendError('down', 'denied'));
     await apps.clock.advance(10_000);
     serve.mockRestore();

@@ -1,6 +1,6 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { BackendTrial } from '../support/backends/backend-trial.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Peer } from './store-suite.js';
@@ -16,10 +16,10 @@ it('drains a queue on a Redis at maxmemory, and refuses pushes', async () => {
   const { backend } = await trial.start(redis(server.url));
   const ignore = (): void => undefined;
   const peer = new Peer('full');
-  const store = (peer.store = storeOn(backend.link!(), 'test', {
+  const store = (peer.store = createQueueStore(backend.link!(), 'test', {
     wake: ignore,
     wakeAll: ignore,
-    hand: ignore,
+    deliver: ignore,
   }));
   for (const data of ['1', '2']) await peer.push(data, { key: 'k' });
   await server.call('CONFIG', 'SET', 'maxmemory', '1');

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { KINDS } from '../../lib/queues/workshop.js';
+import { KINDS } from '../../lib/queues/queue-runtime.js';
 import { REDIS_WORLDS } from './worlds.js';
 
 it.each(KINDS)('the contract of queues is run on %s, and what callers see as well', (kind) => {

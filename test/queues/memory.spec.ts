@@ -1,6 +1,6 @@
 import { ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 
@@ -14,7 +14,7 @@ describeQueueStore('memory', {
     await backend.start({ clock, identity: 'suite', doubt: () => undefined, report: () => undefined });
     const link = backend.link?.();
     if (link?.kind !== 'memory') throw new Error('this is another server');
-    return storeOn(link, 'suite', ear);
+    return createQueueStore(link, 'suite', ear);
   },
   wait,
 });

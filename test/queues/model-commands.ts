@@ -1,11 +1,11 @@
 import fc from 'fast-check';
-import type { Arrival, Ending, QueueRules } from '../../lib/queues/queue-store.js';
+import type { NewMessage, Ending, QueueRules } from '../../lib/queues/queue-store.js';
 
 /** Every command takes this long. No duration below is a multiple of it, so nothing is due exactly at a command. */
 export const TICK_MS = 1_100;
 export const LONG_MS = 1_800_050;
 
-export type MessageSpec = Omit<Arrival, 'id' | 'data'> & { readonly size: number };
+export type MessageSpec = Omit<NewMessage, 'id' | 'data'> & { readonly size: number };
 /** `pick` selects an earlier delivery: an unsettled one, or any if `stale`. */
 type Settlement = Omit<Ending, 'id' | 'fence'> & { readonly pick: number; readonly stale: boolean };
 export type Target = 'source' | 'dead';
@@ -58,7 +58,10 @@ function push(message: fc.Arbitrary<MessageSpec>): fc.Arbitrary<Command> {
   return record({ op: oneOf('push'), batches, mode: oneOf('plain', 'plain', 'resend', 'transaction') });
 }
 
-function serve(how: fc.Arbitrary<Ending['how']>, fixed: Partial<ServeCommand> = {}): fc.Arbitrary<Command> {
+function serve(
+  how: fc.Arbitrary<Ending['action']>,
+  fixed: Partial<ServeCommand> = {},
+): fc.Arbitrary<Command> {
   const settlement = record({
     how,
     pick: fc.nat(7),

@@ -1,5 +1,11 @@
 import { expect } from '@jest/globals';
-import type { Arrival, Delivery, Ending, StepMark, StoredDeadLetter } from '../../lib/queues/queue-store.js';
+import type {
+  NewMessage,
+  Delivery,
+  Ending,
+  RequestId,
+  StoredDeadLetter,
+} from '../../lib/queues/queue-store.js';
 import {
   LONG_MS,
   TICK_MS,
@@ -103,7 +109,7 @@ export class ModelRun {
           .slice(pick, pick + 2)
           .map(({ id, fence }) => ({ queue, id, fence, visibilityMs }));
         if (renewals.length === 0) return;
-        return expect(await store.keep(renewals)).toEqual(
+        return expect(await store.renew(renewals)).toEqual(
           renewals.map(({ fence }) => model.renew(fence, visibilityMs)),
         );
       }
@@ -160,7 +166,7 @@ export class ModelRun {
       leaves: false,
     };
     const mark = this.mark();
-    const served = await this.fixture.store.serve(mark, model.rules, service);
+    const served = await this.fixture.store.receive(mark, model.rules, service);
     const ended = endings.map((ending) => model.settle(ending));
     const { taken, more } = model.take(take, visibilityMs, maxBytes);
     const deadLettered = model.deadLettered.splice(0);
@@ -180,7 +186,7 @@ export class ModelRun {
       unsettled.unshift(delivery);
     }
     if (resend)
-      expect(await this.fixture.store.serve(mark, model.rules, service)).toMatchObject({
+      expect(await this.fixture.store.receive(mark, model.rules, service)).toMatchObject({
         ended,
         deadLettered,
         taken: served.taken,
@@ -224,14 +230,14 @@ export class ModelRun {
     return { id, key, data, metadata, death: death && { ...death, agoMs: this.fixture.nowMs - enqueuedAt } };
   }
 
-  private arrivalOf({ size, key, ...options }: MessageSpec): Arrival {
+  private arrivalOf({ size, key, ...options }: MessageSpec): NewMessage {
     const { descendingIds, rules } = this.scenario;
     const nth = ++this.pushed;
     const id = `${this.name}-${5_000 + (descendingIds ? -nth : nth)}`;
     return { ...options, id, key: rules.newestFirst ? '' : key, data: `"${nth} |${'x'.repeat(size)}"` };
   }
 
-  private mark(): StepMark {
+  private mark(): RequestId {
     return { sender: 'model', number: ++this.operations };
   }
 }

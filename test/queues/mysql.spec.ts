@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import type { Client } from '../support/backends/backend-trial.js';
 import { MysqlTrial } from '../support/backends/mysql-trial.js';
 import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
@@ -23,7 +23,7 @@ describe.each(MYSQL_WORLDS)('a server of $name', ({ name, start }) => {
     create: async (ear) => {
       const link = client.backend.link?.();
       if (link?.kind !== 'mysql') throw new Error('this is another server');
-      const store = storeOn(link, 'suite', ear);
+      const store = createQueueStore(link, 'suite', ear);
       await store.open?.();
       return store;
     },

@@ -3,8 +3,8 @@ import mysql2 from 'mysql2';
 import pg from 'pg';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
-import type { Arrival, QueueTransaction } from '../../lib/queues/queue-store.js';
-import { storeOn } from '../../lib/queues/workshop.js';
+import type { NewMessage, QueueTransaction } from '../../lib/queues/queue-store.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { BackendTrial } from '../support/backends/backend-trial.js';
 import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
@@ -73,10 +73,10 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     queue = `outbox-${++queues}`;
     peer = new Peer(queue);
     const ignore = (): void => undefined;
-    peer.store = storeOn(backend.link!(), 'test', {
+    peer.store = createQueueStore(backend.link!(), 'test', {
       wake: (name) => void peer.woken.push(name),
       wakeAll: ignore,
-      hand: ignore,
+      deliver: ignore,
     });
     await peer.store.open?.();
   });
@@ -90,7 +90,7 @@ describe.each(DATABASES)('a push in a transaction on $name', (database) => {
     connections.push(connection);
     return connection;
   };
-  const push = (transaction: QueueTransaction, data: string, options?: Partial<Arrival>) =>
+  const push = (transaction: QueueTransaction, data: string, options?: Partial<NewMessage>) =>
     peer.store.pushInTransaction!(transaction, peer.rules(), [peer.arrival(data, options)]);
 
   it('is delivered if and only if it commits', async () => {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import type { Client } from '../support/backends/backend-trial.js';
 import { PostgresTrial } from '../support/backends/postgres-trial.js';
 import { describeQueues } from './queues-suite.js';
@@ -22,7 +22,7 @@ describe('a PostgreSQL server', () => {
     create: async (ear) => {
       const link = client.backend.link?.();
       if (link?.kind !== 'postgres') throw new Error('this is another server');
-      const store = storeOn(link, 'suite', ear);
+      const store = createQueueStore(link, 'suite', ear);
       await store.open?.();
       return store;
     },

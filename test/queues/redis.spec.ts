@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { BackendTrial } from '../support/backends/backend-trial.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
@@ -25,7 +25,7 @@ describe.each(variants(REDIS_WORLDS))('$where', ({ where, start }) => {
       const { backend } = await trial.start(world.create());
       const link = backend.link?.();
       if (link?.kind !== 'redis') throw new Error('this is another server');
-      return storeOn(link, 'suite', ear);
+      return createQueueStore(link, 'suite', ear);
     },
     wait,
     // nor is it in a cluster, whose nodes would pass each message on to each other

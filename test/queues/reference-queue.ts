@@ -1,6 +1,6 @@
 import type {
-  Arrival,
-  Arrived,
+  NewMessage,
+  PushReceipt,
   DeadLettered,
   Ending,
   QueueCounts,
@@ -12,7 +12,7 @@ import type {
 const OVERFLOW_RETRY_MS = 10_000;
 
 export interface ModelMessage {
-  readonly arrival: Arrival;
+  readonly arrival: NewMessage;
   readonly enqueuedAt: number;
   readonly expiresAt: number;
   readonly priority: number;
@@ -41,7 +41,7 @@ export class ReferenceQueue {
     private readonly dead?: ReferenceQueue,
   ) {}
 
-  push(batch: readonly Arrival[], maxLength = this.rules.maxLength): readonly Arrived[] | 'full' {
+  push(batch: readonly NewMessage[], maxLength = this.rules.maxLength): readonly PushReceipt[] | 'full' {
     const needed = batch.filter((arrival) => !this.originalOf(arrival)).length;
     if (needed > 0 && this.messages.length + needed > maxLength) return 'full';
     return batch.map((arrival) => {
@@ -75,18 +75,18 @@ export class ReferenceQueue {
     return { taken, more: false };
   }
 
-  settle({ how, fence, delayMs, reason, error }: Ending): boolean {
+  settle({ action, fence, delayMs, reason, error }: Ending): boolean {
     const message = this.messages.find((one) => one.fence === fence);
     if (!message) return false;
-    if (how === 'ack') this.remove(message);
-    else if (this.dead && how === 'bury') this.deadLetter(message, reason, error);
-    else if (how === 'nack' && message.deliveries >= this.rules.maxDeliveries)
+    if (action === 'ack') this.remove(message);
+    else if (this.dead && action === 'bury') this.deadLetter(message, reason, error);
+    else if (action === 'nack' && message.deliveries >= this.rules.maxDeliveries)
       this.deadLetter(message, 'nack', error);
     else {
-      if (how === 'return') message.deliveries--;
+      if (action === 'return') message.deliveries--;
       else message.afterTimeout = false;
       message.fence = undefined;
-      this.move(message, how === 'nack' && delayMs > 0 ? 'delayed' : 'waiting', delayMs);
+      this.move(message, action === 'nack' && delayMs > 0 ? 'delayed' : 'waiting', delayMs);
     }
     return true;
   }
@@ -174,12 +174,12 @@ export class ReferenceQueue {
     message.until = this.now() + forMs;
   }
 
-  private originalOf({ dedupe }: Arrival): string | undefined {
+  private originalOf({ dedupe }: NewMessage): string | undefined {
     const record = dedupe && this.deduplicated.get(dedupe.id);
     return record && record.until > this.now() ? record.id : undefined;
   }
 
-  private add(arrival: Arrival, given: Partial<ModelMessage>): void {
+  private add(arrival: NewMessage, given: Partial<ModelMessage>): void {
     const unused = { deliveries: 0, afterTimeout: false, fence: undefined, death: undefined, until: 0 };
     this.messages.push({
       arrival,

@@ -11,7 +11,7 @@ import {
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
-import { MemoryQueues } from '../../lib/queues/stores/memory/memory-queues.js';
+import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { BackendError } from '../../lib/spi/backend-error.js';
 import { Gate } from '../support/gate.js';
 import { HandlerApps } from '../support/apps/handler-app.js';
@@ -20,7 +20,7 @@ import { Reader } from '../support/apps/telemetry-ledger.js';
 const apps = new HandlerApps();
 const range = (length: number): number[] => Array.from({ length }, (_, n) => n);
 const refusePushes = () =>
-  jest.spyOn(MemoryQueues.prototype, 'push').mockRejectedValue(new BackendError('read-only', 'denied'));
+  jest.spyOn(MemoryQueueStore.prototype, 'push').mockRejectedValue(new BackendError('read-only', 'denied'));
 const never = (): Promise<never> => new Gate<never>().opened;
 
 describe('batches', () => {
@@ -52,8 +52,8 @@ describe('batches', () => {
     );
     const held: Message[] = [];
     while (held.length < 1_000) held.push(...(await queues.takeMany('q', { max: 100 })));
-    jest.spyOn(MemoryQueues.prototype, 'push').mockImplementation(never);
-    jest.spyOn(MemoryQueues.prototype, 'serve').mockImplementation(never);
+    jest.spyOn(MemoryQueueStore.prototype, 'push').mockImplementation(never);
+    jest.spyOn(MemoryQueueStore.prototype, 'serve').mockImplementation(never);
     const failed = { pushes: 0, acks: 0 };
     for (const message of held) {
       queues.push('q', 1).catch(() => failed.pushes++);
@@ -65,7 +65,7 @@ describe('batches', () => {
 
   it('are limited by bytes in both directions', async () => {
     const { queues } = await apps.start();
-    const push = jest.spyOn(MemoryQueues.prototype, 'push');
+    const push = jest.spyOn(MemoryQueueStore.prototype, 'push');
     await queues.pushAll(
       'small',
       range(3).map(() => ({ data: '€'.repeat(60_000) })),

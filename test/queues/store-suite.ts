@@ -1,14 +1,14 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type {
-  Arrival,
+  NewMessage,
   Delivery,
   Ending,
-  QueueEar,
+  QueueListener,
   QueueRules,
   QueueStore,
-  Served,
-  Service,
-  StepMark,
+  ReceiveResponse,
+  ReceiveRequest,
+  RequestId,
 } from '../../lib/queues/queue-store.js';
 import { until } from '../support/until.js';
 
@@ -16,7 +16,7 @@ export interface StoreSuiteOptions {
   open?(): Promise<void>;
   close?(): Promise<void>;
   /** Another client of the same server. */
-  create(ear: QueueEar): Promise<QueueStore>;
+  create(ear: QueueListener): Promise<QueueStore>;
   /** Lets time pass. */
   wait(ms: number): Promise<void>;
   /** The server tells nobody, so those who wait are told to ask again soon. */
@@ -41,7 +41,7 @@ export class Peer {
 
   constructor(private readonly queue: string) {}
 
-  mark(): StepMark {
+  mark(): RequestId {
     return { sender: this.sender, number: ++this.steps };
   }
 
@@ -51,20 +51,28 @@ export class Peer {
     return { name, newestFirst: false, ...ends, ...given };
   }
 
-  arrival(data: string, given: Partial<Arrival> = {}): Arrival {
+  arrival(data: string, given: Partial<NewMessage> = {}): NewMessage {
     const id = `${this.sender}-${++this.ids}`;
     return { id, data, key: '', priority: 0, delayMs: 0, ttlMs: Infinity, ...given };
   }
 
-  async push(data: string, given: Partial<Arrival> = {}, rules: Partial<QueueRules> = {}): Promise<string> {
+  async push(
+    data: string,
+    given: Partial<NewMessage> = {},
+    rules: Partial<QueueRules> = {},
+  ): Promise<string> {
     const [batch] = await this.store.push(this.mark(), this.rules(rules), [[this.arrival(data, given)]]);
     return batch === 'full' ? 'full' : (batch?.[0]?.id ?? '');
   }
 
-  serve(given: Partial<Service>, rules: Partial<QueueRules> = {}, mark = this.mark()): Promise<Served> {
+  serve(
+    given: Partial<ReceiveRequest>,
+    rules: Partial<QueueRules> = {},
+    mark = this.mark(),
+  ): Promise<ReceiveResponse> {
     const wait = { waits: false, lookMs: LONG_MS, byHand: false, seen: '0', leaves: false };
     const service = { endings: [], take: 0, visibilityMs: LONG_MS, ...wait, ...given };
-    return this.store.serve(mark, this.rules(rules), service);
+    return this.store.receive(mark, this.rules(rules), service);
   }
 
   async take(visibilityMs = LONG_MS, rules: Partial<QueueRules> = {}): Promise<Delivery | undefined> {
@@ -77,17 +85,17 @@ export class Peer {
 
   async end(
     delivery: Delivery | undefined,
-    how: Ending['how'] = 'ack',
+    how: Ending['action'] = 'ack',
     given: Partial<Ending> = {},
   ): Promise<boolean | undefined> {
     if (!delivery) throw new Error('nothing was delivered');
     const { id, fence } = delivery;
     const ending = { how, id, fence, delayMs: 0, reason: '', ...given };
-    return (await this.serve({ endings: [ending] })).ended[0];
+    return (await this.serve({ settlements: [ending] })).settled[0];
   }
 
   async keep({ id, fence }: Delivery, visibilityMs: number): Promise<string | undefined> {
-    return (await this.store.keep([{ queue: this.queue, id, fence, visibilityMs }]))[0];
+    return (await this.store.renew([{ queue: this.queue, id, fence, visibilityMs }]))[0];
   }
 }
 
@@ -103,7 +111,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       made.store = await options.create({
         wake: (woken) => void made.woken.push(woken),
         wakeAll: () => undefined,
-        hand: (_queue, delivery) => void made.handed.push(delivery),
+        deliver: (_queue, delivery) => void made.handed.push(delivery),
       });
       return made;
     };
@@ -176,7 +184,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       const last = await a.take(SHORT_MS, { maxDeliveries: 1 });
       await options.wait(SHORT_MS + 50);
       const ending = { how: 'ack', id: last!.id, fence: last!.fence, delayMs: 0, reason: '' } as const;
-      expect((await a.serve({ endings: [ending] }, { maxDeliveries: 1 })).ended).toEqual([true]);
+      expect((await a.serve({ settlements: [ending] }, { maxDeliveries: 1 })).settled).toEqual([true]);
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0, dead: 0 });
     });
 
@@ -198,7 +206,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
         reason: '',
       }));
       for (let time = 0; time < 2; time++)
-        expect((await a.serve({ endings }, {}, end)).ended).toEqual([true]);
+        expect((await a.serve({ settlements: endings }, {}, end)).settled).toEqual([true]);
       await expect(a.serve({ take: 1 }, {}, take)).rejects.toMatchObject({ certainty: 'denied' });
       await expect(push()).rejects.toMatchObject({ certainty: 'denied' });
       expect(await b.data()).toBe('2');
@@ -255,10 +263,10 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       for (const data of ['1', '2', '3']) await a.push(data);
       const { taken } = await b.serve({ take: 3 });
       const endings = taken.map(({ id, fence, data }): Ending => {
-        return { how: data === '2' ? 'nack' : 'ack', id, fence, delayMs: 0, reason: '' };
+        return { action: data === '2' ? 'nack' : 'ack', id, fence, delayMs: 0, reason: '' };
       });
-      const served = await b.serve({ endings, take: 9 });
-      expect(served.ended).toEqual([true, true, true]);
+      const served = await b.serve({ settlements: endings, take: 9 });
+      expect(served.settled).toEqual([true, true, true]);
       expect(served.taken).toMatchObject([{ data: '2', deliveries: 2 }]);
     });
 
@@ -342,7 +350,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       const rules = { keepDeadMs: 4 * SHORT_MS };
       const buryOne = async (): Promise<void> => {
         const { id, fence } = (await b.take(LONG_MS, rules))!;
-        await b.serve({ endings: [{ how: 'bury', id, fence, delayMs: 0, reason: '' }] }, rules);
+        await b.serve({ settlements: [{ action: 'bury', id, fence, delayMs: 0, reason: '' }] }, rules);
       };
       for (const data of ['1', '2']) await a.push(data, {}, rules);
       await buryOne();
@@ -374,8 +382,11 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ paused: true, waiting: 1 });
       expect(await b.keep(first!, LONG_MS)).toBe('renewed');
       const { id, fence } = first!;
-      const endings: Ending[] = [{ how: 'ack', id, fence, delayMs: 0, reason: '' }];
-      expect(await b.serve({ endings, take: 1, waits: true })).toMatchObject({ ended: [true], taken: [] });
+      const endings: Ending[] = [{ action: 'ack', id, fence, delayMs: 0, reason: '' }];
+      expect(await b.serve({ settlements: endings, take: 1, waits: true })).toMatchObject({
+        ended: [true],
+        taken: [],
+      });
       await a.store.pause(queue, false);
       await options.wait(50);
       if (!options.polls) expect(b.woken).toEqual([queue]);
@@ -454,24 +465,25 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect(b.woken).toEqual([]);
           expect(await a.take()).toBeUndefined();
           expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 1 });
-          expect(await b.serve({ take: 1, seen: delivery.fence })).toMatchObject({ taken: [] });
+          expect(await b.serve({ take: 1, seenFence: delivery.fence })).toMatchObject({ taken: [] });
           expect(await b.end(delivery)).toBe(true);
           expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0 });
         });
 
         it('brings what was handed over and has not arrived with the next answer, for its whole time', async () => {
-          const { last } = await b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS });
+          const { lastFence } = await b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS });
           await a.push('1');
           const lost = await handedTo(b);
           await options.wait(SHORT_MS);
           const step = b.mark();
-          const serve = () => b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS, seen: last! }, {}, step);
+          const serve = () =>
+            b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS, seenFence: lastFence! }, {}, step);
           for (let time = 0; time < 2; time++) expect((await serve()).taken).toEqual([lost]);
           await options.wait(SHORT_MS + 50);
           expect(await a.take()).toBeUndefined();
           await options.wait(SHORT_MS);
           expect(await a.take()).toMatchObject({ data: '1', deliveries: 2 });
-          expect((await b.serve({ take: 1, seen: last! })).taken).toEqual([]);
+          expect((await b.serve({ take: 1, seenFence: lastFence! })).taken).toEqual([]);
         });
 
         it('brings what was handed over behind an answer that was lost with that answer', async () => {
@@ -488,7 +500,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           await until(() => b.woken.length === 1, 'they were told');
           expect(await b.data()).toBe('12');
           await a.push('3', { delayMs: SHORT_MS });
-          await b.serve({ ...WAITS, lookMs: 2 * SHORT_MS });
+          await b.serve({ ...WAITS, pollMs: 2 * SHORT_MS });
           await options.wait(SHORT_MS + 20);
           await a.push('4');
           await until(() => b.woken.length === 2, 'they were told again');
@@ -542,7 +554,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           await b.serve(WAITS);
           await options.wait(20);
           await c.serve(WAITS);
-          await b.serve({ byHand: true, leaves: true });
+          await b.serve({ acceptsDirect: true, unsubscribes: true });
           await a.push('1');
           expect(await handedTo(c)).toMatchObject({ data: '1' });
           expect([...b.handed, ...b.woken]).toEqual([]);

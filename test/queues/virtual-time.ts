@@ -7,7 +7,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore, QueueTransaction } from '../../lib/queues/queue-store.js';
 import { ROUTINE_DIALECTS } from '../../lib/sql/schema/queues/routine.js';
-import { storeOn } from '../../lib/queues/workshop.js';
+import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { RedisLink, ServerLink, SqlLink } from '../../lib/spi/server-link.js';
@@ -39,7 +39,7 @@ export class VirtualTimeStore {
       this.link = { kind: 'memory', clock, part: (_, make) => make() };
     }
     const ignore = (): void => undefined;
-    this.store = storeOn(this.link, PREFIX, { wake: ignore, wakeAll: ignore, hand: ignore });
+    this.store = createQueueStore(this.link, PREFIX, { wake: ignore, wakeAll: ignore, deliver: ignore });
   }
 
   /** On SQL servers: a transaction that commits after each statement. */

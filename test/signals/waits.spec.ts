@@ -4,7 +4,7 @@ import { LockService, type LockSettings } from 'nestjs-interlock';
 import { SignalService } from 'nestjs-interlock/signals';
 import { faulty, ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
-import { entriesOf, MemorySignals } from '../../lib/signals/stores/memory/memory-signals.js';
+import { entriesOf, MemorySignalStore } from '../../lib/signals/stores/memory/memory-signal-store.js';
 
 /** Signals in memory, on a clock that stands still. */
 async function still(settings: LockSettings = {}) {
@@ -104,10 +104,10 @@ describe('a signal for one', () => {
       const services = [1, 2, 3].map(() => new SignalService(new LockService(memory({ server }))));
       const [one, two, sender] = services as [SignalService, SignalService, SignalService];
       await sender.onModuleInit();
-      const deaf = new MemorySignals(server.link(), 'interlock', { receive: () => {}, missed: () => {} });
+      const deaf = new MemorySignalStore(server.link(), 'interlock', { receive: () => {}, missed: () => {} });
       const looks = [{ name: 'x', most: 1 }];
       const visit = { wantsLetters: false, looks, left: [], answers: [] };
-      await deaf.visit({ listener: 'frozen', leaseMs: 60_000, ...visit });
+      await deaf.sync({ listener: 'frozen', leaseMs: 60_000, ...visit });
       const controller = new AbortController();
       const first = Promise.allSettled([one.wait('x', { signal: controller.signal })]);
       await one.tryWait('nothing', { timeout: 0 });

@@ -5,7 +5,7 @@ import { Logger } from '@nestjs/common';
 import { LockService, type LockBackend, type LockSettings } from 'nestjs-interlock';
 import { BarrierService, CounterService, LatchService } from 'nestjs-interlock/latches';
 import type { ManualClock } from 'nestjs-interlock/testing';
-import { deskOf } from '../../../lib/latches/desk.js';
+import { runtimeOf } from '../../../lib/latches/latch-runtime.js';
 import type { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { failure } from '../../support/failure.js';
 import { HOSTILE_KEYS } from '../../support/backends/hostile-keys.js';
@@ -327,10 +327,10 @@ function barriers(scene: Scene): void {
     'who died is taken off by its lease; nobody passes, and all hear how many are missing',
     async (stage) => {
       const [dead, one, two] = (await stage.all(3)) as [Replica, Replica, Replica];
-      const desk = deskOf(dead.locks);
+      const desk = runtimeOf(dead.locks);
       // it arrives, and is never heard of again
       const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, over: 0 };
-      await desk.once('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
+      await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
       const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
       await stage.pass(1_200);
       const second = failure(two.barriers.wait('phase', { parties: 3, timeout: '20s' }));

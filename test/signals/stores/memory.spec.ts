@@ -1,6 +1,6 @@
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { SystemClock } from '../../../lib/common/clock.js';
-import { entriesOf } from '../../../lib/signals/stores/memory/memory-signals.js';
+import { entriesOf } from '../../../lib/signals/stores/memory/memory-signal-store.js';
 import { describeSignals } from './signals-suite.js';
 
 const server = new MemoryServer({ clock: new SystemClock() });

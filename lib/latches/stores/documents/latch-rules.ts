@@ -1,20 +1,21 @@
-import type { LatchState } from '../../steps.js';
-import type { Change, Rule } from './cells.js';
-import { hear, hearing, type Ears } from './ears.js';
+/** Latch operations as updates of a stored document. */
+import type { LatchState } from '../../latch-store.js';
+import type { Change, Rule } from './atomic-document-store.js';
+import { subscribe, activeSubscribers, type Subscribers } from './subscribers.js';
 
-const REMEMBERED_MS = 60_000;
+const REQUEST_ID_TTL_MS = 60_000;
 
-/** As in `redis/time.lua`. */
+/** The stored format; mirrors `redis/prelude.lua`. */
 interface Latch {
   count: number;
   left: number;
   opener: string;
-  /** Behind that it is not open any more. */
+  /** The expiry of the latch. */
   untilMs: number;
   parts: Record<string, 1>;
   /** Request ID → time of the count. Outlives the latch, so that a retry cannot count down its successor. */
   calls: Record<string, number>;
-  ears: Ears;
+  ears: Subscribers;
 }
 
 export function openLatch(
@@ -25,8 +26,8 @@ export function openLatch(
   return (latch, nowMs) => {
     const { calls = {}, ears = {}, ...rest }: Partial<Latch> = latch ?? {};
     if (isOpen(latch, nowMs))
-      return { answer: { count: latch.count, left: latch.left, isNew: latch.opener === id } };
-    const recent = Object.entries(calls).filter(([, atMs]) => atMs > nowMs - REMEMBERED_MS);
+      return { result: { count: latch.count, left: latch.left, isNew: latch.opener === id } };
+    const recent = Object.entries(calls).filter(([, atMs]) => atMs > nowMs - REQUEST_ID_TTL_MS);
     const opened = {
       count,
       left: count,
@@ -36,31 +37,31 @@ export function openLatch(
       calls: Object.fromEntries(recent),
       ears,
     };
-    return kept({ ...rest, ...opened }, { count, left: count, isNew: true });
+    return save({ ...rest, ...opened }, { count, left: count, isNew: true });
   };
 }
 
-/** @param id '' where no step is ever repeated */
+/** @param id '' if requests are never repeated */
 export function countDown(id: string, part: string): Rule<Latch, number | undefined> {
   return (latch, nowMs) => {
-    if (latch?.calls[id] !== undefined) return { answer: latch.left };
-    if (!isOpen(latch, nowMs)) return { answer: undefined };
-    if (latch.left === 0 || latch.parts[part]) return { answer: latch.left };
+    if (latch?.calls[id] !== undefined) return { result: latch.left };
+    if (!isOpen(latch, nowMs)) return { result: undefined };
+    if (latch.left === 0 || latch.parts[part]) return { result: latch.left };
     if (part !== '') latch.parts[part] = 1;
     // a retry of a named count is recognized by its name, unless the latch expires first
-    const needsId = part === '' || latch.untilMs < nowMs + REMEMBERED_MS;
+    const needsId = part === '' || latch.untilMs < nowMs + REQUEST_ID_TTL_MS;
     if (id !== '' && needsId) latch.calls[id] = Math.ceil(nowMs);
     latch.left--;
-    const tells = latch.left === 0 ? hearing(latch.ears, nowMs) : [];
-    return { ...kept(latch, latch.left), tells };
+    const notify = latch.left === 0 ? activeSubscribers(latch.ears, nowMs) : [];
+    return { ...save(latch, latch.left), notify };
   };
 }
 
-export function lookAtLatch(ear: string): Rule<Latch, LatchState | undefined> {
+export function readLatch(subscriber: string): Rule<Latch, LatchState | undefined> {
   return (latch, nowMs) => {
-    if (!isOpen(latch, nowMs)) return { answer: undefined };
-    const answer = { count: latch.count, left: latch.left };
-    return latch.left > 0 && hear(latch, ear, nowMs) ? kept(latch, answer) : { answer };
+    if (!isOpen(latch, nowMs)) return { result: undefined };
+    const result = { count: latch.count, left: latch.left };
+    return latch.left > 0 && subscribe(latch, subscriber, nowMs) ? save(latch, result) : { result };
   };
 }
 
@@ -68,6 +69,6 @@ function isOpen(latch: Latch | undefined, nowMs: number): latch is Latch {
   return latch !== undefined && latch.untilMs > nowMs;
 }
 
-function kept<T>(latch: Latch, answer: T): Change<T> {
-  return { answer, cell: { state: latch, untilMs: latch.untilMs + REMEMBERED_MS } };
+function save<T>(latch: Latch, result: T): Change<T> {
+  return { result, document: { state: latch, untilMs: latch.untilMs + REQUEST_ID_TTL_MS } };
 }

@@ -1,8 +1,8 @@
--- ARGV  id of the step, what to add, the fence of whoever adds or ''
--- Answers { 1, the sum }, or { 0, the newest fence } when that is above the given one.
+-- Adds to a counter. ARGV: request id, amount, fencing token or ''.
+-- Returns { 1, value }, or { 0, newest token } if the given token is stale.
 if not isRepeated(ARGV[1]) then
   local fence, newest = ARGV[3], call('HGET', key, 'fence') or ''
-  -- without zeros before them texts compare as their numbers do, once they are as long
+  -- without leading zeros, strings of equal length compare like their numbers
   if fence ~= '' and (#fence < #newest or #fence == #newest and fence < newest) then
     return { 0, newest }
   end

@@ -1,5 +1,5 @@
--- ARGV  …, who is to be told, or ''; a round that is over for certain, or '0'
--- Answers { kind, round, number }: see `Standing`.
+-- Adds or renews a barrier party. ARGV 5 and 6: subscriber or '', a round known to have ended or '0'.
+-- Returns { kind, round, number }; see `BarrierStatus`.
 local over = conclusion()
 if over then
   return over
@@ -9,7 +9,7 @@ local facts = call('HMGET', key, 'round', 'parties', 'broken', 'by')
 local round = tonumber(facts[1] or 1)
 local least = math.max(seen, ARGV[6] + 1)
 if least > round then
-  -- the server has forgotten what those know who come: whoever waits here has been told that it may go on
+  -- the server has lost the end of a round, whose parties were already released
   call('DEL', here)
   round = least
 elseif seen > 0 and seen < round then

@@ -1,9 +1,8 @@
--- What the steps at a barrier share: a piece, not a script.
--- ARGV  id of the arrival, parties, ttl in ms, the round in which it was seen or '0', …
+-- Fragment shared by the barrier scripts. ARGV 1-4: party id, parties, TTL in ms, the party's round or '0'.
 local id, parties, seen = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[4])
 local here = key .. ':here'
 
--- What became of an arrival, for those who have not heard of it yet.
+-- Stores a party's result for its next poll.
 local function conclude(who, kind, round, number)
   call('SET', key .. ':over:' .. who, kind .. '|' .. round .. '|' .. number, 'PX', REMEMBERED_MS)
 end
@@ -13,7 +12,7 @@ local function conclusion()
   return kind and { kind, round, number }
 end
 
--- All who are there hear the same, and the next round begins.
+-- Records one result for all waiting parties and starts the next round.
 local function finish(kind, round, number)
   for _, who in ipairs(call('ZRANGE', here, '0', '-1')) do
     conclude(who, kind, round, number)
@@ -24,8 +23,8 @@ local function finish(kind, round, number)
   tell()
 end
 
--- Who has not been heard of within its lease is not there any more. One that seems to last for longer than ours is from
--- before the clock was set back; whoever lives says so again before long.
+-- Removes expired parties. A lease that outlasts the caller's predates a clock step backwards and is shortened; a live
+-- party soon renews it.
 local function purge()
   local latest = now + ARGV[3]
   for _, who in ipairs(call('ZRANGEBYSCORE', here, latest, '+inf')) do

@@ -1,5 +1,5 @@
--- ARGV  id of the step, the part that was done or ''
--- Answers how many are left; -1 when the latch is not open.
+-- Decrements a latch. ARGV: request id, idempotency key or ''.
+-- Returns the remaining count, or -1 if the latch is not open.
 local left = tonumber(call('HGET', key, 'left') or -1)
 if isRepeated(ARGV[1]) then
   return math.max(left, 0)

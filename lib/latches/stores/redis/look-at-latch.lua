@@ -1,5 +1,5 @@
--- ARGV  who is to be told at 0, or ''
--- Answers { count, left }, or nothing when the latch is not open.
+-- Reads a latch. ARGV: the subscriber to notify at 0, or ''.
+-- Returns { count, left }, or {} if the latch is not open.
 local known = call('HMGET', key, 'count', 'left')
 if known[2] ~= '0' then
   listen(ARGV[1])

@@ -1,5 +1,5 @@
--- ARGV  id of the step, count, ttl in ms
--- Answers { count, left, 1 when this step has opened it }.
+-- Creates a latch unless it exists. ARGV: request id, count, TTL in ms.
+-- Returns { count, left, 1 if this request created it }.
 local known = call('HMGET', key, 'count', 'left', 'opener')
 if known[1] then
   return { known[1], known[2], known[3] == ARGV[1] and 1 or 0 }

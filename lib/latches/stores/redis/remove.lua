@@ -1,2 +1,2 @@
--- Answers 1 when there was such a counter.
+-- Deletes a counter. Returns 1 if it existed.
 return call('DEL', key)

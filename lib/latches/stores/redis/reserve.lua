@@ -1,8 +1,7 @@
--- ARGV  how many ids
--- Answers { the first of them, 0 }, or { '', in how many µs to ask again }.
+-- Reserves ARGV[1] ids. Returns { first id, 0 }, or { '', retry delay in µs }.
 --
--- Ids go by the server's time in µs, and none is further ahead of it than that. So whatever was forgotten, by a deleted key
--- or in a fail-over, was below the time at which it is missed, or but a little above.
+-- Ids follow the server's time in µs and run at most AHEAD_US ahead of it. This bounds the ids already issued when the
+-- key is deleted or lost in a failover.
 local AHEAD_US = 10000
 local count, nowUs = tonumber(ARGV[1]), time[1] * 1000000 + time[2]
 local last = tonumber(call('GET', key) or nil)
@@ -12,7 +11,7 @@ if not last then
 end
 local first = math.max(last + 1, nowUs)
 local tooFar = first + count - 1 - nowUs - AHEAD_US
--- whoever is ahead already has had its clock set back: then the last one counts, and not the time
+-- a last id beyond the bound means that the clock was set back; counting then continues from that id
 if tooFar > 0 and last <= nowUs + AHEAD_US then
   return { '', tooFar }
 end

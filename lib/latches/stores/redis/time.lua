@@ -17,12 +17,11 @@ local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 local REMEMBERED_MS = 60000
--- Those who wait ask again far more often.
+-- Far longer than the polling interval, at which subscriptions are renewed.
 local EAR_MS = 10000
--- Of barriers and ids that nobody uses: rounds begin again behind it, ids go on by the time.
+-- The expiry of unused barriers and id sequences. Rounds then restart, and ids continue from the clock.
 local IDLE_MS = '604800000'
 
--- Whether a step with that id was carried out before.
 local function isRepeated(id)
   return call('ZSCORE', key .. ':calls', id)
 end
@@ -44,7 +43,7 @@ local function listen(ear)
   call('PEXPIRE', key .. ':ears', EAR_MS)
 end
 
--- A message that is lost is made up for by those who ask. The time tells it from the next one about the same.
+-- Polling covers a lost notification. The timestamp makes each one unique.
 local function tell()
   for _, ear in ipairs(call('ZRANGEBYSCORE', key .. ':ears', now, '+inf')) do
     local channel, message = string.match(ear, '^([^|]*)|(.*)$')

@@ -1,2 +1,2 @@
--- Answers the sum of a counter.
+-- Returns the value of a counter.
 return call('HGET', key, 'value') or '0'

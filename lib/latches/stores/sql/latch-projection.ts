@@ -1,4 +1,4 @@
-import type { LatchMembers } from '../documents/cells.js';
+import type { LatchMembers } from '../documents/atomic-document-store.js';
 
 /** Binds an ASCII string to a statement and returns the SQL expression for it. Call in order of appearance. */
 export type Bind = (value: string) => string;

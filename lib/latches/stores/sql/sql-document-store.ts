@@ -3,10 +3,10 @@ import { pause } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
-import type { Bells } from '../../bells.js';
-import type { Cells, LatchMembers, Rule } from '../documents/cells.js';
+import type { TopicEmitter } from '../../topic-emitter.js';
+import type { AtomicDocumentStore, LatchMembers, Rule } from '../documents/atomic-document-store.js';
 import { reserve } from '../documents/counter-rules.js';
-import type { Reserved } from '../../steps.js';
+import type { ReserveResult } from '../../latch-store.js';
 import { DocumentTable } from './document-table.js';
 import { LatchProjection } from './latch-projection.js';
 
@@ -30,10 +30,10 @@ interface Pending {
  * Cells as rows of a table: read, changed here, and written if nobody else has changed them meanwhile. All that this process
  * wants of a cell while it is at it goes into the next write.
  */
-export class SqlDocumentStore implements Cells {
+export class SqlDocumentStore implements AtomicDocumentStore {
   readonly pollMs: number;
-  readonly losesAnswers = true;
-  readonly mostParts = 10_000;
+  readonly losesResponses = true;
+  readonly maxCount = 10_000;
   private readonly lines = new Map<string, Pending[]>();
   private readonly subscription: ChannelSubscription;
   private readonly nonce = randomBytes(12).toString('base64url');
@@ -43,13 +43,13 @@ export class SqlDocumentStore implements Cells {
     private readonly link: SqlLink,
     private readonly table: DocumentTable,
     private readonly clock: Clock,
-    private readonly emitter: Bells,
+    private readonly emitter: TopicEmitter,
   ) {
     this.subscription = link.listen(emitter);
     this.pollMs = this.subscription.channel === '' ? POLL_WITHOUT_MESSAGES_MS : POLL_MS;
   }
 
-  static async open(link: SqlLink, clock: Clock, emitter: Bells): Promise<SqlDocumentStore> {
+  static async open(link: SqlLink, clock: Clock, emitter: TopicEmitter): Promise<SqlDocumentStore> {
     return new SqlDocumentStore(link, await DocumentTable.open(link), clock, emitter);
   }
 
@@ -72,11 +72,11 @@ export class SqlDocumentStore implements Cells {
     });
   }
 
-  reserve(what: string, name: string, count: number): Promise<Reserved> {
+  reserve(what: string, name: string, count: number): Promise<ReserveResult> {
     return this.change(what, name, reserve(count));
   }
 
-  earOf(topic: string): string {
+  subscriberOf(topic: string): string {
     const { channel, mark } = this.subscription;
     if (topic === '') return '';
     return channel === '' ? `|${topic}` : `${channel}|${mark}${topic}`;
@@ -105,9 +105,9 @@ export class SqlDocumentStore implements Cells {
       const subscribers = new Set<string>();
       const results = batch.map(({ rule }) => {
         const change = rule(cell ? cell.state : before, nowMs);
-        if (change.cell !== undefined) cell = change.cell ?? { state: undefined, untilMs: 0 };
-        for (const subscriber of change.tells ?? []) subscribers.add(subscriber);
-        return change.answer;
+        if (change.document !== undefined) cell = change.document ?? { state: undefined, untilMs: 0 };
+        for (const subscriber of change.notify ?? []) subscribers.add(subscriber);
+        return change.result;
       });
       if (!cell) return results;
       const version = `${this.nonce}${(++this.writes).toString(36)}`;

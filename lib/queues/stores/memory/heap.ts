@@ -4,7 +4,7 @@ interface Ranked<T> {
   readonly nth: number;
 }
 
-/** Things by their rank, the lowest first; `nth` orders those of equal rank. */
+/** A binary min-heap ordered by `rank`, then by `nth`. */
 export class Heap<T> {
   private readonly nodes: Ranked<T>[] = [];
 

@@ -1,17 +1,18 @@
+/** One in-memory queue, with the same semantics as the Redis scripts. */
 import type { Clock } from '../../../common/clock.js';
 import type {
-  Arrival,
-  Arrived,
+  NewMessage,
+  PushReceipt,
   DeadLetterQuery,
   Delivery,
   Ending,
-  Keeping,
+  Renewal,
   QueueCounts,
   QueueRules,
   RetryOutcome,
-  Served,
-  Service,
-  StepMark,
+  ReceiveResponse,
+  ReceiveRequest,
+  RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
 import {
@@ -24,86 +25,92 @@ import {
   encodePayload,
   withinBytes,
 } from '../../stored-format.js';
-import { Ears, type Waiting } from './ears.js';
-import { Shelf, type Kept } from './shelf.js';
-import { Steps } from './steps.js';
+import { WaitingConsumers, type WaitingConsumer } from './waiting-consumers.js';
+import { MessageHeap, type StoredMessage } from './message-heap.js';
+import { ResponseCache } from './response-cache.js';
 
-/** Priorities are further apart than all times. */
+/** The distance between priorities, which exceeds any timestamp. */
 const PRIORITY = 4e15;
-/** So many of the marks of `dedupe` are looked through by each new one. */
-const SWEPT = 3;
-/** When a dead letter that there was no room for is tried again. */
+/** Deduplication records checked for expiry per lookup. */
+const SWEEP_BATCH = 3;
+/** The retry delay for a message that did not fit into the dead-letter queue. */
 const STUCK_MS = 10_000;
 
-/** One queue in memory, and its rules as Redis has them in scripts. */
+/** Each message is in exactly one heap: ready, delayed, in flight, or blocked behind the head of its key. */
 export class MemoryQueue {
-  private readonly messages = new Map<string, Kept>();
-  private readonly ready = new Shelf(({ place, sequence }) => Math.sign(offsetOf(place)) * sequence);
-  private readonly delayed = new Shelf();
-  private readonly flying = new Shelf();
-  /** By key: the message whose turn it is, and those behind it. */
-  private readonly lines = new Map<string, { head: Kept; readonly rest: Shelf }>();
+  private readonly messages = new Map<string, StoredMessage>();
+  private readonly ready = new MessageHeap(({ place, sequence }) => Math.sign(offsetOf(place)) * sequence);
+  private readonly delayed = new MessageHeap();
+  private readonly inFlight = new MessageHeap();
+  /** Per ordering key: the deliverable message and those blocked behind it. */
+  private readonly keyGroups = new Map<string, { head: StoredMessage; readonly rest: MessageHeap }>();
   private readonly once = new Map<string, { readonly id: string; readonly endsMs: number }>();
   private sweeper = this.once.entries();
-  private readonly ears: Ears;
-  private readonly steps: Steps;
+  private readonly consumers: WaitingConsumers;
+  private readonly responses: ResponseCache;
   private last = 0;
   private paused = false;
   private stuck = 0;
-  private buried = '';
+  private deadLettered = '';
   /** The retention of a dead-letter queue, as its source queue recorded it. */
   private keepMs = Infinity;
 
-  /** @param dead where its dead letters go; itself for a queue of dead letters */
+  /** @param dead its dead-letter queue; undefined if this is one */
   constructor(
     name: string,
     private readonly clock: Clock,
     private readonly dead?: MemoryQueue,
   ) {
-    this.ears = new Ears(name, clock);
-    this.steps = new Steps(clock);
+    this.consumers = new WaitingConsumers(name, clock);
+    this.responses = new ResponseCache(clock);
   }
 
   push(
-    mark: StepMark,
+    requestId: RequestId,
     { maxLength, newestFirst }: QueueRules,
-    batches: readonly (readonly Arrival[])[],
-  ): readonly (readonly Arrived[] | 'full')[] {
-    return this.steps.once(mark, () => {
-      const answers = batches.map((batch) => {
-        const fresh = batch.filter(({ dedupe }) => !dedupe || this.earlier(dedupe.id) === undefined);
+    batches: readonly (readonly NewMessage[])[],
+  ): readonly (readonly PushReceipt[] | 'full')[] {
+    return this.responses.once(requestId, () => {
+      const results = batches.map((batch) => {
+        const fresh = batch.filter(({ dedupe }) => !dedupe || this.findDuplicate(dedupe.id) === undefined);
         if (fresh.length > 0 && this.messages.size + fresh.length > maxLength) return 'full';
-        return batch.map((arrival) => this.arrive(arrival, newestFirst));
+        return batch.map((message) => this.insert(message, newestFirst));
       });
-      if (this.ready.size > 0) this.ears.wake();
-      this.ears.remind(this.delayed.firstRank);
-      return answers;
+      if (this.ready.size > 0) this.consumers.wake();
+      this.consumers.wakeBefore(this.delayed.firstRank);
+      return results;
     });
   }
 
-  serve(mark: StepMark, rules: QueueRules, service: Service, from: Waiting): Served {
-    const served = this.steps.once(mark, () => this.serveNow(rules, service, from));
+  receive(
+    requestId: RequestId,
+    rules: QueueRules,
+    request: ReceiveRequest,
+    from: WaitingConsumer,
+  ): ReceiveResponse {
+    const response = this.responses.once(requestId, () => this.execute(rules, request, from));
     const isOurs = ({ id, fence }: Delivery): boolean => this.messages.get(id)?.fence === Number(fence);
-    return { ...served, taken: served.taken.filter(isOurs) };
+    return { ...response, taken: response.taken.filter(isOurs) };
   }
 
-  keep({ id, fence, visibilityMs }: Keeping): boolean {
-    const kept = this.messages.get(id);
-    const goesOn = kept?.fence === Number(fence) && (kept.shelf === this.flying || kept.shelf === this.ready);
-    if (!goesOn) return false;
-    this.flying.put(kept, this.nowMs + visibilityMs);
-    this.ears.remind(this.flying.firstRank);
+  renew({ id, fence, visibilityMs }: Renewal): boolean {
+    const stored = this.messages.get(id);
+    const isHeld =
+      stored?.fence === Number(fence) && (stored.heap === this.inFlight || stored.heap === this.ready);
+    if (!isHeld) return false;
+    this.inFlight.put(stored, this.nowMs + visibilityMs);
+    this.consumers.wakeBefore(this.inFlight.firstRank);
     return true;
   }
 
   pause(paused: boolean): void {
     this.paused = paused;
-    if (!paused) this.ears.wake();
+    if (!paused) this.consumers.wake();
   }
 
   count(): QueueCounts {
     (this.dead ?? this).expire();
-    const [delayed, inFlight] = [this.delayed.size, this.flying.size];
+    const [delayed, inFlight] = [this.delayed.size, this.inFlight.size];
     const waiting = this.messages.size - delayed - inFlight;
     const counts = {
       waiting,
@@ -115,21 +122,21 @@ export class MemoryQueue {
     if (this.ready.size === 0) return counts;
     const { nowMs } = this;
     let oldestAgeMs = 0;
-    for (const { shelf, place } of this.messages.values())
-      if (shelf === this.ready) oldestAgeMs = Math.max(oldestAgeMs, nowMs - pushedMs(place));
+    for (const { heap, place } of this.messages.values())
+      if (heap === this.ready) oldestAgeMs = Math.max(oldestAgeMs, nowMs - pushedMs(place));
     return { ...counts, oldestAgeMs };
   }
 
-  redrive(rules: QueueRules, most: number): number {
-    this.dead?.land();
-    const room = Math.min(most, rules.maxLength - this.messages.size);
+  redrive(rules: QueueRules, max: number): number {
+    this.dead?.promoteDue();
+    const room = Math.min(max, rules.maxLength - this.messages.size);
     let moved = 0;
     for (; moved < room; moved++) {
       const letter = this.dead?.ready.pop();
       if (!letter) break;
       this.requeue(letter, rules);
     }
-    if (moved > 0) this.ears.wake();
+    if (moved > 0) this.consumers.wake();
     return moved;
   }
 
@@ -138,21 +145,21 @@ export class MemoryQueue {
     if (!letter) return 'missing';
     if (this.messages.size >= rules.maxLength) return 'full';
     this.requeue(letter, rules);
-    this.ears.wake();
+    this.consumers.wake();
     return 'retried';
   }
 
   /** For a dead-letter queue. */
   list({ after, limit, maxBytes }: DeadLetterQuery): StoredDeadLetterPage {
-    this.land();
+    this.promoteDue();
     const from = Number(decodeCursor(after)?.place ?? -Infinity);
     const found = [...this.messages.values()]
-      .filter(({ shelf, place }) => shelf === this.ready && place > from)
+      .filter(({ heap, place }) => heap === this.ready && place > from)
       .sort((a, b) => a.place - b.place);
     const page = withinBytes(found.slice(0, limit), maxBytes, ({ data }) => Buffer.byteLength(data));
     const last = page.length < found.length ? page.at(-1) : undefined;
     return deadLetterPage(
-      page.map((kept) => this.deliveryOf(kept)),
+      page.map((stored) => this.deliveryOf(stored)),
       last && { place: String(last.place), id: last.id },
     );
   }
@@ -164,99 +171,120 @@ export class MemoryQueue {
     return letter !== undefined;
   }
 
-  purge(most: number): number {
+  purge(max: number): number {
     this.expire();
     let removed = 0;
-    while (removed < most) {
-      const kept = this.ready.pop() ?? this.delayed.pop() ?? this.popBehind();
-      if (!kept) break;
-      this.remove(kept);
+    while (removed < max) {
+      const stored = this.ready.pop() ?? this.delayed.pop() ?? this.popBlocked();
+      if (!stored) break;
+      this.remove(stored);
       removed++;
     }
     return removed;
   }
 
-  forget(waiting: Waiting): void {
-    this.ears.forget(waiting);
+  unsubscribe(waiting: WaitingConsumer): void {
+    this.consumers.delete(waiting);
   }
 
   private get nowMs(): number {
     return this.clock.now();
   }
 
-  private next(): number {
+  private nextSequence(): number {
     return (this.last = Math.max(this.last + 1, Math.floor(this.nowMs * 1_000)));
   }
 
-  private available(id: string): Kept | undefined {
-    this.land();
-    const kept = this.messages.get(id);
-    return kept?.shelf === this.ready ? kept : undefined;
+  private available(id: string): StoredMessage | undefined {
+    this.promoteDue();
+    const stored = this.messages.get(id);
+    return stored?.heap === this.ready ? stored : undefined;
   }
 
-  private popBehind(): Kept | undefined {
-    for (const { rest } of this.lines.values()) if (rest.size > 0) return rest.pop();
+  private popBlocked(): StoredMessage | undefined {
+    for (const { rest } of this.keyGroups.values()) if (rest.size > 0) return rest.pop();
     return undefined;
   }
 
-  private requeue(letter: Kept, { newestFirst }: QueueRules): void {
+  private requeue(letter: StoredMessage, { newestFirst }: QueueRules): void {
     this.dead?.remove(letter);
-    this.enter(this.add({ ...letter, endsMs: Infinity, failure: '' }, this.next() * (newestFirst ? -1 : 1)));
+    this.enqueue(
+      this.add(
+        { ...letter, expiresAtMs: Infinity, failure: '' },
+        this.nextSequence() * (newestFirst ? -1 : 1),
+      ),
+    );
   }
 
-  private serveNow(rules: QueueRules, service: Service, from: Waiting): Served {
-    const { take, visibilityMs, waits, lookMs } = service;
+  private execute(rules: QueueRules, request: ReceiveRequest, from: WaitingConsumer): ReceiveResponse {
+    const { take, visibilityMs, waits, pollMs } = request;
     this.stuck = 0;
-    this.buried = '';
-    const ended = service.endings.map((ending) => this.finish(ending, rules));
+    this.deadLettered = '';
+    const settled = request.settlements.map((settlement) => this.settle(settlement, rules));
     if (take > 0) {
-      this.land(rules);
+      this.promoteDue(rules);
       this.dead?.expire(rules.keepDeadMs);
     }
-    const { taken, more } = this.receive(rules, service);
+    const { taken, more } = this.takeReady(rules, request);
     let nextMs = more ? 0 : Infinity;
     if (waits && !more && taken.length < take) {
-      nextMs = Math.max(0, Math.min(this.delayed.firstRank, this.flying.firstRank) - this.nowMs);
-      this.ears.listen(from, this.nowMs + Math.min(nextMs, lookMs));
+      nextMs = Math.max(0, Math.min(this.delayed.firstRank, this.inFlight.firstRank) - this.nowMs);
+      this.consumers.add(from, this.nowMs + Math.min(nextMs, pollMs));
     } else if (this.ready.size > 0 && !this.paused) {
-      this.ears.wake();
+      this.consumers.wake();
     }
-    if (taken.length > 0) this.ears.remind(this.nowMs + visibilityMs);
-    return { ended, taken, nextMs, more, stuck: this.stuck, deadLettered: decodeDeadLettered(this.buried) };
+    if (taken.length > 0) this.consumers.wakeBefore(this.nowMs + visibilityMs);
+    return {
+      settled,
+      taken,
+      nextMs,
+      more,
+      stuck: this.stuck,
+      deadLettered: decodeDeadLettered(this.deadLettered),
+    };
   }
 
-  private receive(
+  private takeReady(
     rules: QueueRules,
-    { take, visibilityMs, maxBytes = Infinity }: Service,
-  ): Pick<Served, 'taken' | 'more'> {
+    { take, visibilityMs, maxBytes = Infinity }: ReceiveRequest,
+  ): Pick<ReceiveResponse, 'taken' | 'more'> {
     const taken: Delivery[] = [];
     let bytes = 0;
     while (taken.length < take && !this.paused) {
-      const kept = this.ready.pop();
-      if (!kept) break;
-      const isExpired = kept.deliveries === 0 && !kept.afterTimeout && kept.endsMs <= this.nowMs;
-      if (this.dead && (isExpired || kept.failure !== '')) {
-        this.bury(kept, 'expired', rules);
+      const stored = this.ready.pop();
+      if (!stored) break;
+      const isExpired = stored.deliveries === 0 && !stored.afterTimeout && stored.expiresAtMs <= this.nowMs;
+      if (this.dead && (isExpired || stored.failure !== '')) {
+        this.deadLetter(stored, 'expired', rules);
         continue;
       }
-      bytes += Buffer.byteLength(kept.data);
+      bytes += Buffer.byteLength(stored.data);
       if (bytes > maxBytes && taken.length > 0) {
-        this.ready.put(kept, kept.place);
+        this.ready.put(stored, stored.place);
         return { taken, more: true };
       }
-      taken.push(this.deliver(kept, visibilityMs));
+      taken.push(this.deliver(stored, visibilityMs));
     }
     return { taken, more: false };
   }
 
-  private deliver(kept: Kept, visibilityMs: number): Delivery {
-    kept.fence = this.next();
-    kept.deliveries++;
-    this.flying.put(kept, this.nowMs + visibilityMs);
-    return this.deliveryOf(kept);
+  private deliver(stored: StoredMessage, visibilityMs: number): Delivery {
+    stored.fence = this.nextSequence();
+    stored.deliveries++;
+    this.inFlight.put(stored, this.nowMs + visibilityMs);
+    return this.deliveryOf(stored);
   }
 
-  private deliveryOf({ id, data, key, fence, deliveries, failure, place, afterTimeout }: Kept): Delivery {
+  private deliveryOf({
+    id,
+    data,
+    key,
+    fence,
+    deliveries,
+    failure,
+    place,
+    afterTimeout,
+  }: StoredMessage): Delivery {
     const death = decodeDeath(failure && `${Math.floor(pushedMs(place))},${failure}`, this.nowMs);
     return {
       id,
@@ -269,46 +297,46 @@ export class MemoryQueue {
     };
   }
 
-  private finish(ending: Ending, rules: QueueRules): boolean {
-    const { how, id, fence, delayMs } = ending;
-    const kept = this.messages.get(id);
-    if (!kept || kept.fence > Number(fence)) return false;
-    if (how === 'ack') {
-      this.remove(kept);
+  private settle(settlement: Ending, rules: QueueRules): boolean {
+    const { action, id, fence, delayMs } = settlement;
+    const stored = this.messages.get(id);
+    if (!stored || stored.fence > Number(fence)) return false;
+    if (action === 'ack') {
+      this.remove(stored);
       return true;
     }
-    if (how === 'return') kept.deliveries = Math.max(0, kept.deliveries - 1);
-    else if (this.dead && (how === 'bury' || kept.deliveries >= rules.maxDeliveries)) {
-      this.bury(kept, encodeCause(ending), rules);
+    if (action === 'return') stored.deliveries = Math.max(0, stored.deliveries - 1);
+    else if (this.dead && (action === 'bury' || stored.deliveries >= rules.maxDeliveries)) {
+      this.deadLetter(stored, encodeCause(settlement), rules);
       return true;
-    } else kept.afterTimeout = false;
-    // so that nothing more comes of this delivery
-    kept.fence = this.next();
-    if (how === 'nack' && delayMs > 0) {
-      this.delayed.put(kept, this.nowMs + delayMs);
-      this.ears.remind(this.nowMs + delayMs);
-    } else this.ready.put(kept, kept.place);
+    } else stored.afterTimeout = false;
+    // invalidates further settlements of this delivery
+    stored.fence = this.nextSequence();
+    if (action === 'nack' && delayMs > 0) {
+      this.delayed.put(stored, this.nowMs + delayMs);
+      this.consumers.wakeBefore(this.nowMs + delayMs);
+    } else this.ready.put(stored, stored.place);
     return true;
   }
 
-  private arrive(arrival: Arrival, newestFirst: boolean): Arrived {
-    const { id, key, dedupe, delayMs, priority, ttlMs } = arrival;
-    const first = dedupe && this.earlier(dedupe.id);
+  private insert(message: NewMessage, newestFirst: boolean): PushReceipt {
+    const { id, key, dedupe, delayMs, priority, ttlMs } = message;
+    const first = dedupe && this.findDuplicate(dedupe.id);
     if (first !== undefined) return { id: first, duplicate: true };
     if (dedupe) this.once.set(dedupe.id, { id, endsMs: this.nowMs + dedupe.ttlMs });
-    const sequence = this.next();
-    const comes = Math.max(sequence, Math.floor((this.nowMs + delayMs) * 1_000));
-    const place = priority * PRIORITY + comes * (newestFirst ? -1 : 1);
-    const data = encodePayload(arrival);
-    const kept = this.add({ id, data, key, sequence, endsMs: this.nowMs + ttlMs, failure: '' }, place);
-    if (delayMs > 0) this.delayed.put(kept, this.nowMs + delayMs);
-    else this.enter(kept);
+    const sequence = this.nextSequence();
+    const dueUs = Math.max(sequence, Math.floor((this.nowMs + delayMs) * 1_000));
+    const place = priority * PRIORITY + dueUs * (newestFirst ? -1 : 1);
+    const data = encodePayload(message);
+    const stored = this.add({ id, data, key, sequence, expiresAtMs: this.nowMs + ttlMs, failure: '' }, place);
+    if (delayMs > 0) this.delayed.put(stored, this.nowMs + delayMs);
+    else this.enqueue(stored);
     return { id, duplicate: false };
   }
 
-  /** The message that was pushed with the same `dedupe.id`, if that is remembered. */
-  private earlier(once: string): string | undefined {
-    for (let looked = 0; looked < SWEPT; looked++) {
+  /** Returns the id of the message on record for this `dedupe.id`. */
+  private findDuplicate(dedupeId: string): string | undefined {
+    for (let checked = 0; checked < SWEEP_BATCH; checked++) {
       const { value, done } = this.sweeper.next();
       if (done) {
         this.sweeper = this.once.entries();
@@ -316,16 +344,16 @@ export class MemoryQueue {
       }
       if (value[1].endsMs <= this.nowMs) this.once.delete(value[0]);
     }
-    const mark = this.once.get(once);
-    return mark && mark.endsMs > this.nowMs ? mark.id : undefined;
+    const record = this.once.get(dedupeId);
+    return record && record.endsMs > this.nowMs ? record.id : undefined;
   }
 
   private add(
-    message: Pick<Kept, 'id' | 'data' | 'key' | 'sequence' | 'endsMs' | 'failure'>,
+    message: Pick<StoredMessage, 'id' | 'data' | 'key' | 'sequence' | 'endsMs' | 'failure'>,
     place: number,
-  ): Kept {
+  ): StoredMessage {
     // with a new fence, so that a consumer from before a redrive cannot settle it
-    const kept = {
+    const stored = {
       ...message,
       place,
       fence: this.last,
@@ -334,54 +362,56 @@ export class MemoryQueue {
       shelf: undefined,
       entry: 0,
     };
-    this.messages.set(kept.id, kept);
-    return kept;
+    this.messages.set(stored.id, stored);
+    return stored;
   }
 
-  /** Lets a message be taken, or puts it behind the others of its key. */
-  private enter(kept: Kept): void {
-    const line = this.dead && kept.key !== '' ? this.lines.get(kept.key) : undefined;
-    if (line && line.head !== kept) {
-      const { head, rest } = line;
+  /** Makes a message ready, or blocks it behind the others of its key. */
+  private enqueue(stored: StoredMessage): void {
+    const group = this.dead && stored.key !== '' ? this.keyGroups.get(stored.key) : undefined;
+    if (group && group.head !== stored) {
+      const { head, rest } = group;
       // an undelivered message that was pushed after this one came due yields to it
-      const isEarlier = (pushedMs(kept.place) - pushedMs(head.place) || kept.sequence - head.sequence) < 0;
-      if (!isEarlier || head.deliveries > 0 || head.shelf !== this.ready)
-        return rest.put(kept, pushedMs(kept.place));
+      const isEarlier =
+        (pushedMs(stored.place) - pushedMs(head.place) || stored.sequence - head.sequence) < 0;
+      if (!isEarlier || head.deliveries > 0 || head.heap !== this.ready)
+        return rest.put(stored, pushedMs(stored.place));
       rest.put(head, pushedMs(head.place));
-      line.head = kept;
+      group.head = stored;
     }
-    if (this.dead && kept.key !== '' && !line) this.lines.set(kept.key, { head: kept, rest: new Shelf() });
-    this.ready.put(kept, kept.place);
+    if (this.dead && stored.key !== '' && !group)
+      this.keyGroups.set(stored.key, { head: stored, rest: new MessageHeap() });
+    this.ready.put(stored, stored.place);
   }
 
-  /** It has left the queue, and the next one of its key may go. */
-  private remove(kept: Kept): void {
-    this.ready.take(kept);
-    this.messages.delete(kept.id);
-    const line = this.lines.get(kept.key);
-    if (line?.head !== kept) return;
-    const follower = line.rest.pop();
+  /** Deletes a message and unblocks the next one of its key. */
+  private remove(stored: StoredMessage): void {
+    this.ready.remove(stored);
+    this.messages.delete(stored.id);
+    const group = this.keyGroups.get(stored.key);
+    if (group?.head !== stored) return;
+    const follower = group.rest.pop();
     if (follower) {
-      line.head = follower;
+      group.head = follower;
       this.ready.put(follower, follower.place);
-    } else this.lines.delete(kept.key);
+    } else this.keyGroups.delete(stored.key);
   }
 
-  private bury(kept: Kept, cause: string, { maxDead, keepDeadMs }: QueueRules): void {
+  private deadLetter(stored: StoredMessage, cause: string, { maxDead, keepDeadMs }: QueueRules): void {
     const { dead, nowMs } = this;
     if (!dead) return;
     dead.expire(keepDeadMs);
-    kept.failure ||= `${kept.deliveries},${cause}`;
+    stored.failure ||= `${stored.deliveries},${cause}`;
     if (dead.messages.size >= maxDead) {
       this.stuck++;
-      return this.flying.put(kept, nowMs + STUCK_MS);
+      return this.inFlight.put(stored, nowMs + STUCK_MS);
     }
-    this.remove(kept);
-    this.buried += `${kept.id},${kept.failure};`;
-    const place = dead.next();
-    const letter = dead.add({ ...kept, endsMs: Infinity }, place);
+    this.remove(stored);
+    this.deadLettered += `${stored.id},${stored.failure};`;
+    const place = dead.nextSequence();
+    const letter = dead.add({ ...stored, expiresAtMs: Infinity }, place);
     dead.ready.put(letter, place);
-    dead.ears.wake();
+    dead.consumers.wake();
   }
 
   /** Deletes the dead letters whose retention has ended. */
@@ -393,19 +423,19 @@ export class MemoryQueue {
     }
   }
 
-  /** What is delayed and due comes in; what nobody answered for in time comes back, or is a dead letter. */
-  private land(rules?: QueueRules): void {
+  /** Enqueues due messages, and requeues or dead-letters expired deliveries. */
+  private promoteDue(rules?: QueueRules): void {
     while (this.delayed.firstRank <= this.nowMs) {
-      const kept = this.delayed.pop();
-      if (kept) this.enter(kept);
+      const stored = this.delayed.pop();
+      if (stored) this.enqueue(stored);
     }
-    while (this.flying.firstRank <= this.nowMs) {
-      const kept = this.flying.pop();
-      if (!kept) continue;
-      kept.afterTimeout = true;
-      if (this.dead && rules && (kept.deliveries >= rules.maxDeliveries || kept.failure !== ''))
-        this.bury(kept, 'timeout', rules);
-      else this.ready.put(kept, kept.place);
+    while (this.inFlight.firstRank <= this.nowMs) {
+      const stored = this.inFlight.pop();
+      if (!stored) continue;
+      stored.afterTimeout = true;
+      if (this.dead && rules && (stored.deliveries >= rules.maxDeliveries || stored.failure !== ''))
+        this.deadLetter(stored, 'timeout', rules);
+      else this.ready.put(stored, stored.place);
     }
     this.expire();
   }

@@ -1,14 +1,13 @@
--- How a message becomes a dead letter: a piece. It expects ARGV 4 and 5: how many dead letters there may be, and how long they
--- are kept in ms ('' for no limit in both).
+-- Fragment that dead-letters messages. ARGV 4 and 5: the dead-letter capacity and retention in ms ('' for no limit).
 
--- How many dead letters there was no room for.
+-- The number of messages that did not fit into the dead-letter queue.
 local stuck = 0
 -- `id,deliveries,cause;` of each new dead letter.
 local buried = ''
 
--- It must be in none of ready, delayed and flying.
+-- The caller must have removed the message from :ready, :delayed and :flying.
 local function bury(id, deliveries, cause, key)
-  -- when it is tried again
+  -- the retry delay while the dead-letter queue is full
   local STUCK_MS = 10000
   local call, queue = redis.call, KEYS[1]
   local mostDead = tonumber(ARGV[4])

@@ -1,9 +1,9 @@
--- Answers how many messages are inside, delayed and in flight, how many dead letters there are, a '1' when it is paused, and for how
--- many ms the oldest of those has waited that can be taken now, or ''.
+-- Returns a queue's counts: total, delayed, in flight, dead; '1' if paused; the age in ms of the oldest ready message,
+-- or ''.
 local dead = string.gsub(queue, ':queue$', ':dead')
 expire(dead)
 
--- Places are those of push.lua: the time of the push after or, with the newest first, before the middle of its priority.
+-- As in push.lua, a place is the middle of its priority plus (FIFO) or minus (LIFO) the push time.
 local PRIORITY = 4000000000000000
 local oldestUs
 if call('EXISTS', ready) == 1 then

@@ -1,6 +1,6 @@
--- Gives deliveries more time, or less.
---   KEYS: the queues; ARGV, of each delivery: the number of its queue in KEYS, id, fence, ms
--- Answers a '1' for each that goes on, and a '0' for each that does not.
+-- Restarts visibility timeouts.
+-- KEYS: the queues. ARGV, per delivery: the index of its queue in KEYS, id, fence, timeout in ms.
+-- Returns a digit per delivery: '1' if renewed, otherwise '0'.
 local answers = {}
 for at = 1, #ARGV, 4 do
   local of, id, fence = KEYS[tonumber(ARGV[at])], ARGV[at + 1], ARGV[at + 2]
@@ -9,7 +9,7 @@ for at = 1, #ARGV, 4 do
   if goesOn then
     local dueMs = nowMs + ARGV[at + 3]
     local wasMs = call('ZSCORE', of .. ':flying', id)
-    -- its time was over, and nobody has taken it since
+    -- an expired delivery can be renewed until the message is redelivered
     goesOn = wasMs or call('ZREM', of .. ':ready', id) == 1
     if goesOn then
       call('ZADD', of .. ':flying', text(dueMs), id)

@@ -1,4 +1,4 @@
--- ARGV: '1' for a pause, '0' for its end.
+-- Pauses (ARGV[1] is '1') or resumes a queue.
 if ARGV[1] == '1' then
   call('HSET', queue, 'paused', '1')
 else

@@ -1,4 +1,4 @@
--- Removes messages that are not in flight; ARGV: how many at most.
+-- Deletes up to ARGV[1] messages that are not in flight.
 local left = tonumber(ARGV[1])
 local removed = 0
 if isDead() then
@@ -20,7 +20,7 @@ for _, from in ipairs({ ready, queue .. ':delayed', ready }) do
     call('HDEL', states, unpack(ids))
     for nth, id in ipairs(ids) do
       local _, _, _, key = readState(known[nth] or '0|0||')
-      -- a delayed one may not have had its turn yet
+      -- a delayed message may not be the head of its key
       if key ~= '' and call('HGET', queue .. ':heads', key) == id then
         follow(key)
       end

@@ -1,9 +1,8 @@
 -- Adds messages.
---   ARGV: sender, number of the step, most messages inside ('' for no limit), '-' when the newest is taken first; then of each
---         batch its size, and of each message: id, options, data
---   options: '' or priority|delayMs|ttlMs|onceMs|once|key
--- Answers the number and the id of each message that had come before, and the number of the first one of each batch that found
--- no room with 'full', separated by blanks.
+-- ARGV: sender, request number, maxLength ('' for no limit), '-' for LIFO; then per batch its size, and per message:
+-- id, options ('' or priority|delayMs|ttlMs|dedupeMs|dedupeId|key), data.
+-- Returns space-separated pairs: the index of each duplicate with the original's id, and the first index of each
+-- refused batch with 'full'.
 if answer then
   return answer
 end
@@ -15,7 +14,7 @@ local at, nth, woken, soonestMs = 5, 0, false, nil
 while ARGV[at] do
   local size = tonumber(ARGV[at])
   local ends = at + 3 * size
-  -- those that have come before need no room
+  -- duplicates do not count towards maxLength
   local fresh = size
   for i = at + 2, most and ends or at, 3 do
     local once = string.match(ARGV[i], '^[^|]*|%d*|%d*|%d*|([^|]+)|')
@@ -42,7 +41,7 @@ while ARGV[at] do
         if delayMs ~= '' then
           comes = comes + delayMs * 1000
         end
-        -- priorities are further apart than all times
+        -- the distance between priorities exceeds any timestamp
         local place = text(priority * 4000000000000000 + (order == '-' and -comes or comes))
         records[#records + 1] = id
         records[#records + 1] = (ttlMs == '' and '' or text(nowMs + ttlMs)) .. '||' .. ARGV[i + 2]
@@ -67,15 +66,15 @@ while ARGV[at] do
   at = ends + 1
 end
 
--- Lua hands over some thousand values at once, and no more.
+-- `unpack` is limited to a few thousand values.
 for from = 1, #records, 2000 do
   call('HSET', messages, unpack(records, from, math.min(from + 1999, #records)))
 end
 answer = string.sub(notes, 2)
 
 local ear = (woken or #places > 0) and call('ZPOPMIN', ears) or {}
--- A single message that nothing stands before goes with the hint to who has waited longest, who need not ask for it then; not to
--- one who has not asked when he was to.
+-- Direct delivery: a single message at the front of the queue is published to the longest-waiting consumer, which saves
+-- a round trip. A consumer that has missed its poll does not qualify.
 local isAlone = #places == 2 and #records == 2 and #records[2] <= 4096
 if ear[1] and isAlone and not isPaused and tonumber(ear[2]) >= nowMs then
   local channel, message, sender, visibilityMs = string.match(ear[1], '^([^|]*)|([^#]*)#([^|]*)|(%d+)$')
@@ -92,7 +91,7 @@ if ear[1] and isAlone and not isPaused and tonumber(ear[2]) >= nowMs then
       call('HSET', states, id, fence .. '|1|' .. places[1] .. '|')
       call('ZADD', queue .. ':flying', text(dueMs), id)
       remember(answer, 'did:' .. sender .. '+', fence .. ' ' .. time[1] .. ' ' .. id)
-      -- all others ask within that time anyway
+      -- all other consumers poll within this time anyway
       if dueMs < nowMs + 10000 then
         remind(dueMs, ears)
       end

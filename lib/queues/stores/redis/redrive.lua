@@ -1,7 +1,6 @@
--- Puts dead letters back into their queue. What somebody has taken from among them stays with him.
---   ARGV: how many at most, most messages inside ('' for no limit), '-' when the newest is taken first, and optionally
---         the id of the only one to move
--- Returns how many were moved, or -1 if there is no room for the one with that id.
+-- Moves dead letters back to their source queue, except those that a consumer holds.
+-- ARGV: maximum count, maxLength ('' for no limit), '-' for LIFO, and optionally the id of the only one to move.
+-- Returns the number moved, or -1 if there is no room for the one with that id.
 local most, inside, only = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[4]
 if only and not call('ZSCORE', dead .. ':ready', only) then
   return 0

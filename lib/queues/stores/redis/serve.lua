@@ -1,11 +1,11 @@
--- Ends deliveries, and begins others.
---   ARGV: sender, number of the step, most deliveries, most dead letters, how long these are kept ('' for no limit in all three),
---         how many to take, their time in ms, the ear of this process ('' when it does not wait), in how many ms it asks again by
---         itself ('' when nobody waits there any more), the last number that it has seen, most bytes to take ('' for no
---         limit); then of each delivery that ends: how, id, fence, and the cause, which for a nack follows `delay in ms,`
--- Answers: a '1' for each ending that counted and a '0' for each that did not; in how many ms something is due, or ''; how many
--- are stuck; the time in ms; the last number; '1' if a limit cut the batch short; the new dead letters; then of each message:
--- id, fence, deliveries, key, what is in `messages`.
+-- Settles deliveries, then receives messages.
+-- ARGV 1-5: sender, request number, maxDeliveries, maxDead, dead-letter retention ('' for no limit in the last three).
+-- ARGV 6-11: maximum count, visibility in ms, subscriber ('' if not waiting), poll interval in ms ('' to unsubscribe),
+-- highest fence seen, maximum bytes ('' for no limit).
+-- Then per settlement: action, id, fence, cause (prefixed with `delay in ms,` for a nack).
+-- Returns: a digit per settlement ('1' if applied); ms until a message is due, or ''; the stuck count; the time in ms;
+-- the last fence; '1' if a limit cut the batch short; the new dead letters; then per message: id, fence, deliveries,
+-- key, its value in :messages.
 local reply = { '', '', '0', text(nowMs), text(last), '', '' }
 -- as in push.lua
 local PRIORITY = 4000000000000000
@@ -17,7 +17,7 @@ if answer then
   reply[1], reply[7], before = string.match(answer, '^(%d*) (%S*) (.*)$')
   reply[2], reply[6] = '0', wanted > 0 and '1' or ''
 end
--- What was handed over and did not arrive is taken by this step, if its time is not over.
+-- Repeats a lost direct delivery that is still in flight.
 local lostFence, lostId = string.match(handed or '', '^(%d+) %d+ (.*)$')
 local isLost = lostFence and tonumber(lostFence) > tonumber(ARGV[10]) and not isPaused
 if isLost and not string.find(before, lostId, 1, true) and call('ZSCORE', flying, lostId) then
@@ -40,7 +40,7 @@ if answer then
   return reply
 end
 
--- Without a state a message has gone; or nobody has told this server of the delivery, because it took over from another one.
+-- A message without a state was deleted, or its delivery was lost in a failover.
 local ended, done = '', {}
 for at = 12, #ARGV, 4 do
   local how, id, fence, more = ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3]
@@ -59,7 +59,7 @@ for at = 12, #ARGV, 4 do
     end
   elseif counts and state and not isBehind then
     if call('ZREM', flying, id) == 0 then
-      -- its time was over, and it had come back
+      -- the delivery had expired and the message was requeued
       call('ZREM', ready, id)
       call('ZREM', delayed, id)
     end
@@ -75,7 +75,7 @@ for at = 12, #ARGV, 4 do
     if how ~= 'return' and not isDead() and (how == 'bury' or (most and tonumber(deliveries) >= most)) then
       bury(id, deliveries, cause, key)
     else
-      -- with a number of its own, so that nothing more comes of this delivery
+      -- a new fence invalidates further settlements of this delivery
       call('HSET', states, id, text(nextNumber()) .. '|' .. deliveries .. '|' .. place .. '|' .. key)
       if tonumber(waitMs) > 0 then
         call('ZADD', delayed, text(nowMs + waitMs), id)
@@ -140,7 +140,7 @@ if wanted > 0 then
   end
 end
 
--- What was too old makes room for others, as often as that takes, up to a limit.
+-- Pops further messages in place of expired ones, up to a work limit.
 local isOpen = wanted > 0 and not isPaused
 local mayHaveMore, looked, room, isCut = isOpen, 0, tonumber(ARGV[11]) or math.huge, false
 while mayHaveMore and count < wanted and looked < 200 and not isCut do
@@ -215,7 +215,7 @@ elseif ARGV[8] ~= '' and count < wanted then
   reply[2] = nextMs and text(math.ceil(math.max(nextMs - nowUs / 1000, 0))) or ''
   local looksMs = nowMs + ARGV[9]
   call('ZADD', ears, text(math.min(nextMs or looksMs, looksMs)), ARGV[8])
-  -- until it is absent for certain
+  -- by then the subscriber has certainly missed its poll
   call('PEXPIRE', ears, text(2 * ARGV[9] + 1000))
 end
 if call('EXISTS', ears) == 1 then

@@ -40,20 +40,19 @@ end
 
 local last
 
--- The next number: above all before it, also when the clock was set back or another server has taken over.
+-- Increases monotonically, also after a clock step backwards or a failover.
 local function nextNumber()
   last = math.max((last or tonumber(redis.call('HGET', KEYS[1], 'last') or 0)) + 1, nowUs)
   return last
 end
 
--- Tells one process that waits; true when it was there to hear it. The time tells copies of a message from the next one.
+-- Returns whether the subscriber was listening. The timestamp distinguishes a new notification from a duplicate.
 local function tell(ear)
   local channel, message = string.match(ear, '^([^|]*)|(.*)$')
   return redis.pcall('PUBLISH', channel, message .. '#' .. text(nowUs)) ~= 0
 end
 
--- There is something to take: wakes who has waited longest, and passes over those who did not ask when they were to. `first`
--- is who was taken out already.
+-- Wakes the longest-waiting subscriber, skipping those that missed their poll. `first` is one already popped.
 local function wake(among, first)
   local ABSENT_MS = 1000
   local ear = first or redis.call('ZPOPMIN', among)
@@ -62,7 +61,7 @@ local function wake(among, first)
   end
 end
 
--- Something comes back or comes in at that time: who would look too late asks, and learns of it.
+-- Wakes a subscriber that would otherwise poll after `dueMs`, so that it reschedules.
 local function remind(dueMs, among)
   local latest = redis.call('ZREVRANGE', among, '0', '0', 'WITHSCORES')
   while latest[1] and tonumber(latest[2]) > dueMs do
@@ -78,7 +77,7 @@ local function isDead()
   return string.sub(KEYS[1], -5) == ':dead'
 end
 
--- Lets a message be taken, or puts it behind the others of its key. Dead letters keep theirs for their return alone.
+-- Makes a message ready, or blocks it behind the others of its key. Dead letters keep their key only for a redrive.
 local function enter(id, place, key)
   if key ~= '' and not isDead() then
     local heads = KEYS[1] .. ':heads'
@@ -95,7 +94,7 @@ local function enter(id, place, key)
   return true
 end
 
--- The message whose turn it was has left the queue.
+-- Unblocks the next message of a key whose head has left the queue.
 local function follow(key)
   if key == '' or isDead() then
     return

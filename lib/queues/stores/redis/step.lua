@@ -1,5 +1,5 @@
--- A step that is done once: a piece. It begins with ARGV: sender, number of the step; and gives `answer` when it was done
--- before, `isPaused`, and `handed`: fence, time and id of the last message that its sender did not have to ask for.
+-- Fragment that makes a request idempotent. ARGV 1 and 2: sender, request number. Defines `response` (set for a
+-- repeated request), `isPaused`, and `lastDirect`: fence, time and id of the last direct delivery to the sender.
 local number, did = ARGV[2], 'did:' .. ARGV[1]
 local facts = call('HMGET', queue, 'last', 'paused', did, did .. '+')
 local isPaused, handed = facts[2], facts[4]
@@ -18,7 +18,7 @@ if facts[3] then
     return 'late'
   end
 else
-  -- who comes new clears up after some who have gone
+  -- a new sender deletes some expired records of others
   local REMEMBERED_S = 60
   local some = call('HRANDFIELD', queue, '4', 'WITHVALUES')
   for at = 1, #some, 2 do
@@ -29,7 +29,7 @@ else
   end
 end
 
--- Before it is told to anybody; with further fields and their values.
+-- Stores the response, with optional further fields and values. Call before returning it.
 local function remember(told, ...)
   redis.call('HSET', KEYS[1], 'last', text(last), 'did:' .. ARGV[1], ARGV[2] .. ' ' .. time[1] .. ' ' .. told, ...)
 end

@@ -2,22 +2,22 @@ import { createHash } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
-import { deadOf, isDead } from '../../queue-name.js';
+import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
 import type {
-  Arrival,
-  Arrived,
+  NewMessage,
+  PushReceipt,
   DeadLetterQuery,
   Delivery,
-  Keeping,
+  Renewal,
   QueueCounts,
-  QueueEar,
+  QueueListener,
   QueueRules,
   QueueStore,
   QueueTransaction,
   RetryOutcome,
-  Served,
-  Service,
-  StepMark,
+  ReceiveResponse,
+  ReceiveRequest,
+  RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
 import {
@@ -35,7 +35,7 @@ import { QueueReader } from './queue-reader.js';
 import { QueueRoutines, type RoutineValue } from './queue-routines.js';
 import { executorOf } from './user-transaction.js';
 
-const NO_REQUEST_ID: StepMark = { sender: '', number: 0 };
+const NO_REQUEST_ID: RequestId = { sender: '', number: 0 };
 /** Where nobody tells those who wait: how often a queue is asked for at first, and after a while. */
 const MIN_POLL_MS = 10;
 const MAX_POLL_MS = 250;
@@ -60,7 +60,7 @@ interface StepRequest {
   readonly settlements?: readonly RoutineValue[][];
 }
 
-interface StepResult extends Served {
+interface StepResult extends ReceiveResponse {
   /** How many were taken, removed or put back. */
   readonly count: number;
 }
@@ -78,7 +78,7 @@ export class SqlQueueStore implements QueueStore {
   constructor(
     link: SqlLink,
     private readonly prefix: string,
-    private readonly listener: QueueEar,
+    private readonly listener: QueueListener,
   ) {
     this.routines = new QueueRoutines(link);
     this.reader = new QueueReader(link, () => this.routines.isCurrent);
@@ -104,7 +104,7 @@ export class SqlQueueStore implements QueueStore {
   async pushInTransaction(
     transaction: QueueTransaction,
     { name, newestFirst }: QueueRules,
-    messages: readonly Arrival[],
+    messages: readonly NewMessage[],
   ): Promise<void> {
     const execute = executorOf(transaction);
     this.routines.requireCurrent(`push to the queue ${name} in a transaction`);
@@ -120,10 +120,10 @@ export class SqlQueueStore implements QueueStore {
   }
 
   async push(
-    mark: StepMark,
+    mark: RequestId,
     { name, maxLength, newestFirst }: QueueRules,
-    batches: readonly (readonly Arrival[])[],
-  ): Promise<readonly (readonly Arrived[] | 'full')[]> {
+    batches: readonly (readonly NewMessage[])[],
+  ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
     const rows = batches.flatMap((batch, nth) => {
       const marked = countDeduplicated(batch);
       return batch.map((message) => [nth, batch.length, marked, ...fieldsOf(message)]);
@@ -136,13 +136,13 @@ export class SqlQueueStore implements QueueStore {
     return arrivedBy(response, batches);
   }
 
-  async serve(mark: StepMark, rules: QueueRules, service: Service): Promise<Served> {
-    const { take, maxBytes, visibilityMs, waits, lookMs } = service;
+  async receive(mark: RequestId, rules: QueueRules, service: ReceiveRequest): Promise<ReceiveResponse> {
+    const { take, maxBytes, visibilityMs, waits, pollMs } = service;
     const { name } = rules;
     const { channel } = this.subscription;
     const listener = waits && channel !== '' ? `${channel}|${this.subscription.mark}${name}` : '';
-    const settlements = service.endings.map((settlement) => [
-      settlement.how,
+    const settlements = service.settlements.map((settlement) => [
+      settlement.action,
       settlement.id,
       Number(settlement.fence),
       micros(settlement.delayMs),
@@ -153,14 +153,14 @@ export class SqlQueueStore implements QueueStore {
       'serve',
       what,
       name,
-      { rules, take, maxBytes, visibilityMs, listener, lookMs, settlements },
+      { rules, take, maxBytes, visibilityMs, listener, lookMs: pollMs, settlements },
       mark,
     );
     return channel === '' && waits ? { ...served, nextMs: this.pollAfter(name, served, take) } : served;
   }
 
-  async keep(deliveries: readonly Keeping[]): Promise<readonly RenewOutcome[]> {
-    const renewed = new Set<Keeping>();
+  async renew(deliveries: readonly Renewal[]): Promise<readonly RenewOutcome[]> {
+    const renewed = new Set<Renewal>();
     for (const queue of new Set(deliveries.map((delivery) => delivery.queue))) {
       const what = `renew a visibility timeout in the queue ${queue}`;
       const own = deliveries.filter((delivery) => delivery.queue === queue);
@@ -173,8 +173,8 @@ export class SqlQueueStore implements QueueStore {
           micros(visibilityMs),
           '',
         ]);
-        const { ended } = await this.step('keep', what, queue, { settlements });
-        for (const [nth, delivery] of part.entries()) if (ended[nth]) renewed.add(delivery);
+        const { settled } = await this.step('keep', what, queue, { settlements });
+        for (const [nth, delivery] of part.entries()) if (settled[nth]) renewed.add(delivery);
       }
     }
     return deliveries.map((delivery) => (renewed.has(delivery) ? 'renewed' : 'gone'));
@@ -192,17 +192,17 @@ export class SqlQueueStore implements QueueStore {
 
   async count(queue: string): Promise<QueueCounts> {
     const what = `inspect the queue ${queue}`;
-    const names = [this.nameOf(queue), this.nameOf(deadOf(queue))] as const;
+    const names = [this.nameOf(queue), this.nameOf(deadLetterQueueOf(queue))] as const;
     const { counts, hasExpired } = await this.reader.count(what, ...names);
     if (!hasExpired || !this.routines.isCurrent) return counts;
-    await this.step('expire', what, deadOf(queue), {});
+    await this.step('expire', what, deadLetterQueueOf(queue), {});
     return (await this.reader.count(what, ...names)).counts;
   }
 
   async *names(): AsyncGenerator<readonly string[]> {
     const ours = this.nameOf('');
     for await (const page of this.reader.namesOf('list the queues', ours))
-      yield page.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
+      yield page.map((name) => name.slice(ours.length)).filter((name) => !isDeadLetterQueue(name));
   }
 
   async redrive(rules: QueueRules, max: number): Promise<number> {
@@ -217,7 +217,7 @@ export class SqlQueueStore implements QueueStore {
   async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
     const what = `list the dead letters of the queue ${queue}`;
     await this.reclaim(what, queue);
-    return this.reader.listDead(what, this.nameOf(deadOf(queue)), query);
+    return this.reader.listDead(what, this.nameOf(deadLetterQueueOf(queue)), query);
   }
 
   async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
@@ -237,7 +237,7 @@ export class SqlQueueStore implements QueueStore {
     this.routines.requireCurrent(what);
     await this.reclaim(what, queue);
     if (!MESSAGE_ID.test(id)) return false;
-    return (await this.step('purge', what, deadOf(queue), { take: 1, only: id })).count > 0;
+    return (await this.step('purge', what, deadLetterQueueOf(queue), { take: 1, only: id })).count > 0;
   }
 
   async purge(queue: string, max: number): Promise<number> {
@@ -251,7 +251,7 @@ export class SqlQueueStore implements QueueStore {
 
   /** A dead-letter queue often has no consumer that would take back abandoned letters and delete expired ones. */
   private async reclaim(what: string, queue: string): Promise<void> {
-    if (this.routines.isCurrent) await this.step('reclaim', what, deadOf(queue), {});
+    if (this.routines.isCurrent) await this.step('reclaim', what, deadLetterQueueOf(queue), {});
   }
 
   private async step(
@@ -292,8 +292,13 @@ export class SqlQueueStore implements QueueStore {
     return decodeStepResult(rows);
   }
 
-  private commonArguments(queue: string, { sender, number }: StepMark): readonly RoutineValue[] {
-    return [this.nameOf(queue), isDead(queue) ? '' : this.nameOf(deadOf(queue)), sender, number];
+  private commonArguments(queue: string, { sender, number }: RequestId): readonly RoutineValue[] {
+    return [
+      this.nameOf(queue),
+      isDeadLetterQueue(queue) ? '' : this.nameOf(deadLetterQueueOf(queue)),
+      sender,
+      number,
+    ];
   }
 
   private nameOf(queue: string): string {
@@ -308,7 +313,7 @@ export class SqlQueueStore implements QueueStore {
   }
 
   /** More and more seldom, as long as nothing comes. */
-  private pollAfter(queue: string, { taken, nextMs }: Served, wanted: number): number {
+  private pollAfter(queue: string, { taken, nextMs }: ReceiveResponse, wanted: number): number {
     const pollMs = taken.length > 0 ? MIN_POLL_MS : (this.pollsMs.get(queue) ?? MIN_POLL_MS);
     if (taken.length < wanted) this.pollsMs.set(queue, Math.min(1.5 * pollMs, MAX_POLL_MS));
     return Math.min(nextMs, pollMs);
@@ -323,12 +328,12 @@ function micros(ms: number): number {
   return limit(Math.ceil(ms * 1_000));
 }
 
-function countDeduplicated(messages: readonly Arrival[]): number {
+function countDeduplicated(messages: readonly NewMessage[]): number {
   return messages.filter(({ dedupe }) => dedupe).length;
 }
 
 /** The trailing fields of a row for the push routine or the outbox. */
-function fieldsOf(message: Arrival): readonly RoutineValue[] {
+function fieldsOf(message: NewMessage): readonly RoutineValue[] {
   const { id, key, priority, delayMs, ttlMs, dedupe } = message;
   const ends = ttlMs === Infinity ? -1 : micros(ttlMs);
   const once = dedupe ? [hashOf('o', dedupe.id), micros(dedupe.ttlMs)] : ['', 0];
@@ -365,8 +370,8 @@ function rejectIfLate(response: string | undefined): void {
 /** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
 function arrivedBy(
   response: string,
-  batches: readonly (readonly Arrival[])[],
-): (readonly Arrived[] | 'full')[] {
+  batches: readonly (readonly NewMessage[])[],
+): (readonly PushReceipt[] | 'full')[] {
   const notes = new Map<number, string>();
   const words = response.split(' ');
   for (let at = 0; at + 1 < words.length; at += 2) notes.set(Number(words[at]), words[at + 1] ?? '');
@@ -389,7 +394,7 @@ function decodeStepResult(rows: readonly string[]): StepResult {
   const [ended = '', buried = '', more] = head.slice(4);
   const taken = rows.slice(1).map((row) => deliveryOf(row, nowUs));
   return {
-    ended: Array.from(ended, (sign) => sign === '1'),
+    settled: Array.from(ended, (sign) => sign === '1'),
     taken: taken.sort((a, b) => Number(a.fence) - Number(b.fence)),
     nextMs: dueUs > Number.MAX_SAFE_INTEGER ? Infinity : Math.max(0, (dueUs - nowUs) / 1_000),
     stuck,

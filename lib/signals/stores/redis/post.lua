@@ -1,16 +1,16 @@
--- Sends a signal to all who wait for it. What was sent before under the same id is the same signal.
+-- Publishes a signal to its subscribers. Idempotent per signal id.
 --
--- KEYS[1]  as in attend.lua
--- ARGV[1]  the id of the signal
--- ARGV[2]  the letter
--- ARGV[3]  for how long it is remembered, in ms; 0 when it is not
--- ARGV[4]  1 when it is for one alone
--- ARGV[5]  how long a listener may leave a letter unanswered before nobody waits for its answers, in ms
--- ARGV[6]  1 when a listener may hear a message that this server finds nobody to tell
--- ARGV[7]  how many bytes a listener may leave unanswered before it is given up
--- ARGV[8]  the name of the signal, and then all patterns that match it
+-- KEYS[1]: as in sync.lua
+-- ARGV[1]: the signal id
+-- ARGV[2]: the envelope
+-- ARGV[3]: the retention in ms, or 0
+-- ARGV[4]: 1 for a unicast
+-- ARGV[5]: ms after which a listener with an outstanding acknowledgement is no longer awaited
+-- ARGV[6]: 1 in a cluster, where PUBLISH does not count the subscribers of other nodes
+-- ARGV[7]: the unacknowledged bytes at which a listener is dropped
+-- ARGV[8...]: the signal name, then all patterns that match it
 --
--- Answers the listeners that are likely to answer soon.
+-- Returns the listeners that are likely to acknowledge soon.
 local call = redis.call
 local base, id, letter, keep = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[3])
 local who = base .. ':who'
@@ -45,7 +45,7 @@ for _, listener in ipairs(call('ZRANGE', who, 0, -1)) do
       call('SET', base .. ':one:' .. id, '', 'PX', 60000, 'NX')
     end
     if call('HSET', post, id, letter) == 1 and call('HINCRBY', at, '#owed', #letter) > tonumber(ARGV[7]) then
-      -- it finds itself forgotten at its next sign of life, and knows then that it has missed something
+      -- the listener's next sync reveals that it has missed signals
       call('DEL', at, post)
       call('ZREM', who, listener)
     else
@@ -56,7 +56,7 @@ for _, listener in ipairs(call('ZRANGE', who, 0, -1)) do
         call('HSET', at, '#since', now)
       end
       local isAwake = (heard > 0 or ARGV[6] == '1') and now - since <= tonumber(ARGV[5])
-      -- a signal for one is worth waiting for whoever may come back
+      -- a unicast also waits for listeners that may recover
       if isAwake or ARGV[4] == '1' then
         awaited[#awaited + 1] = listener
       end

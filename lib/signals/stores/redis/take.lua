@@ -1,10 +1,6 @@
--- Takes a signal that is for one alone.
---
--- KEYS[1]  as in attend.lua
--- ARGV[1]  the id of the signal
--- ARGV[2]  who takes it: a listener, or the sender, who takes it back
---
--- Answers 1 when it is theirs, also when it was already; 0 when it is another's; -1 when nobody has waited for it.
+-- Claims a unicast. Idempotent.
+-- KEYS[1]: as in sync.lua. ARGV: signal id, claimant (a listener, or the sender to withdraw it).
+-- Returns 1 if the claimant has it, 0 if another has, and -1 if it had no subscriber.
 local one = KEYS[1] .. ':one:' .. ARGV[1]
 local taker = redis.call('GET', one)
 if not taker then

@@ -1,5 +1,5 @@
-import type { Address } from '../../letter.js';
-import { MOST_OWED_BYTES, TAKEN_MS, type Posting } from '../../signal-server.js';
+import type { Address } from '../../signal-envelope.js';
+import { MAX_UNACKED_BYTES, CLAIM_TTL_MS, type PublishRequest } from '../../signal-store.js';
 import { retainedBox, waitKey } from './sql-subscriber.js';
 import { GRACE_MS, listOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
 import { escapeName, encodeContent } from './encoding.js';
@@ -25,21 +25,21 @@ export class SqlPublisher {
   async publish({
     id,
     names,
-    letter,
-    isForOne,
-    rememberMs,
-    patienceMs,
-  }: Posting): Promise<readonly string[]> {
-    const content = encodeContent(letter);
-    if (rememberMs > 0) await this.retain(names[0] ?? '', content, rememberMs);
-    const { isFull, isAsleep, ears } = await this.findSubscribers(names, patienceMs);
+    envelope,
+    isUnicast,
+    retainMs,
+    ackTimeoutMs,
+  }: PublishRequest): Promise<readonly string[]> {
+    const content = encodeContent(envelope);
+    if (retainMs > 0) await this.retain(names[0] ?? '', content, retainMs);
+    const { isFull, isAsleep, ears } = await this.findSubscribers(names, ackTimeoutMs);
     if (isFull.size > 0)
       await this.executor.removeSubscribers('remove unresponsive subscribers', [...isFull]);
     const reached = ears.filter((subscriber) => !isFull.has(subscriber));
     if (reached.length === 0) return [];
-    await this.deliver(id, content, reached, isForOne);
+    await this.deliver(id, content, reached, isUnicast);
     // a signal for one is worth waiting for whoever may come back
-    const awaited = reached.filter((subscriber) => isForOne || !isAsleep.has(subscriber));
+    const awaited = reached.filter((subscriber) => isUnicast || !isAsleep.has(subscriber));
     return awaited.map((subscriber) =>
       subscriber.slice(subscriber.indexOf(':') + 1, subscriber.lastIndexOf('.')),
     );
@@ -90,7 +90,7 @@ export class SqlPublisher {
       );
     return {
       ears: found.map(([subscriber = '']) => subscriber),
-      isFull: of((bytes) => bytes > MOST_OWED_BYTES),
+      isFull: of((bytes) => bytes > MAX_UNACKED_BYTES),
       isAsleep: of((_, ageMs) => ageMs > patienceMs),
     };
   }
@@ -105,7 +105,9 @@ export class SqlPublisher {
     const { executor, claims } = this;
     const { tables, now } = executor;
     const untaken = (bind: Bind): string =>
-      isForOne ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${TAKEN_MS} UNION ALL ` : '';
+      isForOne
+        ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS} UNION ALL `
+        : '';
     // nobody would clear away a letter to an ear that is just leaving; MySQL holds the rows by itself
     const held = executor.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
     const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${untaken(bind)}

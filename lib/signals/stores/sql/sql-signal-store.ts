@@ -3,8 +3,8 @@ import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
-import type { Address } from '../../letter.js';
-import type { Posting, Reception, SignalServer, Visit } from '../../signal-server.js';
+import type { Address } from '../../signal-envelope.js';
+import type { PublishRequest, SyncResponse, SignalServer, SyncRequest } from '../../signal-store.js';
 import { PollInterval } from './poll-interval.js';
 import { SqlSubscriber } from './sql-subscriber.js';
 import { SignalSqlExecutor, type Bind } from './signal-sql-executor.js';
@@ -25,8 +25,8 @@ const MAX_ACK_DELAY_MS = 2_000;
  */
 export class SqlSignalStore implements SignalServer {
   readonly address: Address;
-  readonly slowestAnswerMs = MAX_ACK_DELAY_MS;
-  readonly collect: (() => Promise<readonly string[]>) | undefined;
+  readonly minAckTimeoutMs = MAX_ACK_DELAY_MS;
+  readonly pollAcks: (() => Promise<readonly string[]>) | undefined;
   private readonly subscription: ChannelSubscription;
   private readonly pollInterval: PollInterval;
   private readonly subscriber: SqlSubscriber;
@@ -55,7 +55,7 @@ export class SqlSignalStore implements SignalServer {
     this.pollInterval = new PollInterval(lacksNotifications, clock);
     this.subscriber = new SqlSubscriber(executor, prefix, this.address, clock);
     this.publisher = new SqlPublisher(executor, prefix, this.address);
-    this.collect = lacksNotifications ? () => this.publisher.collect() : undefined;
+    this.pollAcks = lacksNotifications ? () => this.publisher.collect() : undefined;
   }
 
   static async open(
@@ -76,7 +76,7 @@ export class SqlSignalStore implements SignalServer {
   }
 
   /** One after the other, also when a caller has given up: a late statement of one could undo what the next has written. */
-  visit(visit: Visit): Promise<Reception> {
+  sync(visit: SyncRequest): Promise<SyncResponse> {
     const sequence = ++this.syncCount;
     const response = this.lastSync.then(() => {
       if (sequence === this.syncCount) return this.syncNow(visit);
@@ -89,41 +89,41 @@ export class SqlSignalStore implements SignalServer {
   private async syncNow({
     listener,
     leaseMs,
-    wantsLetters,
-    looks,
-    left,
-    answers,
-  }: Visit): Promise<Reception> {
+    fetchesUnacked,
+    added,
+    removed,
+    acks,
+  }: SyncRequest): Promise<SyncResponse> {
     const { subscriber, pollInterval, executor } = this;
     executor.recordOperation();
-    if (answers.length > 0) await subscriber.acknowledge(listener, answers);
-    const readsInbox = wantsLetters || pollInterval.mustPoll;
+    if (acks.length > 0) await subscriber.acknowledge(listener, acks);
+    const readsInbox = fetchesUnacked || pollInterval.mustPoll;
     if (leaseMs === 0) {
       // what came too late is answered all the same: its sender waits for that
       const late = readsInbox ? await subscriber.inbox() : [];
       await subscriber.leave();
-      return { wasKnown: true, letters: late, found: [] };
+      return { wasKnown: true, envelopes: late, found: [] };
     }
     const wasKnown = await subscriber.renew(listener, leaseMs);
-    if (left.length > 0) await subscriber.unsubscribe(left);
-    const names = looks.map(({ name }) => name);
+    if (removed.length > 0) await subscriber.unsubscribe(removed);
+    const names = added.map(({ name }) => name);
     const known = names.length > 0 ? await subscriber.subscribe(names) : new Set<string>();
     const inbox = readsInbox ? await subscriber.inbox() : [];
-    const kept = await subscriber.retained(looks);
+    const kept = await subscriber.retained(added);
     return {
       wasKnown,
-      letters: inbox,
+      envelopes: inbox,
       found: names.map((name) => ({ isNew: !known.has(name), kept: kept.get(name) ?? [] })),
-      againMs: pollInterval.nextMs(names.length > 0, inbox.length > 0),
+      pollMs: pollInterval.nextMs(names.length > 0, inbox.length > 0),
     };
   }
 
-  post(posting: Posting): Promise<readonly string[]> {
+  publish(posting: PublishRequest): Promise<readonly string[]> {
     this.executor.recordOperation();
     return this.publisher.publish(posting);
   }
 
-  take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
+  claim(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
     return this.publisher.take(id, taker);
   }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../common/clock.js';
-import type { Address } from '../../letter.js';
-import type { Visit } from '../../signal-server.js';
+import type { Address } from '../../signal-envelope.js';
+import type { SyncRequest } from '../../signal-store.js';
 import { listOf, slicesOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
 import { escapeName, decodeContent } from './encoding.js';
 
@@ -94,10 +94,10 @@ export class SqlSubscriber {
   }
 
   /** What is remembered, the latest first, by the names that it was looked for by. */
-  async retained(lookups: Visit['looks']): Promise<ReadonlyMap<string, readonly string[]>> {
+  async retained(lookups: SyncRequest['looks']): Promise<ReadonlyMap<string, readonly string[]>> {
     const { executor, prefix } = this;
     const kept = new Map<string, readonly string[]>();
-    const wanted = lookups.filter(({ most }) => most > 0);
+    const wanted = lookups.filter(({ maxRetained }) => maxRetained > 0);
     const what = 'poll for signals';
     const isKept = (bind: Bind): string =>
       `FROM ${executor.tables.mail} WHERE expires > ${executor.now} AND box = ${bind(retainedBox(prefix))}`;
@@ -114,7 +114,7 @@ export class SqlSubscriber {
         kept.set(names.get(id) ?? '', [decodeContent(content)]);
       }
     }
-    for (const { name, most } of wanted.filter((look) => look.name.includes('*'))) {
+    for (const { name, maxRetained } of wanted.filter((look) => look.name.includes('*'))) {
       const parts = name.split('.');
       // with as many dots as the pattern has, each % stands for one part
       const like = parts.map((part) => (part === '*' ? '%' : escapeName(part))).join('.');
@@ -122,7 +122,7 @@ export class SqlSubscriber {
       const rows = await executor.query(
         what,
         (bind) =>
-          `SELECT content ${isKept(bind)} AND id LIKE ${bind(like)} AND ${dots} ORDER BY expires DESC LIMIT ${most}`,
+          `SELECT content ${isKept(bind)} AND id LIKE ${bind(like)} AND ${dots} ORDER BY expires DESC LIMIT ${maxRetained}`,
       );
       kept.set(name, rows.map(decodeContent));
     }
@@ -130,7 +130,7 @@ export class SqlSubscriber {
   }
 
   /** Tells the senders, and is done with their letters then. */
-  async acknowledge(listener: string, acks: Visit['answers']): Promise<void> {
+  async acknowledge(listener: string, acks: SyncRequest['answers']): Promise<void> {
     const { executor } = this;
     const { mail } = executor.tables;
     const what = 'acknowledge signals';

@@ -1,10 +1,10 @@
 import type { MessageListener } from '../spi/server-link.js';
 
-/** Who in this process waits to be told of what. */
-export class Bells implements MessageListener {
+/** Routes server notifications to local listeners by topic. */
+export class TopicEmitter implements MessageListener {
   private readonly listeners = new Map<string, Set<() => void>>();
 
-  /** Calls `listener` whenever there may be news; returns how to end that. */
+  /** Calls `listener` whenever the state may have changed. Returns a function that unsubscribes. */
   on(topic: string, listener: () => void): () => void {
     const listeners = this.listeners.get(topic) ?? new Set();
     this.listeners.set(topic, listeners.add(listener));
@@ -14,7 +14,7 @@ export class Bells implements MessageListener {
     };
   }
 
-  /** @param message a topic, a blank, and what tells it from the next message */
+  /** @param message the topic, a space, and a suffix that makes the message unique */
   receive(message: string): void {
     for (const listener of this.listeners.get(message.slice(0, message.lastIndexOf(' '))) ?? []) listener();
   }

@@ -1,47 +1,48 @@
+/** Numbers and retries the requests to a queue store. */
 import type { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/timeouts.js';
 import type { CallRunner, Outcome } from '../core/outcome.js';
 import type { Clock } from '../common/clock.js';
-import type { StepMark } from './queue-store.js';
+import type { RequestId } from './queue-store.js';
 
 const FIRST_PAUSE_MS = 10;
 const LONGEST_PAUSE_MS = 250;
 
-/** What the queues of one service have in common. */
-export interface Office {
+/** Dependencies shared by all queues of a service. */
+export interface QueueContext {
   readonly clock: Clock;
   readonly calls: CallRunner;
   /** Aborts when the service is closed. */
   readonly closed: AbortSignal;
-  /** A step is in nobody's request, whoever asked first. */
+  /** Detaches a shared request from the async context of its first caller. */
   readonly root: AsyncResource;
 }
 
 /**
- * Sends the steps of one kind to one queue, one at a time. A step is sent again until it is answered or its time is over; the
- * server knows it again by its number, so it is done once.
+ * Resends a request until it is confirmed or times out; its number makes it idempotent. Callers must send one request
+ * at a time.
  */
-export class Sender {
-  private steps = 0;
+export class RequestSender {
+  private requests = 0;
 
   constructor(
-    private readonly office: Office,
+    private readonly context: QueueContext,
     private readonly name: string,
   ) {}
 
   /** @param limitMs the time limit of one attempt */
   async send<T>(
-    step: (mark: StepMark) => Promise<T>,
-    limitMs = this.office.calls.limitMs,
+    request: (requestId: RequestId) => Promise<T>,
+    limitMs = this.context.calls.limitMs,
   ): Promise<Outcome<T>> {
-    const { clock, calls, closed } = this.office;
+    const { clock, calls, closed } = this.context;
     if (closed.aborted) return { ok: false, certainty: 'denied', error: closed.reason as Error };
-    const mark = { sender: this.name, number: ++this.steps };
+    const requestId = { sender: this.name, number: ++this.requests };
     let nowMs = clock.now();
     const untilMs = nowMs + 2 * limitMs;
     let isUnknown = false;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-      const outcome = await calls.outcome(() => step(mark), limitMs, nowMs);
+      const outcome = await calls.outcome(() => request(requestId), limitMs, nowMs);
       if (outcome.ok) return outcome;
       isUnknown ||= outcome.certainty === 'unknown';
       const isOver = outcome.isFinal || closed.aborted || clock.now() + pauseMs >= untilMs;

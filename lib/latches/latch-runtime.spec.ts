@@ -2,21 +2,21 @@ import { expect, it } from '@jest/globals';
 import { BackendError, LockService, LockUnavailableError, memory } from 'nestjs-interlock';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { failure } from '../../test/support/failure.js';
-import { deskOf } from './desk.js';
+import { runtimeOf } from './latch-runtime.js';
 
-it('a step is not sent again when the server may have forgotten by then that it was carried out', async () => {
+it('stops retrying before the server forgets the request id', async () => {
   const clock = new ManualClock();
   const locks = new LockService(memory(), { clock, callTimeout: '60s' });
   const startedAtMs = clock.now();
   const sentAfterMs: number[] = [];
-  const persisting = failure(
-    deskOf(locks).persist('count', async () => {
+  const retrying = failure(
+    runtimeOf(locks).requestWithRetry('count', async () => {
       sentAfterMs.push(clock.now() - startedAtMs);
       throw new BackendError('the answer was lost', 'unknown');
     }),
   );
   for (let second = 0; second < 700; second++) await clock.advance(1_000);
-  expect(await persisting).toBeInstanceOf(LockUnavailableError);
+  expect(await retrying).toBeInstanceOf(LockUnavailableError);
   expect(sentAfterMs.length).toBeGreaterThan(10);
   expect(Math.max(...sentAfterMs)).toBeLessThan(31_000);
   await locks.stop();

@@ -1,9 +1,17 @@
+/** The Redis store for latches, barriers and counters: one script per operation. `prelude.lua` documents the keys. */
 import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
-import type { Bells } from '../../bells.js';
-import type { Arrival, LatchState, Reserved, Standing, Steps, Sum } from '../../steps.js';
+import type { TopicEmitter } from '../../topic-emitter.js';
+import type {
+  Arrival,
+  LatchState,
+  ReserveResult,
+  BarrierStatus,
+  LatchStore,
+  AddResult,
+} from '../../latch-store.js';
 import { scripts } from './scripts.generated.js';
 
-/** Messages are reliable enough that this is for those that are lost. */
+/** Polling only covers lost notifications. */
 const POLL_MS = 1_000;
 
 const script = (...parts: string[]): string => parts.join('\n');
@@ -21,19 +29,18 @@ const SCRIPTS = {
 };
 
 type Kind = 'latch' | 'barrier' | 'count' | 'ids';
-type Fact = string | number;
+type Scalar = string | number;
 
-/** Each step is one script. `redis/time.lua` describes the keys. */
-export class RedisSteps implements Steps {
+export class RedisLatchStore implements LatchStore {
   readonly pollMs = POLL_MS;
-  readonly mostParts = Infinity;
-  private readonly letters: ChannelSubscription;
+  readonly maxCount = Infinity;
+  private readonly subscription: ChannelSubscription;
 
   constructor(
     private readonly link: RedisLink,
-    bells: Bells,
+    topics: TopicEmitter,
   ) {
-    this.letters = link.listen(bells);
+    this.subscription = link.listen(topics);
   }
 
   async openLatch(
@@ -42,8 +49,8 @@ export class RedisSteps implements Steps {
     count: number,
     ttlMs: number,
   ): Promise<LatchState & { isNew: boolean }> {
-    const [had, left, isNew] = await this.run('openLatch', 'latch', key, id, count, ttlMs);
-    return { count: Number(had), left: Number(left), isNew: Number(isNew) === 1 };
+    const [initial, left, isNew] = await this.run('openLatch', 'latch', key, id, count, ttlMs);
+    return { count: Number(initial), left: Number(left), isNew: Number(isNew) === 1 };
   }
 
   async countDown(key: string, id: string, part: string): Promise<number | undefined> {
@@ -51,18 +58,18 @@ export class RedisSteps implements Steps {
     return Number(left) < 0 ? undefined : Number(left);
   }
 
-  async lookAtLatch(key: string, topic: string): Promise<LatchState | undefined> {
-    const [count, left] = await this.run('lookAtLatch', 'latch', key, this.earOf(topic));
+  async readLatch(key: string, topic: string): Promise<LatchState | undefined> {
+    const [count, left] = await this.run('lookAtLatch', 'latch', key, this.subscriberOf(topic));
     return count === undefined ? undefined : { count: Number(count), left: Number(left) };
   }
 
-  async arrive(key: string, arrival: Arrival, topic: string): Promise<Standing> {
-    const facts = [...factsOf(arrival), this.earOf(topic), arrival.over];
-    return standingOf(await this.run('arrive', 'barrier', key, ...facts));
+  async arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus> {
+    const args = [...argsOf(arrival), this.subscriberOf(topic), arrival.endedRound];
+    return statusOf(await this.run('arrive', 'barrier', key, ...args));
   }
 
-  async leave(key: string, arrival: Arrival, breaksMs: number): Promise<Standing> {
-    return standingOf(await this.run('leave', 'barrier', key, ...factsOf(arrival), breaksMs));
+  async leave(key: string, arrival: Arrival, breaksMs: number): Promise<BarrierStatus> {
+    return statusOf(await this.run('leave', 'barrier', key, ...argsOf(arrival), breaksMs));
   }
 
   async reset(key: string, round: number): Promise<boolean> {
@@ -70,7 +77,7 @@ export class RedisSteps implements Steps {
     return Number(reset) === 1;
   }
 
-  async add(key: string, id: string, by: bigint, fence: string): Promise<Sum> {
+  async add(key: string, id: string, by: bigint, fence: string): Promise<AddResult> {
     const [isDone, number = 0] = await this.run('add', 'count', key, id, String(by), fence);
     return Number(isDone) === 1 ? { value: BigInt(number) } : { refused: BigInt(number) };
   }
@@ -85,38 +92,38 @@ export class RedisSteps implements Steps {
     return Number(removed) === 1;
   }
 
-  async reserve(key: string, count: number): Promise<Reserved> {
+  async reserve(key: string, count: number): Promise<ReserveResult> {
     const [first = '', waitUs] = await this.run('reserve', 'ids', key, count);
     return first === '' ? { waitMs: Number(waitUs) / 1_000 } : { first: BigInt(first) };
   }
 
   close(): void {
-    this.letters.close();
+    this.subscription.close();
   }
 
   private async run(
-    step: keyof typeof SCRIPTS,
+    operation: keyof typeof SCRIPTS,
     kind: Kind,
     key: string,
-    ...given: Fact[]
-  ): Promise<readonly Fact[]> {
+    ...args: Scalar[]
+  ): Promise<readonly Scalar[]> {
     const reply = await this.link.run({
-      what: `${WORDS[step]} ${key}`,
-      script: SCRIPTS[step],
+      what: `${DESCRIPTIONS[operation]} ${key}`,
+      script: SCRIPTS[operation],
       keys: [`{${key}}:${kind}:1`],
-      given: given.map(String),
+      given: args.map(String),
     });
-    return Array.isArray(reply) ? (reply as Fact[]) : [reply as Fact];
+    return Array.isArray(reply) ? (reply as Scalar[]) : [reply as Scalar];
   }
 
-  /** Where this process hears of that. */
-  private earOf(topic: string): string {
-    const { channel, mark } = this.letters;
+  /** Returns the address at which this process is notified of a topic. */
+  private subscriberOf(topic: string): string {
+    const { channel, mark } = this.subscription;
     return topic === '' ? '' : `${channel}|${mark}${topic}`;
   }
 }
 
-const WORDS: Readonly<Record<keyof typeof SCRIPTS, string>> = {
+const DESCRIPTIONS: Readonly<Record<keyof typeof SCRIPTS, string>> = {
   openLatch: 'open the latch',
   countDown: 'count down the latch',
   lookAtLatch: 'read the latch',
@@ -129,10 +136,10 @@ const WORDS: Readonly<Record<keyof typeof SCRIPTS, string>> = {
   reserve: 'reserve ids of',
 };
 
-function factsOf({ id, parties, ttlMs, round }: Arrival): Fact[] {
+function argsOf({ id, parties, ttlMs, round }: Arrival): Scalar[] {
   return [id, parties, ttlMs, round];
 }
 
-function standingOf([kind, round, number]: readonly Fact[]): Standing {
-  return { kind: kind as Standing['kind'], round: Number(round), number: Number(number) };
+function statusOf([kind, round, number]: readonly Scalar[]): BarrierStatus {
+  return { kind: kind as BarrierStatus['kind'], round: Number(round), number: Number(number) };
 }

@@ -1,49 +1,49 @@
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { MemoryLink } from '../../../spi/server-link.js';
-import { deadOf, isDead } from '../../queue-name.js';
+import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
 import type {
-  Arrival,
-  Arrived,
+  NewMessage,
+  PushReceipt,
   DeadLetterQuery,
-  Keeping,
+  Renewal,
   QueueCounts,
-  QueueEar,
+  QueueListener,
   QueueRules,
   QueueStore,
   RetryOutcome,
-  Served,
-  Service,
-  StepMark,
+  ReceiveResponse,
+  ReceiveRequest,
+  RequestId,
   StoredDeadLetterPage,
 } from '../../queue-store.js';
 import { MemoryQueue } from './memory-queue.js';
 
-/** Queues inside of this process, for all who share its memory server. */
-export class MemoryQueues implements QueueStore {
+/** The in-memory queue store, shared by all services on one memory server. */
+export class MemoryQueueStore implements QueueStore {
   private readonly queues: Map<string, MemoryQueue>;
 
   constructor(
     private readonly link: MemoryLink,
     private readonly prefix: string,
-    private readonly ear: QueueEar,
+    private readonly listener: QueueListener,
   ) {
     this.queues = link.part('queues', () => new Map<string, MemoryQueue>());
   }
 
   async push(
-    mark: StepMark,
+    requestId: RequestId,
     rules: QueueRules,
-    batches: readonly (readonly Arrival[])[],
-  ): Promise<readonly (readonly Arrived[] | 'full')[]> {
-    return this.of(rules.name).push(mark, rules, batches);
+    batches: readonly (readonly NewMessage[])[],
+  ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
+    return this.of(rules.name).push(requestId, rules, batches);
   }
 
-  async serve(mark: StepMark, rules: QueueRules, service: Service): Promise<Served> {
-    return this.of(rules.name).serve(mark, rules, service, this.ear);
+  async receive(requestId: RequestId, rules: QueueRules, request: ReceiveRequest): Promise<ReceiveResponse> {
+    return this.of(rules.name).receive(requestId, rules, request, this.listener);
   }
 
-  async keep(deliveries: readonly Keeping[]): Promise<readonly RenewOutcome[]> {
-    return deliveries.map((delivery) => (this.of(delivery.queue).keep(delivery) ? 'renewed' : 'gone'));
+  async renew(deliveries: readonly Renewal[]): Promise<readonly RenewOutcome[]> {
+    return deliveries.map((delivery) => (this.of(delivery.queue).renew(delivery) ? 'renewed' : 'gone'));
   }
 
   serverOf(): undefined {
@@ -61,15 +61,15 @@ export class MemoryQueues implements QueueStore {
   async *names(): AsyncGenerator<readonly string[]> {
     const ours = `${this.prefix}:`;
     const names = [...this.queues.keys()].filter((name) => name.startsWith(ours));
-    yield names.map((name) => name.slice(ours.length)).filter((name) => !isDead(name));
+    yield names.map((name) => name.slice(ours.length)).filter((name) => !isDeadLetterQueue(name));
   }
 
-  async redrive(rules: QueueRules, most: number): Promise<number> {
-    return this.of(rules.name).redrive(rules, most);
+  async redrive(rules: QueueRules, max: number): Promise<number> {
+    return this.of(rules.name).redrive(rules, max);
   }
 
   async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
-    return this.of(deadOf(queue)).list(query);
+    return this.of(deadLetterQueueOf(queue)).list(query);
   }
 
   async retryDead(rules: QueueRules, id: string): Promise<RetryOutcome> {
@@ -77,22 +77,22 @@ export class MemoryQueues implements QueueStore {
   }
 
   async deleteDead(queue: string, id: string): Promise<boolean> {
-    return this.of(deadOf(queue)).delete(id);
+    return this.of(deadLetterQueueOf(queue)).delete(id);
   }
 
-  async purge(queue: string, most: number): Promise<number> {
-    return this.of(queue).purge(most);
+  async purge(queue: string, max: number): Promise<number> {
+    return this.of(queue).purge(max);
   }
 
   close(): void {
-    for (const queue of this.queues.values()) queue.forget(this.ear);
+    for (const queue of this.queues.values()) queue.unsubscribe(this.listener);
   }
 
   private of(name: string): MemoryQueue {
     const full = `${this.prefix}:${name}`;
     const known = this.queues.get(full);
     if (known) return known;
-    const dead = isDead(name) ? undefined : this.of(deadOf(name));
+    const dead = isDeadLetterQueue(name) ? undefined : this.of(deadLetterQueueOf(name));
     const queue = new MemoryQueue(name, this.link.clock, dead);
     this.queues.set(full, queue);
     return queue;

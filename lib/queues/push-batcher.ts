@@ -1,9 +1,10 @@
+/** Combines the pushes to one queue into ordered requests of bounded size. */
 import { nextTick } from '../common/native-scheduling.js';
 import type { Failure, Outcome } from '../core/outcome.js';
 import { LockConfigurationError, LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { Arrival, Arrived, QueueStore, QueueTransaction } from './queue-store.js';
-import { Sender, type Office } from './sender.js';
+import type { NewMessage, PushReceipt, QueueStore, QueueTransaction } from './queue-store.js';
+import { RequestSender, type QueueContext } from './request-sender.js';
 
 /** The limits of one request, unless a single message or atomic batch exceeds them: a script blocks the server. */
 const MAX_MESSAGES = 50;
@@ -11,13 +12,13 @@ const MAX_BYTES = 200_000;
 /** A batch that cannot be split gets one `callTimeout` for each of these. */
 const BYTES_PER_TIMEOUT = 4_000_000;
 
-type PushResult = readonly Arrived[] | 'full';
+type PushResult = readonly PushReceipt[] | 'full';
 
 /** One call of `push` or `pushAll`. */
 interface PendingPush {
-  readonly arrivals: readonly Arrival[];
+  readonly messages: readonly NewMessage[];
   /** The results of the messages confirmed so far. */
-  readonly results: Arrived[];
+  readonly results: PushReceipt[];
   /** Undefined if it was sent immediately. */
   readonly queuedAtMs: number | undefined;
   resolve(result: PushResult): void;
@@ -25,8 +26,8 @@ interface PendingPush {
 }
 
 /** Sends the pushes to one queue in order, one request at a time. Pushes made meanwhile share the next request. */
-export class PushLine {
-  private readonly sender: Sender;
+export class PushBatcher {
+  private readonly sender: RequestSender;
   private pending: PendingPush[] = [];
   private readonly idleListeners: (() => void)[] = [];
   private isBusy = false;
@@ -34,35 +35,38 @@ export class PushLine {
   constructor(
     private readonly store: QueueStore,
     private readonly queue: ResolvedQueue,
-    private readonly office: Office,
+    private readonly context: QueueContext,
     name: string,
   ) {
-    this.sender = new Sender(office, name);
+    this.sender = new RequestSender(context, name);
   }
 
   /**
    * Atomic if the queue has a `maxLength`. Otherwise a failure leaves a prefix of the messages in the queue.
    *
-   * @param arrivals not empty
+   * @param messages not empty
    * @throws LockUnavailableError if the server did not confirm all of them
    */
-  push(arrivals: readonly Arrival[]): Promise<PushResult> {
+  push(messages: readonly NewMessage[]): Promise<PushResult> {
     return new Promise((resolve, reject) => {
-      const queuedAtMs = this.isBusy ? this.office.clock.now() : undefined;
-      this.pending.push({ arrivals, results: [], queuedAtMs, resolve, reject });
+      const queuedAtMs = this.isBusy ? this.context.clock.now() : undefined;
+      this.pending.push({ messages, results: [], queuedAtMs, resolve, reject });
       if (!this.isBusy) this.work();
     });
   }
 
   /** Runs on the caller's connection, so it is neither batched nor retried and has no deadline of its own. */
-  async pushInTransaction(transaction: QueueTransaction, arrivals: readonly Arrival[]): Promise<PushResult> {
+  async pushInTransaction(
+    transaction: QueueTransaction,
+    messages: readonly NewMessage[],
+  ): Promise<PushResult> {
     const { store, queue } = this;
     if (!store.pushInTransaction)
       throw new LockConfigurationError(
         `Could not push to the queue ${queue.name} in a transaction: its backend is not PostgreSQL or MySQL. Store the queues in the database of the transaction, or push after the commit.`,
       );
-    await store.pushInTransaction(transaction, queue, arrivals);
-    return arrivals.map(({ id }) => ({ id, duplicate: false }));
+    await store.pushInTransaction(transaction, queue, messages);
+    return messages.map(({ id }) => ({ id, duplicate: false }));
   }
 
   get isIdle(): boolean {
@@ -79,14 +83,17 @@ export class PushLine {
 
   private readonly work = (): void => {
     this.isBusy = this.pending.length > 0;
-    if (this.isBusy) void this.office.root.runInAsyncScope(this.send, this);
+    if (this.isBusy) void this.context.root.runInAsyncScope(this.send, this);
     else while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
   };
 
   private async send(): Promise<void> {
     const { batches, bytes } = this.nextRequest();
-    const limitMs = this.office.calls.limitMs * Math.ceil(bytes / BYTES_PER_TIMEOUT);
-    const outcome = await this.sender.send((mark) => this.store.push(mark, this.queue, batches), limitMs);
+    const limitMs = this.context.calls.limitMs * Math.ceil(bytes / BYTES_PER_TIMEOUT);
+    const outcome = await this.sender.send(
+      (requestId) => this.store.push(requestId, this.queue, batches),
+      limitMs,
+    );
     const sent = this.pending.splice(0, batches.length);
     sent.forEach((push, nth) => this.settle(push, outcome, nth));
     if (!outcome.ok) this.failQueued(sent, outcome);
@@ -95,14 +102,14 @@ export class PushLine {
   }
 
   private settle(push: PendingPush, outcome: Outcome<readonly PushResult[]>, nth: number): void {
-    const { arrivals, results } = push;
+    const { messages, results } = push;
     const result = outcome.ok ? outcome.value[nth] : undefined;
     if (!result?.length) {
       const rest = results.length === 0 ? '' : ` after the first ${results.length} messages`;
       return push.reject(unavailable(`push to the queue ${this.queue.name}${rest}`, outcome));
     }
-    if (result === 'full' || result.length === arrivals.length) return push.resolve(result);
-    if (results.push(...result) < arrivals.length) this.pending.unshift(push);
+    if (result === 'full' || result.length === messages.length) return push.resolve(result);
+    if (results.push(...result) < messages.length) this.pending.unshift(push);
     else push.resolve(results);
   }
 
@@ -111,7 +118,7 @@ export class PushLine {
    * a request of their own to end by their deadline.
    */
   private failQueued(failed: readonly PendingPush[], { error }: Failure): void {
-    const { clock, calls } = this.office;
+    const { clock, calls } = this.context;
     const overdueMs = clock.now() - calls.limitMs;
     const keys = new Set(failed.flatMap(keysOf));
     const unsent = { ok: false, certainty: 'denied', error } as const;
@@ -125,14 +132,14 @@ export class PushLine {
   }
 
   /** One batch for each of the first pending pushes. Only the last can be partial. */
-  private nextRequest(): { readonly batches: readonly (readonly Arrival[])[]; readonly bytes: number } {
+  private nextRequest(): { readonly batches: readonly (readonly NewMessage[])[]; readonly bytes: number } {
     const isAtomic = this.queue.maxLength < Infinity;
-    const batches: Arrival[][] = [];
+    const batches: NewMessage[][] = [];
     let count = 0;
     let bytes = 0;
-    for (const { arrivals, results } of this.pending) {
-      const batch: Arrival[] = [];
-      for (let at = results.length, next = arrivals[at]; next; next = arrivals[++at]) {
+    for (const { messages, results } of this.pending) {
+      const batch: NewMessage[] = [];
+      for (let at = results.length, next = messages[at]; next; next = messages[++at]) {
         const size = sizeOf(next);
         const isRequired = isAtomic ? batches.length === 0 : count === 0;
         if (!isRequired && (count >= MAX_MESSAGES || bytes + size > MAX_BYTES)) {
@@ -149,12 +156,12 @@ export class PushLine {
   }
 }
 
-function sizeOf({ data, key, metadata = '' }: Arrival): number {
+function sizeOf({ data, key, metadata = '' }: NewMessage): number {
   return Buffer.byteLength(data) + key.length + 4 * metadata.length;
 }
 
-function keysOf({ arrivals }: PendingPush): string[] {
-  return arrivals.map(({ key }) => key).filter((key) => key !== '');
+function keysOf({ messages }: PendingPush): string[] {
+  return messages.map(({ key }) => key).filter((key) => key !== '');
 }
 
 /** @param what as in "push to the queue mail" */

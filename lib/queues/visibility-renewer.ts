@@ -1,3 +1,4 @@
+/** Renews the visibility timeouts of received messages. */
 import type { LockEvent } from '../core/events.js';
 import { HeldLock } from '../core/lease/held-lock.js';
 import { LeaseRenewer } from '../core/lease/lease-renewer.js';
@@ -5,18 +6,18 @@ import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { BackendError } from '../spi/backend-error.js';
 import { LockLostError, type LossReason } from '../common/errors.js';
 import type { Grant, RenewOutcome } from '../spi/lock-backend.js';
-import type { Handed } from './desk.js';
+import type { TimedDelivery } from './queue-receiver.js';
 import type { QueueStore } from './queue-store.js';
-import type { Office } from './sender.js';
+import type { QueueContext } from './request-sender.js';
 
-const LOST: Readonly<Record<LossReason, string>> = {
+const LOSS_REASONS: Readonly<Record<LossReason, string>> = {
   gone: 'it was redelivered or removed',
   silent: 'no renewal was confirmed within its visibility timeout, so it may have been redelivered',
   shutdown: 'the application was shut down',
 };
 
-/** A message in the hands of this process: a lease, as that of a lock. */
-export class MessageHold extends HeldLock {
+/** The lease on a received message. */
+export class MessageLease extends HeldLock {
   /** The `@Consumes` method that handles it. */
   site: string | undefined;
   private interruption: AbortController | undefined;
@@ -41,25 +42,25 @@ export class MessageHold extends HeldLock {
   protected override lossBy(reason: LossReason): LockLostError {
     const { name: key, grant } = this;
     return new LockLostError(
-      `This consumer no longer holds the message ${grant.claim.owner} of the queue ${key}: ${LOST[reason]}. Stop processing it.`,
+      `This consumer no longer holds the message ${grant.claim.owner} of the queue ${key}: ${LOSS_REASONS[reason]}. Stop processing it.`,
       { key, reason, fence: grant.fence },
     );
   }
 }
 
-/** Keeps the messages that this process works on from others, by the keeper of leases: one call for all of them at a time. */
-export class MessageKeeper {
-  private readonly keeper: LeaseRenewer;
+/** Keeps unsettled messages hidden from other consumers, using the batched lease renewal of locks. */
+export class VisibilityRenewer {
+  private readonly renewer: LeaseRenewer;
 
   constructor(
-    private readonly office: Office,
+    private readonly context: QueueContext,
     store: QueueStore,
     private readonly runner: Pick<GuardRunner, 'announce'>,
   ) {
-    const { clock, calls } = office;
+    const { clock, calls } = context;
     const backend = {
       renew: (grants: readonly Grant[]): Promise<readonly RenewOutcome[]> =>
-        store.keep(
+        store.renew(
           grants.map(({ claim, fence }) => {
             return { queue: claim.key, id: claim.owner, fence: String(fence), visibilityMs: claim.ttlMs };
           }),
@@ -68,60 +69,65 @@ export class MessageKeeper {
       inspect: (): Promise<never> =>
         Promise.reject(new BackendError('Messages cannot be inspected.', 'denied')),
     };
-    this.keeper = new LeaseRenewer(
+    this.renewer = new LeaseRenewer(
       clock,
       backend,
       calls,
       calls.limitMs,
-      (hold, reason) => this.reportLoss(hold as MessageHold, reason),
+      (hold, reason) => this.reportLoss(hold as MessageLease, reason),
       (event) => this.reportLongHold(event),
     );
   }
 
   get size(): number {
-    return this.keeper.size;
+    return this.renewer.size;
   }
 
-  hold(queue: string, { delivery, sentAtMs }: Handed, visibilityMs: number, renews: boolean): MessageHold {
+  hold(
+    queue: string,
+    { delivery, sentAtMs }: TimedDelivery,
+    visibilityMs: number,
+    renews: boolean,
+  ): MessageLease {
     const { id, fence } = delivery;
     const ttlMs = visibilityMs;
     const claim = { key: queue, owner: id, mode: 'exclusive', take: 1, of: 1, queue: false, ttlMs } as const;
     const grant = { claim, fence: BigInt(fence), sentAtMs };
-    const hold = new MessageHold(queue, grant, renews, 0, this.office.clock, undefined);
-    this.keeper.add(hold);
+    const hold = new MessageLease(queue, grant, renews, 0, this.context.clock, undefined);
+    this.renewer.add(hold);
     return hold;
   }
 
-  extend(hold: MessageHold, visibilityMs: number): Promise<boolean> {
-    return this.keeper.extend(hold, visibilityMs);
+  extend(hold: MessageLease, visibilityMs: number): Promise<boolean> {
+    return this.renewer.extend(hold, visibilityMs);
   }
 
-  /** Whoever reads the clock may see sooner than the keeper that its time is over. */
-  notice(hold: MessageHold): void {
-    if (hold.state === 'held' && hold.expired) this.keeper.lose(hold, 'silent');
+  /** Detects an expiry before the renewal timer does. */
+  checkExpiry(hold: MessageLease): void {
+    if (hold.state === 'held' && hold.expired) this.renewer.lose(hold, 'silent');
   }
 
-  /** It ends, by what its consumer says. */
-  release(hold: MessageHold): void {
-    this.keeper.remove(hold);
+  /** Stops renewing a message that is being settled. */
+  release(hold: MessageLease): void {
+    this.renewer.remove(hold);
     if (hold.state === 'held') hold.state = 'released';
   }
 
-  /** A connection was lost and found again: the server says which of them are still ours. */
-  doubt(): void {
-    this.keeper.revalidate((hold) => hold.renews);
+  /** Asks the server which messages are still held, after a reconnection. */
+  revalidate(): void {
+    this.renewer.revalidate((hold) => hold.renews);
   }
 
   /** Aborts the signals of all unsettled messages, and passes each to `handBack` first. */
-  close(handBack: (queue: string, id: string, fence: string) => void): void {
-    for (const hold of this.keeper.all) {
-      handBack(hold.name, hold.grant.claim.owner, String(hold.grant.fence));
-      this.keeper.lose(hold, 'shutdown');
+  close(requeue: (queue: string, id: string, fence: string) => void): void {
+    for (const hold of this.renewer.all) {
+      requeue(hold.name, hold.grant.claim.owner, String(hold.grant.fence));
+      this.renewer.lose(hold, 'shutdown');
     }
-    this.keeper.stop();
+    this.renewer.stop();
   }
 
-  private reportLoss({ name, grant, site, loss }: MessageHold, reason: LossReason): void {
+  private reportLoss({ name, grant, site, loss }: MessageLease, reason: LossReason): void {
     if (!loss) return;
     this.runner.announce({
       type: 'message-lost',
@@ -136,7 +142,7 @@ export class MessageKeeper {
   private reportLongHold(event: LockEvent): void {
     if (event.type !== 'held-long') return;
     const { key: queue, fence, heldMs } = event;
-    const holds = this.keeper.all as readonly MessageHold[];
+    const holds = this.renewer.all as readonly MessageLease[];
     const hold = holds.find(({ name, grant }) => name === queue && grant.fence === fence);
     if (!hold) return;
     this.runner.announce({

@@ -1,3 +1,4 @@
+/** Store access, retries and shutdown for the latch, barrier and counter services. */
 import { pause } from '../common/timeouts.js';
 import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
@@ -8,36 +9,36 @@ import type { Clock } from '../common/clock.js';
 import { durationMs } from '../common/duration.js';
 import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';
 import { canonicalKey } from '../common/key.js';
-import { Bells } from './bells.js';
-import { openSteps } from './open-steps.js';
+import { TopicEmitter } from './topic-emitter.js';
+import { openStore } from './open-steps.js';
 import { causeOf, isPassing } from './passing.js';
-import type { Steps } from './steps.js';
+import type { LatchStore } from './latch-store.js';
 import type { WaitOptions } from './wait-options.js';
-import type { Patience } from './watch.js';
+import type { WaitLimits } from './state-poller.js';
 
-/** A step that the server knows again is tried for so many `callTimeout`s: as long as a fail-over takes. */
-const PERSISTENCE = 10;
-/** But not for longer: the server knows a step again for a minute. */
-const LONGEST_PERSISTENCE_MS = 30_000;
+/** An idempotent request is retried for this many `callTimeout`s, which covers a failover. */
+const RETRY_TIMEOUTS = 10;
+/** Stays well within the minute for which the server recognizes a request id. */
+const MAX_RETRY_MS = 30_000;
 const FIRST_PAUSE_MS = 50;
 const LONGEST_PAUSE_MS = 500;
 const TIMEOUT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 
-const desks = new WeakMap<LockService, Desk>();
+const runtimes = new WeakMap<LockService, LatchRuntime>();
 
-/** What the services of this folder share that belong to one lock service. */
-export function deskOf(locks: LockService): Desk {
-  const desk = desks.get(locks) ?? new Desk(runnerOf(locks).server);
-  desks.set(locks, desk);
-  return desk;
+/** Returns the runtime shared by the latch, barrier and counter services of one lock service. */
+export function runtimeOf(locks: LockService): LatchRuntime {
+  const runtime = runtimes.get(locks) ?? new LatchRuntime(runnerOf(locks).server);
+  runtimes.set(locks, runtime);
+  return runtime;
 }
 
-export class Desk {
-  readonly bells = new Bells();
+export class LatchRuntime {
+  readonly topics = new TopicEmitter();
   private readonly ids: OwnerIds;
   private end = new AbortController();
   private maxWaitMs = Infinity;
-  private opening: Promise<Steps> | undefined;
+  private opening: Promise<LatchStore> | undefined;
 
   constructor(private readonly server: ServerAccess) {
     this.ids = new OwnerIds(server.settings.identity);
@@ -56,9 +57,9 @@ export class Desk {
     return this.end.signal;
   }
 
-  /** @throws LockConfigurationError when the server of the locks keeps no latches */
-  start(): Promise<Steps> {
-    this.opening ??= openSteps(this.server, this.bells).catch((error: unknown) => {
+  /** @throws LockConfigurationError if the backend does not support latches */
+  start(): Promise<LatchStore> {
+    this.opening ??= openStore(this.server, this.topics).catch((error: unknown) => {
       this.opening = undefined;
       throw error;
     });
@@ -81,12 +82,12 @@ export class Desk {
     if (this.end.signal.aborted) return;
     this.end.abort(shutdownError());
     this.opening?.then(
-      (steps) => steps.close(),
+      (store) => store.close(),
       () => undefined,
     );
   }
 
-  /** By which the server knows a step, or somebody who waits. */
+  /** Returns a unique id for a request or a barrier party. */
   nextId(): string {
     return this.ids.next();
   }
@@ -99,8 +100,8 @@ export class Desk {
     );
   }
 
-  /** How long somebody waits; the end of the application ends every wait. */
-  patienceOf({ timeout, signal }: WaitOptions): Patience {
+  /** Resolves the options of a wait. Shutdown cancels every wait. */
+  waitLimits({ timeout, signal }: WaitOptions): WaitLimits {
     const given = checkSignal(signal);
     const timeoutMs =
       timeout === undefined ? this.server.settings.waitMs : durationMs('timeout', timeout, TIMEOUT);
@@ -112,22 +113,22 @@ export class Desk {
 
   /**
    * @param what as in "count down the latch"
-   * @throws LockUnavailableError whose cause says whether it may have been done
+   * @throws LockUnavailableError whose cause states whether the outcome is unknown
    */
-  async once<T>(what: string, step: (steps: Steps) => Promise<T>): Promise<T> {
-    const steps = await this.start();
-    return this.server.ask(what, () => step(steps));
+  async request<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
+    const store = await this.start();
+    return this.server.ask(what, () => operation(store));
   }
 
-  /** For a step that counts once however often it is sent: over a short outage the caller hears nothing of it. */
-  async persist<T>(what: string, step: (steps: Steps) => Promise<T>): Promise<T> {
+  /** Retries an idempotent operation, so that the caller does not notice a short outage. */
+  async requestWithRetry<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
     const { clock } = this;
     const { callTimeoutMs } = this.server.settings;
-    const untilMs = clock.now() + Math.min(PERSISTENCE * callTimeoutMs, LONGEST_PERSISTENCE_MS);
+    const untilMs = clock.now() + Math.min(RETRY_TIMEOUTS * callTimeoutMs, MAX_RETRY_MS);
     let unknown: unknown;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
       try {
-        return await this.once(what, step);
+        return await this.request(what, operation);
       } catch (error) {
         // one that may have been done is not undone by one that was refused
         if (causeOf(error)?.certainty === 'unknown') unknown = error;

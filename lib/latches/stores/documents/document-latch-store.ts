@@ -1,0 +1,82 @@
+import { createHash } from 'node:crypto';
+import type {
+  Arrival,
+  LatchState,
+  ReserveResult,
+  BarrierStatus,
+  LatchStore,
+  AddResult,
+} from '../../latch-store.js';
+import { arrive, leave, reset } from './barrier-rules.js';
+import type { AtomicDocumentStore } from './atomic-document-store.js';
+import { add, remove, value } from './counter-rules.js';
+import { countDown, readLatch, openLatch } from './latch-rules.js';
+
+/** Implements the latch store on atomic document updates, for the memory and SQL backends. */
+export class DocumentLatchStore implements LatchStore {
+  readonly pollMs: number;
+  readonly maxCount: number;
+
+  constructor(private readonly documents: AtomicDocumentStore) {
+    this.pollMs = documents.pollMs;
+    this.maxCount = documents.maxCount;
+  }
+
+  openLatch(key: string, id: string, count: number, ttlMs: number): Promise<LatchState & { isNew: boolean }> {
+    return this.documents.change('open the latch', `latch:${key}`, openLatch(id, count, ttlMs));
+  }
+
+  countDown(key: string, id: string, part: string): Promise<number | undefined> {
+    // 96 bits of a hash, because the document may store one per count
+    const call = this.documents.losesResponses
+      ? createHash('sha256').update(id).digest('base64url').slice(0, 16)
+      : '';
+    const members = { parts: part === '' ? [] : [part], calls: [call] };
+    return this.documents.change('count down the latch', `latch:${key}`, countDown(call, part), members);
+  }
+
+  readLatch(key: string, topic: string): Promise<LatchState | undefined> {
+    return this.documents.change(
+      'read the latch',
+      `latch:${key}`,
+      readLatch(this.documents.subscriberOf(topic)),
+      {
+        parts: [],
+        calls: [],
+      },
+    );
+  }
+
+  arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus> {
+    const rule = arrive(arrival, this.documents.subscriberOf(topic));
+    return this.documents.change('arrive at the barrier', `barrier:${key}`, rule);
+  }
+
+  leave(key: string, arrival: Arrival, breaksMs: number): Promise<BarrierStatus> {
+    return this.documents.change('leave the barrier', `barrier:${key}`, leave(arrival, breaksMs));
+  }
+
+  reset(key: string, round: number): Promise<boolean> {
+    return this.documents.change('reset the barrier', `barrier:${key}`, reset(round));
+  }
+
+  add(key: string, _id: string, by: bigint, fence: string): Promise<AddResult> {
+    return this.documents.change('add to the counter', `count:${key}`, add(by, fence));
+  }
+
+  value(key: string): Promise<bigint> {
+    return this.documents.change('read the counter', `count:${key}`, value());
+  }
+
+  remove(key: string): Promise<boolean> {
+    return this.documents.change('remove the counter', `count:${key}`, remove());
+  }
+
+  reserve(key: string, count: number): Promise<ReserveResult> {
+    return this.documents.reserve('reserve ids', `ids:${key}`, count);
+  }
+
+  close(): void {
+    this.documents.close();
+  }
+}

@@ -1,0 +1,370 @@
+/** Receives and settles the messages of one queue. */
+import { nextTick } from '../common/native-scheduling.js';
+import { forgetAbort, onceAborted } from '../common/abort.js';
+import { LinkedList, type Link } from '../common/linked-list.js';
+import type { Failure, Outcome } from '../core/outcome.js';
+import type { Timer } from '../common/clock.js';
+import { unavailable } from './push-batcher.js';
+import type { QueueReporter } from './queue-reporter.js';
+import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';
+import type { Delivery, Ending, QueueStore, ReceiveResponse } from './queue-store.js';
+import { RequestSender, type QueueContext } from './request-sender.js';
+import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
+
+/** The polling interval, in case a notification is lost. */
+const POLL_MS = 5_000;
+const RETRY_DELAY_MS = 250;
+/** Limits of one request, because a script blocks the server. */
+const MAX_SETTLEMENTS = 200;
+const MAX_MESSAGES = 100;
+/** Bounded, because a settlement that the server always refuses would fail every receive sent with it. */
+const MAX_RETRY_MS = 300_000;
+
+export interface ReceiveOptions {
+  readonly max: number;
+  readonly visibilityMs: number;
+  /** `Infinity`: until `signal` aborts. */
+  readonly waitMs: number;
+  readonly signal: AbortSignal | undefined;
+  /** Whether the visibility timeout is renewed, so that part of it may have elapsed on arrival. */
+  readonly renew: boolean;
+}
+
+/** A delivery and the send time of its request, from which the visibility timeout is counted locally. */
+export interface TimedDelivery {
+  readonly delivery: Delivery;
+  readonly sentAtMs: number;
+}
+
+interface PendingSettlement {
+  readonly settlement: Ending;
+  /** Whether to resend it after a failed request, because it has no caller that could. */
+  readonly isRetried: boolean;
+  firstFailureMs?: number;
+  settle(outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void;
+}
+
+class PendingReceive implements Link<PendingReceive> {
+  before: PendingReceive | undefined;
+  after: PendingReceive | undefined;
+  /** The last polling round that included it. */
+  round = 0;
+  /** Whether the server has reported the queue as empty. */
+  sawEmptyQueue = false;
+  /** Whether the next response ends the wait, even if it is empty. */
+  isLastPoll: boolean;
+  private timer: Timer | undefined;
+  private readonly onAbort = (): void =>
+    this.end(() => {
+      this.reject(this.options.signal?.reason);
+      this.onCancel();
+    });
+
+  constructor(
+    readonly options: ReceiveOptions,
+    private readonly list: LinkedList<PendingReceive>,
+    private readonly resolve: (deliveries: readonly TimedDelivery[]) => void,
+    readonly reject: (reason: unknown) => void,
+    private readonly onCancel: () => void,
+  ) {
+    this.isLastPoll = options.waitMs === 0;
+    list.add(this);
+    if (options.signal) onceAborted(options.signal, this.onAbort);
+  }
+
+  setTimer(timer: Timer): void {
+    this.timer = timer;
+  }
+
+  complete(deliveries: readonly TimedDelivery[]): void {
+    this.end(() => this.resolve(deliveries));
+  }
+
+  fail(error: Error): void {
+    this.end(() => this.reject(error));
+  }
+
+  private end(settle: () => void): void {
+    if (!this.list.delete(this)) return;
+    this.timer?.clear();
+    if (this.options.signal) forgetAbort(this.options.signal, this.onAbort);
+    settle();
+  }
+}
+
+/**
+ * Combines this process's receives and settlements on one queue. One request is in flight at a time and carries
+ * everything that accumulated meanwhile, so an ack and the following receive share a request.
+ */
+export class QueueReceiver {
+  private readonly sender: RequestSender;
+  private settlements: PendingSettlement[] = [];
+  /** Failed settlements. They precede the next receive, which would otherwise redeliver their messages. */
+  private readonly retries: PendingSettlement[] = [];
+  private readonly flushListeners: (() => void)[] = [];
+  private readonly receives = new LinkedList<PendingReceive>();
+  private isBusy = false;
+  /** Incremented whenever all pending receives must poll again. */
+  private round = 1;
+  /** A notification arrived. If no receive is pending, the next request forwards it to another process. */
+  private isWoken = false;
+  private timer: Timer | undefined;
+  private respondedAtMs = -Infinity;
+  private readonly direct = new DirectDeliveryTracker();
+  private lastFailure: Outcome<unknown> | undefined;
+
+  constructor(
+    private readonly store: QueueStore,
+    private readonly queue: ResolvedQueue,
+    private readonly context: QueueContext,
+    name: string,
+    private readonly reporter: QueueReporter,
+  ) {
+    this.sender = new RequestSender(context, name);
+  }
+
+  /**
+   * Resolves with an empty array if the wait expires.
+   *
+   * @throws LockUnavailableError if the server did not respond
+   * @throws the reason of the signal
+   */
+  take(options: ReceiveOptions): Promise<readonly TimedDelivery[]> {
+    if (options.signal?.aborted) return Promise.reject(options.signal.reason as Error);
+    return new Promise((resolve, reject) => {
+      const receive = new PendingReceive(options, this.receives, resolve, reject, this.unsubscribeIfIdle);
+      this.startTimeout(receive, receive.isLastPoll ? 2 * this.context.calls.limitMs : options.waitMs);
+      this.schedule();
+    });
+  }
+
+  private startTimeout(receive: PendingReceive, ms: number): void {
+    if (ms < Infinity) receive.setTimer(this.context.clock.setTimer(() => this.onTimeout(receive), ms));
+  }
+
+  /** @throws LockUnavailableError if the server did not confirm the settlement */
+  settle(settlement: Ending, isRetried: boolean): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const settle = (outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void => {
+        if (applied !== undefined) resolve(applied);
+        else reject(unavailable(`${settlement.action} a message of the queue ${this.queue.name}`, outcome));
+      };
+      this.settlements.push({ settlement, isRetried, settle });
+      this.schedule();
+    });
+  }
+
+  /** Polls now, because a message may be available. */
+  readonly poll = (): void => {
+    this.round++;
+    this.isWoken = true;
+    this.schedule();
+  };
+
+  /** Accepts a direct delivery. One that no pending receive can use is repeated in the next response. */
+  accept(delivery: Delivery, visibilityMs: number): void {
+    const { direct, receives } = this;
+    if (!direct.isNew(delivery.fence)) return;
+    const { first } = receives;
+    const sentAtMs = direct.earliestStartMs(visibilityMs, this.context.clock.now());
+    const isUsable =
+      first !== undefined && acceptsDirectDelivery(first) && first.options.visibilityMs === visibilityMs;
+    if (!isUsable || sentAtMs === undefined) return this.poll();
+    direct.accept(delivery);
+    first.complete([{ delivery, sentAtMs }]);
+    // a direct delivery ends this process's subscription
+    if (receives.size === 0) return;
+    this.round++;
+    this.schedule();
+  }
+
+  /** Unsubscribes after the last receive is cancelled, so that notifications go to other processes. */
+  private readonly unsubscribeIfIdle = (): void => {
+    if (this.receives.size === 0) this.reporter.clear();
+    if (this.receives.size > 0 || !this.direct.subscription || this.context.closed.aborted) return;
+    this.isWoken = true;
+    this.schedule();
+  };
+
+  /** Whether nothing is pending and any subscription on the server has expired. */
+  get isIdle(): boolean {
+    const isQuiet = !this.isBusy && this.receives.size === 0 && this.retries.length === 0;
+    return isQuiet && this.context.clock.now() - this.respondedAtMs > 2 * POLL_MS;
+  }
+
+  /** Resolves when the server has all settlements and cancellations; undefined if nothing is pending. */
+  flush(): Promise<void> | undefined {
+    if (!this.isBusy && this.retries.length === 0) return undefined;
+    return new Promise((resolve) => {
+      this.flushListeners.push(resolve);
+    });
+  }
+
+  /** Rejects pending receives. */
+  cancel(reason: Error): void {
+    if (this.receives.size === 0) return;
+    for (const receive of this.receives.toArray()) receive.fail(reason);
+    this.unsubscribeIfIdle();
+  }
+
+  /** Rejects everything that is pending. Call after the context's `closed` signal has aborted. */
+  close(): void {
+    const error = this.context.closed.reason as Error;
+    this.timer?.clear();
+    this.cancel(error);
+    for (const { settle } of this.retries.splice(0))
+      settle({ ok: false, certainty: 'unknown', error }, undefined);
+  }
+
+  private schedule(): void {
+    if (this.isBusy) return;
+    this.isBusy = true;
+    nextTick(this.sendIfNeeded);
+  }
+
+  /** Runs on the next tick, so that all calls of the current one share a request. */
+  private readonly sendIfNeeded = (): void => {
+    const hasUpdates = this.settlements.length > 0 || this.isWoken;
+    if (!hasUpdates && this.retries.length === 0)
+      while (this.flushListeners.length > 0) this.flushListeners.pop()?.();
+    this.isBusy = hasUpdates || this.dueReceives().length > 0;
+    if (this.isBusy) void this.context.root.runInAsyncScope(this.sendRequest, this);
+  };
+
+  private async sendRequest(): Promise<void> {
+    const { store, queue, context, direct } = this;
+    if (this.retries.length > 0) this.settlements = [...this.retries.splice(0), ...this.settlements];
+    const settlements = this.settlements.slice(0, MAX_SETTLEMENTS);
+    this.settlements = this.settlements.slice(MAX_SETTLEMENTS);
+    this.isWoken = false;
+    const overflow = this.settlements.length;
+    const hasMoreRetries = this.settlements[0]?.firstFailureMs !== undefined;
+    const receives = hasMoreRetries ? [] : this.dueReceives();
+    for (const receive of receives) receive.round = this.round;
+    const visibilityMs = receives[0]?.options.visibilityMs ?? queue.visibilityMs;
+    const wanted = receives.reduce((sum, { options }) => sum + options.max, 0);
+    const waits = receives.some(({ isLastPoll }) => !isLastPoll);
+    const acceptsDirect = waits && receives.every(acceptsDirectDelivery);
+    const unsubscribes = this.receives.size === 0 && direct.subscription !== undefined;
+    const request = {
+      endings: settlements.map(({ settlement }) => settlement),
+      take: Math.min(wanted, MAX_MESSAGES),
+      maxBytes: MAX_RESPONSE_BYTES,
+      visibilityMs,
+      waits,
+      lookMs: POLL_MS,
+      byHand: acceptsDirect,
+      seen: direct.seenFence,
+      leaves: unsubscribes,
+      ...(unsubscribes && direct.subscription),
+    };
+    const sentAtMs = context.clock.now();
+    direct.onRequest(sentAtMs, waits ? { visibilityMs, acceptsDirect } : undefined);
+    const outcome = await this.sender.send((requestId) => store.receive(requestId, queue, request));
+    this.respondedAtMs = context.clock.now();
+    this.lastFailure = outcome.ok ? undefined : outcome;
+    if (outcome.ok) {
+      settlements.forEach(({ settle }, nth) => settle(outcome, outcome.value.settled[nth]));
+      if (unsubscribes) direct.subscription = undefined;
+      const taken = direct.onResponse(sentAtMs, outcome.value);
+      this.distribute({ ...outcome.value, taken }, sentAtMs, visibilityMs);
+      if (receives.length > 0) this.scheduleNextPoll(outcome.value, request.take, receives);
+      this.reporter.reportDeadLetters(outcome.value);
+    } else {
+      this.failSettlements(settlements, outcome);
+      // these have waited as long as those that were sent
+      this.failSettlements(this.settlements.splice(0, overflow), { ...outcome, certainty: 'denied' });
+      this.failReceives(outcome, receives);
+    }
+    nextTick(this.sendIfNeeded);
+  }
+
+  private failSettlements(settlements: readonly PendingSettlement[], failure: Failure): void {
+    const { clock, closed } = this.context;
+    const nowMs = clock.now();
+    for (const pending of settlements) {
+      pending.firstFailureMs ??= nowMs;
+      if (pending.isRetried && !closed.aborted && nowMs - pending.firstFailureMs < MAX_RETRY_MS)
+        this.retries.push(pending);
+      else pending.settle(failure, undefined);
+    }
+  }
+
+  /** Assigns messages to pending receives, and returns the surplus to the queue. */
+  private distribute({ taken }: ReceiveResponse, sentAtMs: number, visibilityMs: number): void {
+    let from = 0;
+    for (const receive of this.receives.toArray()) {
+      if (from === taken.length) break;
+      if (receive.options.visibilityMs !== visibilityMs) continue;
+      const part = taken.slice(from, from + receive.options.max);
+      from += part.length;
+      receive.complete(part.map((delivery) => ({ delivery, sentAtMs })));
+    }
+    for (const { id, fence } of taken.slice(from)) this.requeue(id, fence);
+  }
+
+  /** Returns an unprocessed message without counting the delivery. */
+  requeue(id: string, fence: string): void {
+    const settle = (): void => undefined;
+    this.settlements.push({
+      settlement: { action: 'return', id, fence, delayMs: 0, reason: '' },
+      isRetried: true,
+      settle,
+    });
+    this.schedule();
+  }
+
+  private scheduleNextPoll(
+    { taken, nextMs, more }: ReceiveResponse,
+    wanted: number,
+    polled: readonly PendingReceive[],
+  ): void {
+    this.reporter.clear();
+    if (more || taken.length >= wanted) return void this.round++;
+    for (const receive of polled) {
+      receive.sawEmptyQueue = true;
+      if (receive.isLastPoll) receive.complete([]);
+    }
+    this.pollAfter(Math.min(nextMs, POLL_MS));
+  }
+
+  private pollAfter(delayMs: number): void {
+    this.timer?.clear();
+    const isNeeded = this.receives.size > 0 || this.retries.length > 0;
+    this.timer = isNeeded ? this.context.clock.setTimer(this.poll, delayMs, true) : undefined;
+  }
+
+  /** The receives that are due to poll and have the same visibility timeout as the first. */
+  private dueReceives(): readonly PendingReceive[] {
+    const due = this.receives.toArray().filter(({ round }) => round < this.round);
+    return due.filter(({ options }) => options.visibilityMs === due[0]?.options.visibilityMs);
+  }
+
+  private failReceives(outcome: Failure, receives: readonly PendingReceive[]): void {
+    for (const receive of receives) if (receive.isLastPoll) receive.fail(this.receiveError(outcome));
+    if (this.context.closed.aborted) return;
+    // a limited wait reports the failure to its caller
+    if (this.receives.toArray().some(({ options }) => options.waitMs === Infinity))
+      this.reporter.receiveFailed(outcome);
+    this.pollAfter(RETRY_DELAY_MS);
+  }
+
+  private onTimeout(receive: PendingReceive): void {
+    const { lastFailure } = this;
+    if (receive.sawEmptyQueue && !lastFailure) return receive.complete([]);
+    if (receive.isLastPoll || lastFailure) return receive.fail(this.receiveError(lastFailure));
+    // the wait was shorter than a round trip, or the response has not been read yet
+    receive.isLastPoll = true;
+    this.startTimeout(receive, Math.max(0, this.context.calls.limitMs - receive.options.waitMs));
+  }
+
+  private receiveError(outcome: Outcome<unknown> | undefined): Error {
+    const what = `take from the queue ${this.queue.name}`;
+    const timeout = new Error('the server did not respond in time');
+    return unavailable(what, outcome ?? { ok: false, certainty: 'denied', error: timeout });
+  }
+}
+
+function acceptsDirectDelivery({ options }: PendingReceive): boolean {
+  return options.max === 1 && options.renew;
+}

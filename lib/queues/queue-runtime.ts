@@ -1,0 +1,177 @@
+/** Opens the queue store and holds the per-queue state of a running service. */
+import { pause, settledWithin } from '../common/timeouts.js';
+import type { GuardRunner } from '../nest/invocation/guard-runner.js';
+import type { QueueSample } from '../nest/queue-telemetry.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { ServerLink } from '../spi/server-link.js';
+import { QueueReceiver, type TimedDelivery } from './queue-receiver.js';
+import { MemoryQueueStore } from './stores/memory/memory-queue-store.js';
+import { Message } from './message.js';
+import { VisibilityRenewer } from './visibility-renewer.js';
+import { PushBatcher } from './push-batcher.js';
+import { QueueReporter } from './queue-reporter.js';
+import type { QueueSettingsResolver, ResolvedQueue } from './queue-settings.js';
+import type { QueueListener, QueueStore } from './queue-store.js';
+import { RedisQueueStore } from './stores/redis/redis-queue-store.js';
+import type { QueueContext } from './request-sender.js';
+import { SqlQueueStore } from './stores/sql/sql-queue-store.js';
+
+const PAUSE_MS = 100;
+
+/** Idle handles are evicted beyond this number. */
+const MAX_HANDLES = 1_000;
+/** Each costs one request per metrics collection. */
+const MAX_SAMPLED = 100;
+
+export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
+
+export function createQueueStore(
+  link: Extract<ServerLink, { kind: (typeof KINDS)[number] }>,
+  prefix: string,
+  listener: QueueListener,
+): QueueStore {
+  if (link.kind === 'memory') {
+    const store = new MemoryQueueStore(link, prefix, listener);
+    return link.intercept?.(store) ?? store;
+  }
+  if (link.kind === 'redis') return new RedisQueueStore(link, prefix, listener);
+  return new SqlQueueStore(link, prefix, listener);
+}
+
+/** This process's sending and receiving ends of one queue. */
+export class QueueHandle {
+  constructor(
+    readonly pushes: PushBatcher,
+    readonly receiver: QueueReceiver,
+    private readonly renewer: VisibilityRenewer,
+    private readonly queue: ResolvedQueue,
+  ) {}
+
+  get isIdle(): boolean {
+    return this.pushes.isIdle && this.receiver.isIdle;
+  }
+
+  messageOf<T>(received: TimedDelivery, visibilityMs: number, renews: boolean): Message<T> {
+    const { receiver, renewer } = this;
+    const { name: queue, maxDeliveries } = this.queue;
+    // parsed first: an unreadable message must not be renewed, or it would never be dead-lettered
+    const data: unknown = JSON.parse(received.delivery.data);
+    const hold = renewer.hold(queue, received, visibilityMs, renews);
+    return new Message<T>({ queue, maxDeliveries, receiver, renewer }, received, data, hold);
+  }
+}
+
+/** Owns the store and one handle per queue in use, and routes notifications to the handles. */
+export class QueueRuntime {
+  readonly store: QueueStore;
+  readonly renewer: VisibilityRenewer;
+  private readonly handles = new Map<string, QueueHandle>();
+  private opened = 0;
+  private evictionThreshold = MAX_HANDLES;
+
+  private constructor(
+    createStore: (listener: QueueListener) => QueueStore,
+    private readonly context: QueueContext,
+    private readonly nonce: string,
+    private readonly runner: GuardRunner,
+  ) {
+    this.store = createStore({
+      wake: (queue) => this.handles.get(queue)?.receiver.poll(),
+      deliver: (queue, delivery, visibilityMs) =>
+        this.handles.get(queue)?.receiver.accept(delivery, visibilityMs),
+      wakeAll: () => {
+        for (const { receiver } of this.handles.values()) receiver.poll();
+        this.renewer.revalidate();
+      },
+    });
+    this.renewer = new VisibilityRenewer(context, this.store, runner);
+  }
+
+  /** @throws LockConfigurationError if the backend does not support queues */
+  static async open(runner: GuardRunner, context: QueueContext, nonce: string): Promise<QueueRuntime> {
+    const { server } = runner;
+    const link = await server.link('Queues', KINDS);
+    const runtime = new QueueRuntime(
+      (listener) => createQueueStore(link, server.settings.prefix, listener),
+      context,
+      nonce,
+      runner,
+    );
+    await runtime.prepare(server.settings.startTimeoutMs);
+    if (runtime.store.warning) runner.warn(runtime.store.warning);
+    return runtime;
+  }
+
+  /** Retries, so that a brief outage does not fail startup. */
+  private async prepare(limitMs: number): Promise<void> {
+    const { store, context } = this;
+    const untilMs = context.clock.now() + limitMs;
+    for (;;) {
+      try {
+        return await store.open?.();
+      } catch (error) {
+        const mayWork = error instanceof BackendError && error.certainty === 'unknown';
+        if (!mayWork || context.closed.aborted || context.clock.now() + PAUSE_MS >= untilMs) throw error;
+        await pause(context.clock, PAUSE_MS, context.closed);
+      }
+    }
+  }
+
+  of(queue: ResolvedQueue): QueueHandle {
+    const { name } = queue;
+    let handle = this.handles.get(name);
+    if (!handle) {
+      if (this.handles.size >= this.evictionThreshold) this.evictIdle();
+      const { store, context, renewer } = this;
+      // unique, because the server may still hold the request numbers of an evicted handle
+      const sender = `${this.nonce}${(++this.opened).toString(36)}`;
+      const pushes = new PushBatcher(store, queue, context, `${sender}p`);
+      const receiver = new QueueReceiver(
+        store,
+        queue,
+        context,
+        `${sender}s`,
+        new QueueReporter(this.runner, queue),
+      );
+      handle = new QueueHandle(pushes, receiver, renewer, queue);
+      this.handles.set(name, handle);
+    }
+    return handle;
+  }
+
+  /** Reads the counts of the queues that this process has pushed to or received from. */
+  readonly sample = async (): Promise<readonly QueueSample[]> => {
+    const samples = [...this.handles.keys()].slice(0, MAX_SAMPLED).map(async (queue) => {
+      const outcome = await this.context.calls.outcome(() => this.store.count(queue));
+      return outcome.ok ? [{ queue, ...outcome.value }] : [];
+    });
+    return (await Promise.all(samples)).flat();
+  };
+
+  /** Waits up to `callTimeout` for pending pushes and settlements; undefined if there are none. */
+  flush(): Promise<unknown> | undefined {
+    const { clock, calls } = this.context;
+    const all = [...this.handles.values()].flatMap(({ pushes, receiver }) => [
+      pushes.flush(),
+      receiver.flush(),
+    ]);
+    const pending = all.filter((flushed) => flushed !== undefined);
+    return pending.length === 0 ? undefined : settledWithin(clock, calls.limitMs, Promise.all(pending));
+  }
+
+  /** Rejects pending receives and returns unsettled messages, without counting their deliveries. */
+  stopReceiving(reason: Error, resolver: QueueSettingsResolver): void {
+    for (const { receiver } of this.handles.values()) receiver.cancel(reason);
+    this.renewer.close((queue, id, fence) => this.of(resolver.of(queue)).receiver.requeue(id, fence));
+  }
+
+  close(): void {
+    for (const { receiver } of this.handles.values()) receiver.close();
+    this.store.close();
+  }
+
+  private evictIdle(): void {
+    for (const [name, handle] of this.handles) if (handle.isIdle) this.handles.delete(name);
+    this.evictionThreshold = Math.max(MAX_HANDLES, 2 * this.handles.size);
+  }
+}

@@ -1,0 +1,329 @@
+/** The Redis queue store: one Lua script per operation. `state.lua` documents the keys. */
+import { BackendError } from '../../../spi/backend-error.js';
+import type { RenewOutcome } from '../../../spi/lock-backend.js';
+import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
+import { isDeadLetterQueue, sourceQueueOf } from '../../queue-name.js';
+import type {
+  NewMessage,
+  PushReceipt,
+  DeadLetterQuery,
+  Delivery,
+  Renewal,
+  QueueCounts,
+  QueueListener,
+  QueueRules,
+  QueueStore,
+  RetryOutcome,
+  ReceiveResponse,
+  ReceiveRequest,
+  RequestId,
+  StoredDeadLetterPage,
+} from '../../queue-store.js';
+import {
+  deadLetterPage,
+  decodeCursor,
+  decodeDeadLettered,
+  decodeDeath,
+  decodePayload,
+  encodeCause,
+  encodePayload,
+} from '../../stored-format.js';
+import { scripts } from './scripts.generated.js';
+
+const pushScript = [scripts.pushOne, scripts.state, scripts.step, scripts.push].join('\n');
+const receiveScript = [
+  scripts.drain,
+  scripts.state,
+  scripts.step,
+  scripts.retention,
+  scripts.bury,
+  scripts.serve,
+].join('\n');
+const renewScript = [scripts.drain, scripts.state, scripts.keep].join('\n');
+const pauseScript = [scripts.drain, scripts.state, scripts.pause].join('\n');
+const countScript = [scripts.state, scripts.retention, scripts.count].join('\n');
+const purgeScript = [scripts.state, scripts.retention, scripts.purge].join('\n');
+const deadLetterPrelude = [scripts.state, scripts.retention, scripts.reclaim].join('\n');
+const redriveScript = [deadLetterPrelude, scripts.redrive].join('\n');
+const listDeadScript = [deadLetterPrelude, scripts.listDead].join('\n');
+const deleteDeadScript = [deadLetterPrelude, scripts.deleteDead].join('\n');
+
+const FIELDS_PER_DELIVERY = 5;
+
+export class RedisQueueStore implements QueueStore {
+  private readonly letters: ChannelSubscription;
+  /** Cached, because consecutive requests usually address the same queue. */
+  private latest: { readonly queue: string; readonly keys: readonly string[] } = { queue: '', keys: [] };
+
+  constructor(
+    private readonly link: RedisLink,
+    private readonly prefix: string,
+    ear: QueueListener,
+  ) {
+    this.letters = link.listen({
+      receive: (message) => this.onNotification(message, ear),
+      missed: () => ear.wakeAll(),
+    });
+  }
+
+  async push(
+    { sender, number }: RequestId,
+    { name, maxLength, newestFirst }: QueueRules,
+    batches: readonly (readonly NewMessage[])[],
+  ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
+    const args = [sender, String(number), limit(maxLength), newestFirst ? '-' : ''];
+    for (const batch of batches) {
+      args.push(String(batch.length));
+      for (const message of batch) args.push(message.id, optionsOf(message), encodePayload(message));
+    }
+    const keys = this.keysOf(name);
+    const what = `push to the queue ${name}`;
+    const response = await this.link.run({
+      what,
+      script: pushScript,
+      keys,
+      given: args,
+      replicated: true,
+      tells: true,
+    });
+    refuseLate(response);
+    return arrivedBy(String(response), batches);
+  }
+
+  async receive(
+    { sender, number }: RequestId,
+    rules: QueueRules,
+    request: ReceiveRequest,
+  ): Promise<ReceiveResponse> {
+    const { settlements, take, visibilityMs, waits, pollMs, acceptsDirect, seenFence, unsubscribes } =
+      request;
+    const { name } = rules;
+    const ear = `${this.letters.channel}|${this.letters.mark}${name}`;
+    // no direct delivery in a cluster, which broadcasts published messages to all nodes
+    const directSuffix = acceptsDirect && !this.link.isDivided ? `#${sender}|${visibilityMs}` : '';
+    const args = [
+      sender,
+      String(number),
+      limit(rules.maxDeliveries),
+      limit(rules.maxDead),
+      limit(rules.keepDeadMs),
+      String(take),
+      String(visibilityMs),
+      waits || unsubscribes ? ear + directSuffix : '',
+      unsubscribes ? '' : String(pollMs),
+      seenFence,
+      limit(request.maxBytes ?? Infinity),
+    ];
+    for (const settlement of settlements) {
+      const { action, id, fence, delayMs } = settlement;
+      args.push(action, id, fence, (action === 'nack' ? `${delayMs},` : '') + encodeCause(settlement));
+    }
+    const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
+    const reply = await this.run(what, receiveScript, name, args, settlements.length > 0);
+    refuseLate(reply);
+    return decodeResponse(reply as readonly string[]);
+  }
+
+  async renew(deliveries: readonly Renewal[]): Promise<readonly RenewOutcome[]> {
+    const queues = [...new Set(deliveries.map(({ queue }) => queue))];
+    const args = deliveries.flatMap(({ queue, id, fence, visibilityMs }) => [
+      String(queues.indexOf(queue) + 1),
+      id,
+      fence,
+      String(visibilityMs),
+    ]);
+    const call = { what: 'renew visibility timeouts', script: renewScript, given: args };
+    const response = await this.link.run({ ...call, keys: queues.flatMap((queue) => this.keysOf(queue)) });
+    return Array.from(String(response), (digit) => (digit === '1' ? 'renewed' : 'gone'));
+  }
+
+  serverOf(queue: string): unknown {
+    return this.link.isDivided ? queue : undefined;
+  }
+
+  async pause(queue: string, paused: boolean): Promise<void> {
+    const what = `${paused ? 'pause' : 'resume'} the queue ${queue}`;
+    await this.run(what, pauseScript, queue, [paused ? '1' : '0'], true);
+  }
+
+  async count(queue: string): Promise<QueueCounts> {
+    const reply = await this.run(`inspect the queue ${queue}`, countScript, queue, []);
+    const fields = reply as readonly unknown[];
+    const [total = 0, delayed = 0, inFlight = 0, dead = 0, paused = 0, oldestAgeMs = 0] = fields.map(Number);
+    const waiting = total - delayed - inFlight;
+    const counts = { waiting, delayed, inFlight, dead, paused: paused === 1 };
+    return fields[5] === '' ? counts : { ...counts, oldestAgeMs };
+  }
+
+  async *names(): AsyncGenerator<readonly string[]> {
+    const [prefix, suffix] = [`{${this.prefix}:`, '}:queue'];
+    for await (const names of this.link.names(prefix, suffix))
+      yield names.map((name) => name.slice(prefix.length, -suffix.length));
+  }
+
+  async redrive({ name, maxLength, newestFirst }: QueueRules, max: number): Promise<number> {
+    const args = [String(max), limit(maxLength), newestFirst ? '-' : ''];
+    return Number(await this.run(`redrive the queue ${name}`, redriveScript, name, args, true));
+  }
+
+  async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
+    const after = decodeCursor(query.after);
+    const args = [String(query.limit), limit(query.maxBytes), after?.place ?? '', after?.id ?? ''];
+    const reply = await this.run(`list the dead letters of the queue ${queue}`, listDeadScript, queue, args);
+    const [nowMs, place, ...fields] = reply as readonly string[];
+    const letters: Delivery[] = [];
+    for (let at = 0; at < fields.length; at += 3) {
+      const [id = '', key = '', message = ''] = fields.slice(at, at + 3);
+      letters.push(deliveryOf(id, '0', '0', key, message, Number(nowMs)));
+    }
+    const last = letters.at(-1);
+    return deadLetterPage(letters, place && last ? { place, id: last.id } : undefined);
+  }
+
+  async retryDead({ name, maxLength, newestFirst }: QueueRules, id: string): Promise<RetryOutcome> {
+    const args = ['1', limit(maxLength), newestFirst ? '-' : '', id];
+    const moved = Number(
+      await this.run(`retry a dead letter of the queue ${name}`, redriveScript, name, args, true),
+    );
+    if (moved < 0) return 'full';
+    return moved > 0 ? 'retried' : 'missing';
+  }
+
+  async deleteDead(queue: string, id: string): Promise<boolean> {
+    return (
+      Number(await this.run(`delete a dead letter of the queue ${queue}`, deleteDeadScript, queue, [id])) > 0
+    );
+  }
+
+  async purge(queue: string, max: number): Promise<number> {
+    return Number(await this.run(`purge the queue ${queue}`, purgeScript, queue, [String(max)]));
+  }
+
+  close(): void {
+    this.letters.close();
+  }
+
+  /** @param message `name#…` for a wake-up, or `name#=visibility|fence|id|…` for a direct delivery */
+  private onNotification(message: string, ear: QueueListener): void {
+    const end = message.indexOf('#');
+    const queue = message.slice(0, end);
+    if (message[end + 1] !== '=') return ear.wake(queue);
+    const visibilityEnd = message.indexOf('|', end);
+    const fenceEnd = message.indexOf('|', visibilityEnd + 1);
+    const idEnd = message.indexOf('|', fenceEnd + 1);
+    const fence = message.slice(visibilityEnd + 1, fenceEnd);
+    const id = message.slice(fenceEnd + 1, idEnd);
+    const delivery = deliveryOf(id, fence, '1', '', message.slice(idEnd + 1), 0);
+    ear.deliver(queue, delivery, Number(message.slice(end + 2, visibilityEnd)));
+  }
+
+  private run(
+    what: string,
+    script: string,
+    queue: string,
+    args: readonly string[],
+    replicated = false,
+  ): Promise<unknown> {
+    return this.link.run({ what, script, keys: this.keysOf(queue), given: args, replicated });
+  }
+
+  /**
+   * In a cluster, adds a key that never exists. Redis then refuses the script during a slot migration, when it would
+   * see only some of the queue's keys.
+   */
+  private keysOf(queue: string): readonly string[] {
+    if (queue !== this.latest.queue) this.latest = { queue, keys: this.makeKeysOf(queue) };
+    return this.latest.keys;
+  }
+
+  private makeKeysOf(queue: string): readonly string[] {
+    const tag = `{${this.prefix}:${sourceQueueOf(queue)}}`;
+    const name = `${tag}:${isDeadLetterQueue(queue) ? 'dead' : 'queue'}`;
+    return this.link.isDivided ? [name, `${tag}:nothing`] : [name];
+  }
+}
+
+function limit(max: number): string {
+  return max === Infinity ? '' : String(max);
+}
+
+function optionsOf({ key, priority, delayMs, ttlMs, dedupe }: NewMessage): string {
+  if (key === '' && priority === 0 && delayMs === 0 && ttlMs === Infinity && !dedupe) return '';
+  const delay = delayMs === 0 ? '' : delayMs;
+  return `${priority}|${delay}|${limit(ttlMs)}|${dedupe?.ttlMs ?? ''}|${dedupe?.id ?? ''}|${key}`;
+}
+
+function refuseLate(response: unknown): void {
+  if (response === 'late')
+    throw new BackendError(
+      'Redis rejected an out-of-order request: a newer one was already applied.',
+      'denied',
+    );
+}
+
+/** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
+function arrivedBy(
+  response: string,
+  batches: readonly (readonly NewMessage[])[],
+): (readonly PushReceipt[] | 'full')[] {
+  if (response === '') return batches.map((batch) => batch.map(({ id }) => ({ id, duplicate: false })));
+  const notes = new Map<number, string>();
+  const words = response.split(' ');
+  for (let at = 0; at < words.length; at += 2) notes.set(Number(words[at]), words[at + 1] ?? '');
+  let first = 0;
+  return batches.map((batch) => {
+    const from = first;
+    first += batch.length;
+    if (notes.get(from) === 'full') return 'full';
+    return batch.map(({ id }, nth) => {
+      const earlier = notes.get(from + nth);
+      return { id: earlier ?? id, duplicate: earlier !== undefined };
+    });
+  });
+}
+
+function decodeResponse(reply: readonly string[]): ReceiveResponse {
+  const [settled = '', next = '', stuck = '0', now = '0', last = '0', more = '', deadLettered = ''] = reply;
+  const taken: Delivery[] = [];
+  for (let at = 7; at < reply.length; at += FIELDS_PER_DELIVERY) {
+    const [id = '', fence = '', deliveries = '', key = '', message = ''] = reply.slice(
+      at,
+      at + FIELDS_PER_DELIVERY,
+    );
+    taken.push(deliveryOf(id, fence, deliveries, key, message, Number(now)));
+  }
+  return {
+    settled: Array.from(settled, (digit) => digit === '1'),
+    taken,
+    nextMs: next === '' ? Infinity : Number(next),
+    stuck: Number(stuck),
+    more: more === '1',
+    deadLettered: decodeDeadLettered(deadLettered),
+    lastFence: last,
+  };
+}
+
+/** @param message a value of the `:messages` hash */
+function deliveryOf(
+  id: string,
+  fence: string,
+  deliveries: string,
+  key: string,
+  message: string,
+  nowMs: number,
+): Delivery {
+  const deathStart = message.indexOf('|') + 1;
+  const dataStart = message.indexOf('|', deathStart) + 1;
+  const death = decodeDeath(message.slice(deathStart, dataStart - 1), nowMs);
+  const { data, metadata } = decodePayload(message.slice(dataStart));
+  return {
+    id,
+    fence,
+    key,
+    data,
+    deliveries: Number(deliveries),
+    ...(metadata !== undefined && { metadata }),
+    ...(deliveries.startsWith('0') && { afterTimeout: true }),
+    ...death,
+  };
+}

@@ -1,0 +1,189 @@
+/** Publishes signals and collects their acknowledgements. */
+import { randomBytes } from 'node:crypto';
+import { pause } from '../common/timeouts.js';
+import { RetryBackoff } from '../core/acquire/retry-backoff.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { quote } from '../common/errors.js';
+import { isHopeless } from './hopeless.js';
+import type { StoreCaller, StoreOperation } from './inbox.js';
+import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
+import { patternsOf } from './signal-name.js';
+
+/** Polling for acknowledgements, on stores without notifications. */
+const FIRST_PAUSE_MS = 20;
+const LONGEST_PAUSE_MS = 100;
+
+/** An unclaimed unicast is withdrawn at the timeout, so busy subscribers get more time. */
+const UNICAST_TIMEOUT_FACTOR = 3;
+
+export interface OutgoingSignal {
+  readonly name: string;
+  /** As JSON. */
+  readonly data: string;
+  readonly retainMs: number;
+}
+
+/** Collects the acknowledgements of one signal. */
+class AckCollector {
+  readonly acks = new Map<string, number>();
+  private awaited: readonly string[] | undefined;
+  private done: (() => void) | undefined;
+
+  constructor(private readonly isUnicast: boolean) {}
+
+  add({ listener, reached }: DeliveryAck): void {
+    this.acks.set(listener, reached);
+    this.checkDone();
+  }
+
+  /** Acknowledgements may arrive before this call. */
+  expect(listeners: readonly string[], done: () => void): void {
+    this.awaited = listeners;
+    this.done = done;
+    this.checkDone();
+  }
+
+  get reached(): number {
+    let sum = 0;
+    for (const reached of this.acks.values()) sum += Math.max(0, reached);
+    return sum;
+  }
+
+  /** Whether a listener claimed the unicast after its subscriber had left. It must then be resent under a new id. */
+  get wasReturned(): boolean {
+    return this.reached === 0 && [...this.acks.values()].some((reached) => reached < 0);
+  }
+
+  private checkDone(): void {
+    const isComplete = this.awaited?.every((listener) => this.acks.has(listener));
+    const isClaimed = this.isUnicast && this.awaited && (this.reached > 0 || this.wasReturned);
+    if (isComplete || isClaimed) this.done?.();
+  }
+}
+
+/** A unicast reaches at most one subscriber: it is resent only after its claimant has returned it. */
+export class SignalPublisher {
+  private readonly collectors = new Map<string, AckCollector>();
+  private readonly nonce = randomBytes(12).toString('base64url');
+  private ids = 0;
+
+  /** @param ackTimeoutMs also limits the retries of a request */
+  constructor(
+    private readonly callStore: StoreCaller,
+    private readonly clock: Clock,
+    private readonly ackTimeoutMs: number,
+  ) {}
+
+  receive(ack: DeliveryAck): void {
+    this.collectors.get(ack.id)?.add(ack);
+  }
+
+  /** Whether no acknowledgement is awaited. */
+  get isIdle(): boolean {
+    return this.collectors.size === 0;
+  }
+
+  /** @returns the number of subscribers that acknowledged in time */
+  async broadcast(signal: OutgoingSignal): Promise<number> {
+    return (await this.send(this.newId(), signal, false)).reached;
+  }
+
+  /** @returns whether a subscriber received it */
+  async unicast(signal: OutgoingSignal): Promise<boolean> {
+    const endMs = this.clock.now() + this.ackTimeoutMs;
+    for (;;) {
+      const id = this.newId();
+      const collector = await this.send(id, signal, true);
+      if (collector.reached > 0) return true;
+      if (!collector.wasReturned) return this.isClaimed(id, signal.name);
+      if (this.clock.now() >= endMs) return false;
+    }
+  }
+
+  private newId(): string {
+    return this.nonce + (this.ids++).toString(36);
+  }
+
+  /** Withdraws a unicast by claiming it. Returns true if a listener claimed it first. */
+  private async isClaimed(id: string, name: string): Promise<boolean> {
+    const sender = this.newId();
+    return this.requestWithRetry(`withdraw the signal ${quote(name)}`, async (store) => {
+      return (await store.claim(id, sender)) === 'gone';
+    });
+  }
+
+  private async send(
+    id: string,
+    { name, data, retainMs }: OutgoingSignal,
+    isUnicast: boolean,
+  ): Promise<AckCollector> {
+    const { clock } = this;
+    const collector = new AckCollector(isUnicast);
+    let timer: Timer | undefined;
+    this.collectors.set(id, collector);
+    let repeats = 0;
+    let ackTimeoutMs = 0;
+    let isNotified = true;
+    try {
+      const awaited = await this.requestWithRetry(`send the signal ${quote(name)}`, (store) => {
+        ackTimeoutMs =
+          Math.max(this.ackTimeoutMs, store.minAckTimeoutMs ?? 0) * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
+        isNotified = store.pollAcks === undefined;
+        const envelope = encodeEnvelope({
+          id,
+          repeats: repeats++,
+          isUnicast,
+          sender: store.address,
+          name,
+          data,
+        });
+        return store.publish({ id, names: patternsOf(name), envelope, isUnicast, retainMs, ackTimeoutMs });
+      });
+      const acknowledged = new Promise<void>((resolve) => {
+        // starts after publishing, however long that took
+        timer = clock.setTimer(resolve, ackTimeoutMs);
+        collector.expect(awaited, resolve);
+      });
+      await (isNotified ? acknowledged : this.pollAcks(acknowledged));
+      return collector;
+    } finally {
+      timer?.clear();
+      this.collectors.delete(id);
+    }
+  }
+
+  /** Polls for acknowledgements until `done` resolves. */
+  private async pollAcks(done: Promise<void>): Promise<void> {
+    const controller = new AbortController();
+    const end = controller.signal;
+    void done.then(() => controller.abort());
+    for (let pauseMs = FIRST_PAUSE_MS; !end.aborted; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
+      await pause(this.clock, pauseMs, end);
+      if (end.aborted) return;
+      const texts = await this.callStore(
+        'read signal acknowledgements',
+        async (store) => (await store.pollAcks?.()) ?? [],
+      ).catch(() => []);
+      for (const text of texts) {
+        const ack = decodeAck(text);
+        if (ack) this.receive(ack);
+      }
+    }
+  }
+
+  /** Retrying is safe because the signal id makes each operation idempotent. */
+  private async requestWithRetry<T>(what: string, operation: StoreOperation<T>): Promise<T> {
+    const { clock } = this;
+    const endMs = clock.now() + this.ackTimeoutMs;
+    const pace = new RetryBackoff();
+    for (;;) {
+      try {
+        return await this.callStore(what, operation);
+      } catch (error) {
+        const pauseMs = pace.afterFailureMs();
+        if (isHopeless(error) || clock.now() + pauseMs >= endMs) throw error;
+        await pause(clock, pauseMs);
+      }
+    }
+  }
+}

@@ -1,0 +1,127 @@
+/** Opens the signal store and connects it to the subscriptions and the publisher of one service. */
+import { randomBytes } from 'node:crypto';
+import { RootClock } from '../common/root-clock.js';
+import type { ServerAccess } from '../core/server-access.js';
+import { LockUnavailableError } from '../common/errors.js';
+import type { MessageListener } from '../spi/server-link.js';
+import { SubscriptionManager } from './subscription-manager.js';
+import { SubscriberRegistry, type SignalSubscriber } from './subscriber-registry.js';
+import { SignalPublisher, type OutgoingSignal } from './signal-publisher.js';
+import type { StoreOperation } from './inbox.js';
+import { decodeAck } from './signal-envelope.js';
+import { KINDS, openStore } from './open-server.js';
+import type { SignalServer } from './signal-store.js';
+import { waitFor, type Signal, type WaitLimits } from './wait.js';
+
+/** Applies however short the lock TTL is, because an expired listener misses signals. */
+const MIN_LEASE_MS = 1_000;
+
+export class SignalRuntime {
+  private readonly subscribers = new SubscriberRegistry();
+  private readonly subscriptions: SubscriptionManager;
+  private readonly publisher: SignalPublisher;
+  private opening: Promise<SignalServer> | undefined;
+  private closing: Promise<void> | undefined;
+  private isClosed = false;
+
+  constructor(private readonly access: ServerAccess) {
+    const { clock, ttlMs, callTimeoutMs } = access.settings;
+    const time = new RootClock(clock);
+    const callStore = <T>(what: string, operation: StoreOperation<T>): Promise<T> =>
+      this.callStore(what, operation);
+    const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
+    const listener = randomBytes(12).toString('base64url');
+    this.subscriptions = new SubscriptionManager(listener, this.subscribers, callStore, time, leaseMs);
+    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs);
+  }
+
+  /** @throws LockConfigurationError if the backend does not support signals */
+  async open(): Promise<void> {
+    await this.store();
+  }
+
+  /** @throws synchronously if the signal has aborted or the application is closing */
+  wait(patterns: readonly string[], needsAll: boolean, limits: WaitLimits): Promise<readonly Signal[]> {
+    if (limits.signal?.aborted) throw limits.signal.reason;
+    this.assertOpen();
+    return waitFor(patterns, needsAll, limits, this.subscriptions, this.access.settings.clock);
+  }
+
+  subscribe(subscriber: SignalSubscriber): void {
+    this.subscriptions.subscribe(subscriber);
+  }
+
+  unsubscribe(subscriber: SignalSubscriber): void {
+    this.subscriptions.unsubscribe(subscriber);
+  }
+
+  broadcast(signal: OutgoingSignal): Promise<number> {
+    return this.publisher.broadcast(signal).finally(() => this.closeStoreIfIdle());
+  }
+
+  unicast(signal: OutgoingSignal): Promise<boolean> {
+    return this.publisher.unicast(signal).finally(() => this.closeStoreIfIdle());
+  }
+
+  /** Ends all waits, and leaves nothing on the server. Signals can still be sent. */
+  close(): Promise<void> {
+    return (this.closing ??= this.closeNow());
+  }
+
+  private async closeNow(): Promise<void> {
+    for (const subscriber of this.subscribers.all()) {
+      subscriber.fail(closed());
+      this.subscriptions.unsubscribe(subscriber);
+    }
+    await this.subscriptions.close();
+    this.isClosed = true;
+    this.closeStoreIfIdle();
+  }
+
+  /** Releases the notification channel after shutdown, because a shared backend may outlive this service. */
+  private closeStoreIfIdle(): void {
+    if (!this.isClosed || !this.publisher.isIdle) return;
+    this.opening?.then(
+      (store) => store.close(),
+      () => undefined,
+    );
+    // a later publish reopens the store for its duration
+    this.opening = undefined;
+  }
+
+  private assertOpen(): void {
+    if (this.closing) throw closed();
+  }
+
+  private async callStore<T>(what: string, operation: StoreOperation<T>): Promise<T> {
+    const store = await this.store();
+    return this.access.ask(what, () => operation(store));
+  }
+
+  private store(): Promise<SignalServer> {
+    this.opening ??= this.connect().catch((error: unknown) => {
+      // the next one tries again
+      this.opening = undefined;
+      throw error;
+    });
+    return this.opening;
+  }
+
+  private async connect(): Promise<SignalServer> {
+    const { prefix, clock } = this.access.settings;
+    const link = await this.access.link('Signals', KINDS);
+    const listener: MessageListener = {
+      receive: (text) => {
+        const ack = decodeAck(text);
+        if (ack) this.publisher.receive(ack);
+        else this.subscriptions.receive(text);
+      },
+      missed: () => this.subscriptions.missed(),
+    };
+    return openStore(link, prefix, clock, listener);
+  }
+}
+
+function closed(): LockUnavailableError {
+  return new LockUnavailableError('Cannot wait for signals: the application is shutting down.');
+}

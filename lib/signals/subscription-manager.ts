@@ -1,0 +1,261 @@
+/** Synchronizes this process's signal subscriptions with the server. */
+import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
+import { RetryBackoff } from '../core/acquire/retry-backoff.js';
+import type { Clock, Timer } from '../common/clock.js';
+import { asError, LockUnavailableError, quote } from '../common/errors.js';
+import type { SubscriberRegistry, SignalSubscriber } from './subscriber-registry.js';
+import { Inbox, type OutgoingAck, type StoreCaller } from './inbox.js';
+import { isHopeless } from './hopeless.js';
+import { decodeEnvelope } from './signal-envelope.js';
+import type { SyncResponse, SyncRequest } from './signal-store.js';
+
+/** The maximum number of retained signals replayed to a persistent subscriber. */
+const MAX_REPLAYED = 100;
+/** The short interval applies while there are one-shot subscribers, whose timeout may be a few seconds. */
+const SHORT_HEARTBEAT_MS = 1_000;
+const LONG_HEARTBEAT_MS = 10_000;
+
+/**
+ * Represents all local subscribers as one listener on the server, with one entry per pattern. One sync request is in
+ * flight at a time and carries all changes since the previous one.
+ *
+ * States: `idle`, `busy` (a sync is scheduled or in flight) and `closed`.
+ */
+export class SubscriptionManager {
+  /** Set while syncing fails, when it is unknown whether signals are pending. */
+  lastError: Error | undefined;
+  private readonly inbox: Inbox;
+  /** Subscribers that have not been synced yet. */
+  private unsynced = new Set<SignalSubscriber>();
+  /** Patterns that may be registered on the server; true once confirmed. */
+  private readonly registered = new Map<string, boolean>();
+  private removed = new Set<string>();
+  private acks: OutgoingAck[] = [];
+  private fetchesUnacked = false;
+  private needsFullSync = false;
+  /** Whether the server knows this listener. */
+  private isRegistered = false;
+  private syncedAtMs = -Infinity;
+  private pollMs = Infinity;
+  private state: 'idle' | 'busy' | 'closed' = 'idle';
+  /** Resolves when the current sync ends. */
+  private syncing: Promise<void> = Promise.resolve();
+  private pace = new RetryBackoff();
+  private timer: Timer | undefined;
+
+  /** @param listener a globally unique id */
+  constructor(
+    private readonly listener: string,
+    private readonly subscribers: SubscriberRegistry,
+    private readonly callStore: StoreCaller,
+    private readonly clock: Clock,
+    private readonly leaseMs: number,
+  ) {
+    this.inbox = new Inbox(listener, subscribers, callStore, (ack) => {
+      this.acks.push(ack);
+      this.scheduleSync();
+    });
+  }
+
+  subscribe(subscriber: SignalSubscriber): void {
+    this.subscribers.add(subscriber);
+    this.removed.delete(subscriber.pattern);
+    this.unsynced.add(subscriber);
+    this.scheduleSync();
+  }
+
+  unsubscribe(subscriber: SignalSubscriber): void {
+    this.unsynced.delete(subscriber);
+    this.subscribers.delete(subscriber);
+    if (this.subscribers.hasPattern(subscriber.pattern) || !this.registered.has(subscriber.pattern)) return;
+    this.removed.add(subscriber.pattern);
+    this.scheduleSync();
+  }
+
+  /** Handles a notification: an encoded envelope, or '' if one must be fetched. */
+  receive(text: string): void {
+    if (text === '') {
+      this.fetchesUnacked = true;
+      return this.scheduleSync();
+    }
+    const envelope = decodeEnvelope(text);
+    if (envelope) this.inbox.receive(envelope);
+  }
+
+  /** Resyncs everything, because notifications and server state may have been lost. */
+  missed(): void {
+    if (this.registered.size === 0 && this.subscribers.isEmpty) return;
+    this.fetchesUnacked = true;
+    this.needsFullSync = true;
+    this.scheduleSync();
+  }
+
+  /** Unregisters the listener. Call after all subscribers have left. */
+  async close(): Promise<void> {
+    this.state = 'closed';
+    this.timer?.clear();
+    await this.syncing;
+    // otherwise its lease expires
+    if (!this.lastError) await this.visit();
+  }
+
+  /** Defers the sync until pending continuations have run, because a woken waiter may subscribe again. */
+  private scheduleSync(): void {
+    if (this.state !== 'idle') return;
+    this.state = 'busy';
+    this.timer?.clear();
+    const settled = new Promise<void>((resolve) => {
+      queueMicrotask(() => nextTick(resolve));
+    });
+    this.syncing = settled.then(() => this.visit()).then((pauseMs) => this.scheduleNext(pauseMs));
+  }
+
+  /** @returns the retry delay after a failure */
+  private async visit(): Promise<number | undefined> {
+    const { unsynced } = this;
+    const visit = this.nextRequest();
+    if (!visit) return undefined;
+    try {
+      const response = await this.callStore('wait for signals', (store) => store.sync(visit));
+      return this.onSynced(visit, response, unsynced) ? undefined : this.pace.afterFailureMs();
+    } catch (error) {
+      this.onSyncFailed(visit, unsynced, asError(error));
+      return this.pace.afterFailureMs();
+    }
+  }
+
+  private get hasChanges(): boolean {
+    const { unsynced, removed, acks, fetchesUnacked, needsFullSync } = this;
+    return unsynced.size + removed.size + acks.length > 0 || fetchesUnacked || needsFullSync;
+  }
+
+  private nextRequest(): SyncRequest | undefined {
+    if (!this.hasChanges) return undefined;
+    const { subscribers, unsynced, acks, removed, fetchesUnacked } = this;
+    const added = new Map<string, number>();
+    if (this.needsFullSync) for (const name of subscribers.patterns) added.set(name, 0);
+    for (const { pattern, isPersistent } of unsynced)
+      added.set(pattern, Math.max(added.get(pattern) ?? 0, isPersistent ? MAX_REPLAYED : 1));
+    this.unsynced = new Set();
+    this.acks = [];
+    this.removed = new Set();
+    this.fetchesUnacked = false;
+    this.needsFullSync = false;
+    return {
+      listener: this.listener,
+      leaseMs: subscribers.isEmpty ? 0 : this.leaseMs,
+      fetchesUnacked,
+      added: [...added].map(([name, maxRetained]) => ({ name, most: maxRetained })),
+      removed: [...removed],
+      acks,
+    };
+  }
+
+  /** @returns false if the server had lost this listener; backing off then prevents a hot loop */
+  private onSynced(
+    visit: SyncRequest,
+    response: SyncResponse,
+    unsynced: ReadonlySet<SignalSubscriber>,
+  ): boolean {
+    const { wasKnown, envelopes, found, pollMs = Infinity } = response;
+    this.pollMs = pollMs;
+    this.lastError = undefined;
+    this.syncedAtMs = this.clock.now();
+    const wasDropped = this.isRegistered && !wasKnown;
+    if (!wasDropped) this.pace = new RetryBackoff();
+    this.isRegistered = visit.leaseMs > 0;
+    const lost = visit.added.filter(({ name }, index) => found[index]?.isNew && this.registered.get(name));
+    if (wasDropped || lost.length > 0) {
+      const names = new Set(wasDropped ? this.registered.keys() : lost.map(({ name }) => name));
+      this.reportMissed(names, unsynced);
+    }
+    for (const name of visit.removed) this.registered.delete(name);
+    for (const { name } of visit.added) {
+      this.registered.set(name, true);
+      if (!this.subscribers.hasPattern(name)) this.removed.add(name);
+    }
+    const retained = new Map(visit.added.map(({ name }, index) => [name, found[index]?.retained ?? []]));
+    for (const subscriber of unsynced)
+      if (this.subscribers.has(subscriber))
+        replayRetained(subscriber, retained.get(subscriber.pattern) ?? []);
+    for (const text of envelopes) {
+      const envelope = decodeEnvelope(text);
+      if (envelope) this.inbox.receive(envelope);
+    }
+    return !wasDropped;
+  }
+
+  private reportMissed(names: ReadonlySet<string>, unsynced: ReadonlySet<SignalSubscriber>): void {
+    for (const name of names) {
+      this.registered.delete(name);
+      for (const subscriber of this.subscribers.of(name)) {
+        if (unsynced.has(subscriber) || this.unsynced.has(subscriber)) continue;
+        if (subscriber.isPersistent) this.unsynced.add(subscriber);
+        subscriber.fail(missedError(name));
+      }
+    }
+  }
+
+  /** The outcome is unknown. Subscribers keep waiting, because the server may recover before their timeout. */
+  private onSyncFailed(
+    { added, removed }: SyncRequest,
+    unsynced: ReadonlySet<SignalSubscriber>,
+    error: Error,
+  ): void {
+    this.lastError = error;
+    // the server keeps envelopes until they are acknowledged
+    this.fetchesUnacked = true;
+    for (const { name } of added) if (!this.registered.has(name)) this.registered.set(name, false);
+    for (const name of [...removed, ...added.map((entry) => entry.name)])
+      if (!this.subscribers.hasPattern(name)) this.removed.add(name);
+    for (const subscriber of unsynced) {
+      if (!this.subscribers.has(subscriber)) continue;
+      if (!subscriber.isPersistent && isHopeless(error)) {
+        subscriber.fail(error);
+        continue;
+      }
+      this.unsynced.add(subscriber);
+      subscriber.onSubscribeFailed(error);
+    }
+  }
+
+  private scheduleNext(pauseMs: number | undefined): void {
+    if (this.state === 'closed') return;
+    this.state = 'idle';
+    if (this.subscribers.isEmpty && this.clock.now() - this.syncedAtMs > this.leaseMs) this.reset();
+    if (pauseMs === undefined && this.hasChanges) return this.scheduleSync();
+    if (this.registered.size === 0 && this.subscribers.isEmpty) return;
+    const defaultMs = this.subscribers.hasOneShot ? SHORT_HEARTBEAT_MS : LONG_HEARTBEAT_MS;
+    const heartbeatMs = Math.min(defaultMs, this.leaseMs / 3, this.pollMs);
+    const heartbeat = (): void => {
+      this.fetchesUnacked = true;
+      this.scheduleSync();
+    };
+    this.timer = this.clock.setTimer(heartbeat, pauseMs ?? heartbeatMs, true);
+  }
+
+  /** Call when the lease has expired, and with it all state on the server. */
+  private reset(): void {
+    this.registered.clear();
+    this.removed.clear();
+    this.acks = [];
+    this.fetchesUnacked = false;
+    this.isRegistered = false;
+  }
+}
+
+/** `retained` is newest first. A persistent subscriber gets all, oldest first; any other gets the newest. */
+function replayRetained(subscriber: SignalSubscriber, retained: readonly string[]): void {
+  for (const text of subscriber.isPersistent ? [...retained].reverse() : retained.slice(0, 1)) {
+    const envelope = decodeEnvelope(text);
+    if (envelope) subscriber.onSignal(envelope);
+  }
+  subscriber.onSubscribed();
+}
+
+function missedError(name: string): LockUnavailableError {
+  return new LockUnavailableError(
+    `Signals ${quote(name)} may have been missed: the server lost the subscription, for example in a restart without persistence. Check whether the event has already happened, then wait again.`,
+    { key: name },
+  );
+}
