@@ -18,9 +18,9 @@ export { OnElected } from './leadership/on-elected.decorator.js';
 export { OnDeposed } from './leadership/on-deposed.decorator.js';
 export type { ElectionListenerOptions } from './leadership/election-listener.js';
 export { OncePerTick } from './jobs/once-per-tick.decorator.js';
-export type { JobRetry, OncePerTickOptions } from './jobs/tick-settings.js';
+export type { JobRetry, OncePerTickOptions } from './jobs/ticks/tick-settings.js';
 export { OnJobFailed, type JobListenerOptions } from './jobs/on-job-failed.decorator.js';
-export { Sharded, type ShardedOptions } from './jobs/sharded.decorator.js';
+export { Sharded, type ShardedOptions } from './jobs/shards/sharded.decorator.js';
 export type { Busy as BusyCall, LockedOptions, OnBusy } from './nest/invocation/guarded-call.js';
 export type { KeySource } from './locks/method-key.js';
 export { KeyParam } from './locks/key-param.decorator.js';
@@ -44,18 +44,18 @@ export type {
   JobRunsOptions,
   PendingJobRun,
 } from './jobs/records/job-records.js';
-export type { JobCause, JobOutcome } from './jobs/records/job-entry.js';
-export type { JobSchedule } from './jobs/job-schedule.js';
-export type { JobHandler, RegisterJobOptions } from './jobs/registered-job.js';
-export type { JobPlace } from './jobs/known-job.js';
+export type { JobCause, JobOutcome } from './jobs/state/job-entry.js';
+export type { JobSchedule } from './jobs/registry/job-schedule.js';
+export type { JobHandler, RegisterJobOptions } from './jobs/registry/registered-job.js';
+export type { JobPlace } from './jobs/registry/job-definition.js';
 export type { CurrentJobRun, JobRun } from './jobs/run-scope.js';
-export { ShardService } from './jobs/shard.service.js';
+export { ShardService } from './jobs/shards/shard.service.js';
 export { shardServiceToken } from './jobs/shard.tokens.js';
-export type { ShardOptions } from './jobs/shard-settings.js';
-export type { Shard } from './jobs/shard.js';
-export type { GuardedMethod } from './jobs/guarded-methods.js';
-export { LockInventory } from './jobs/lock-inventory.js';
-export type { GuardKind } from './jobs/guard.js';
+export type { ShardOptions } from './jobs/shards/shard-settings.js';
+export type { Shard } from './jobs/shards/shard.js';
+export type { GuardedMethod } from './jobs/inventory/guarded-methods.js';
+export { LockInventory } from './jobs/inventory/lock-inventory.js';
+export type { GuardKind } from './jobs/inventory/guard.js';
 
 export { currentLease } from './core/context.js';
 export { detached } from './core/scope-storage.js';

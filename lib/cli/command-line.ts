@@ -1,3 +1,4 @@
+/** Parses and validates the CLI arguments. */
 import { parseArgs } from 'node:util';
 import { durationMs } from '../common/duration.js';
 import { errorMessage, show } from '../common/errors.js';
@@ -26,16 +27,16 @@ const COMMAND_NAMES = [
 ] as const;
 export type CommandName = (typeof COMMAND_NAMES)[number];
 
-/** Where a database keeps the locks. */
+/** The location of the lock tables in a SQL database. */
 export interface Tables {
   readonly schema?: string;
   readonly name?: string;
 }
 
-/** What somebody asked for. */
+/** A parsed command line. */
 export interface CommandCall {
   readonly command: CommandName;
-  /** What stands behind the command, where it takes something. */
+  /** The first positional argument, if any. */
   readonly subject: string | undefined;
   /** The dead letter to retry or delete. */
   readonly messageId: string | undefined;
@@ -47,18 +48,18 @@ export interface CommandCall {
   /** For `reschedule`; absent with `--reset`. */
   readonly schedule?: { readonly cron: string; readonly timeZone: string | undefined };
   readonly json: boolean;
-  /** Not to be asked. */
+  /** Whether to skip the confirmation. */
   readonly yes: boolean;
   readonly intervalMs: number;
-  /** When to end by itself. */
+  /** The time limit of `watch` and `console`. */
   readonly forMs: number | undefined;
-  /** Where the web console listens, and whether it may change anything. */
+  /** The port of the web console. */
   readonly port: number;
   readonly write: boolean;
 }
 
-/** The command line is wrong; says how. */
-export class WrongUsage extends Error {}
+/** An invalid command line. */
+export class UsageError extends Error {}
 
 export const USAGE = `nestjs-interlock <command> [options]
 
@@ -106,30 +107,30 @@ export const USAGE = `nestjs-interlock <command> [options]
   -h, --help            Show this help
   -v, --version         Show the package version`;
 
-/** Which commands take something behind them, and whether they need it. */
+/** The positional argument of each command. */
 const SUBJECTS: Readonly<
-  Record<CommandName, { readonly what: string; readonly isNeeded: boolean } | undefined>
+  Record<CommandName, { readonly what: string; readonly isRequired: boolean } | undefined>
 > = {
-  ls: { what: 'PREFIX', isNeeded: false },
-  inspect: { what: 'KEY', isNeeded: true },
-  release: { what: 'KEY', isNeeded: true },
-  watch: { what: 'PREFIX', isNeeded: false },
+  ls: { what: 'PREFIX', isRequired: false },
+  inspect: { what: 'KEY', isRequired: true },
+  release: { what: 'KEY', isRequired: true },
+  watch: { what: 'PREFIX', isRequired: false },
   jobs: undefined,
-  runs: { what: 'JOB', isNeeded: true },
-  trigger: { what: 'JOB', isNeeded: true },
-  pause: { what: 'JOB', isNeeded: true },
-  resume: { what: 'JOB', isNeeded: true },
-  cancel: { what: 'RUN', isNeeded: true },
-  show: { what: 'RUN', isNeeded: true },
-  rerun: { what: 'RUN', isNeeded: true },
-  reschedule: { what: 'JOB', isNeeded: true },
-  remove: { what: 'JOB', isNeeded: true },
+  runs: { what: 'JOB', isRequired: true },
+  trigger: { what: 'JOB', isRequired: true },
+  pause: { what: 'JOB', isRequired: true },
+  resume: { what: 'JOB', isRequired: true },
+  cancel: { what: 'RUN', isRequired: true },
+  show: { what: 'RUN', isRequired: true },
+  rerun: { what: 'RUN', isRequired: true },
+  reschedule: { what: 'JOB', isRequired: true },
+  remove: { what: 'JOB', isRequired: true },
   doctor: undefined,
   console: undefined,
-  sql: { what: 'DATABASE', isNeeded: true },
-  dead: { what: 'QUEUE', isNeeded: true },
-  'retry-dead': { what: 'QUEUE', isNeeded: true },
-  'delete-dead': { what: 'QUEUE', isNeeded: true },
+  sql: { what: 'DATABASE', isRequired: true },
+  dead: { what: 'QUEUE', isRequired: true },
+  'retry-dead': { what: 'QUEUE', isRequired: true },
+  'delete-dead': { what: 'QUEUE', isRequired: true },
 };
 
 const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['retry-dead', 'delete-dead']);
@@ -155,7 +156,7 @@ const OPTIONS = {
   version: { type: 'boolean', short: 'v', default: false },
 } as const;
 
-/** @throws WrongUsage */
+/** @throws UsageError */
 export function parseCommandLine(
   args: readonly string[],
   environment: Readonly<Record<string, string | undefined>>,
@@ -164,20 +165,20 @@ export function parseCommandLine(
   const [command, subject, ...more] = positionals;
   if (values.help || command === 'help') return 'help';
   if (values.version) return 'version';
-  if (command === undefined) throw new WrongUsage('Missing command.');
+  if (command === undefined) throw new UsageError('Missing command.');
   const name = COMMAND_NAMES.find((known) => known === command);
   if (!name)
-    throw new WrongUsage(`Unknown command ${show(command)}; valid commands: ${COMMAND_NAMES.join(', ')}.`);
+    throw new UsageError(`Unknown command ${show(command)}; valid commands: ${COMMAND_NAMES.join(', ')}.`);
   checkSubject(name, subject, more);
   if (name === 'reschedule' && values.reset === (values.cron !== undefined))
-    throw new WrongUsage('reschedule needs either --cron or --reset.');
+    throw new UsageError('reschedule needs either --cron or --reset.');
   return {
     command: name,
     ...(values.cron !== undefined && { schedule: { cron: values.cron, timeZone: values['time-zone'] } }),
-    subject: SUBJECTS[name]?.what === 'PREFIX' ? beginningOf(name, subject) : subject,
+    subject: SUBJECTS[name]?.what === 'PREFIX' ? keyPrefixOf(name, subject) : subject,
     messageId: more[0],
     cursor: values.cursor,
-    // whoever asks for the whole SQL need not know that there is a server
+    // `sql` prints the full migration unless --url is given explicitly
     url: values.url ?? (name === 'sql' ? undefined : environment['INTERLOCK_URL']),
     prefix: values.prefix,
     tables: {
@@ -196,7 +197,7 @@ export function parseCommandLine(
 function portOf(text: string): number {
   const port = /^\d{1,5}$/.test(text) ? Number(text) : Infinity;
   if (port < 65_536) return port;
-  throw new WrongUsage(`--port is ${show(text)}; use a number from 0 to 65535.`);
+  throw new UsageError(`--port is ${show(text)}; use a number from 0 to 65535.`);
 }
 
 type Parsed = ReturnType<typeof parseArgs<{ options: typeof OPTIONS; allowPositionals: true }>>;
@@ -205,7 +206,7 @@ function parse(args: readonly string[]): Parsed {
   try {
     return parseArgs({ args: withIdsLast(args), options: OPTIONS, allowPositionals: true });
   } catch (error) {
-    throw new WrongUsage(errorMessage(error));
+    throw new UsageError(errorMessage(error));
   }
 }
 
@@ -218,19 +219,19 @@ function withIdsLast(args: readonly string[]): string[] {
 
 function checkSubject(command: CommandName, subject: string | undefined, more: readonly string[]): void {
   const wanted = SUBJECTS[command];
-  if (!wanted && subject !== undefined) throw new WrongUsage(`${command} takes no arguments.`);
-  if (wanted?.isNeeded && !subject) throw new WrongUsage(`${command} needs a ${wanted.what}.`);
+  if (!wanted && subject !== undefined) throw new UsageError(`${command} takes no arguments.`);
+  if (wanted?.isRequired && !subject) throw new UsageError(`${command} needs a ${wanted.what}.`);
   if (TAKES_MESSAGE_ID.has(command)) {
-    if (more.length !== 1) throw new WrongUsage(`${command} needs a QUEUE and one ID.`);
+    if (more.length !== 1) throw new UsageError(`${command} needs a QUEUE and one ID.`);
   } else if (more.length > 0)
-    throw new WrongUsage(`${command} takes one ${wanted?.what ?? 'argument'}, not several.`);
+    throw new UsageError(`${command} takes one ${wanted?.what ?? 'argument'}, not several.`);
 }
 
-/** Of keys, and also where somebody puts a `*` behind it, as for files; no key has one in it. */
-function beginningOf(command: CommandName, subject: string | undefined): string | undefined {
-  const beginning = subject?.replace(/\*+$/, '');
-  if (!beginning?.includes('*')) return beginning;
-  throw new WrongUsage(
+/** Accepts a trailing `*`, as in a shell glob. Keys never contain one. */
+function keyPrefixOf(command: CommandName, subject: string | undefined): string | undefined {
+  const prefix = subject?.replace(/\*+$/, '');
+  if (!prefix?.includes('*')) return prefix;
+  throw new UsageError(
     `${command} takes a key prefix, such as "seat:" or "seat:*", not a pattern like ${show(subject)}.`,
   );
 }
@@ -239,6 +240,6 @@ function duration(option: string, text: string, minMs: number): number {
   try {
     return durationMs(option, /^\d+$/.test(text) ? Number(text) : text, { minMs, maxMs: 86_400_000 });
   } catch (error) {
-    throw new WrongUsage(errorMessage(error));
+    throw new UsageError(errorMessage(error));
   }
 }

@@ -7,8 +7,8 @@ import { BackendError } from '../spi/backend-error.js';
 import { errorMessage, LockUnavailableError } from '../common/errors.js';
 import { withHints } from './error-hints.js';
 
-/** Calls and options of a program, which nobody has typed at a terminal. */
-const OF_PROGRAMS = /\b(redis|postgres|mysql)\(|`(create|schema|name|tls|cluster|sentinels)\b/;
+/** API calls and options, which a CLI user cannot set. */
+const API_TERMS = /\b(redis|postgres|mysql)\(|`(create|schema|name|tls|cluster|sentinels)\b/;
 
 const thrownBy = (act: () => void): unknown => {
   try {
@@ -39,15 +39,14 @@ const sqlErrors = (Object.keys(REFUSALS) as Refusal[]).map((refusal) =>
 );
 const unreadable = unreadableUrl('redis', 'redis://user:password@host:6379', { code: 'ERR_INVALID_URL' });
 
-describe('the errors of backends at a terminal', () => {
+describe('backend errors in the CLI', () => {
   it.each([...redisErrors, ...otherRedis, ...sqlErrors, unreadable])(
-    'advise what can be typed there: %s',
+    'suggest no API options: %s',
     (cause) => {
       const message = errorMessage(cause);
       const wrapped = new LockUnavailableError(message, { cause });
       const summary = new BackendError(`${message} ${message}`, 'denied', { code: 'BACKEND_NO_QUORUM' });
-      for (const error of [cause, wrapped, summary, message])
-        expect(withHints(error)).not.toMatch(OF_PROGRAMS);
+      for (const error of [cause, wrapped, summary, message]) expect(withHints(error)).not.toMatch(API_TERMS);
     },
   );
 
@@ -74,10 +73,8 @@ describe('the errors of backends at a terminal', () => {
     expect(withHints(new BackendError(message, 'denied'))).toBe(message);
   });
 
-  it('are put into other words, and not only for the test', () => {
-    expect([...redisErrors, ...otherRedis].every((error) => OF_PROGRAMS.test(errorMessage(error)))).toBe(
-      true,
-    );
+  it('have their API remedies replaced with CLI flags', () => {
+    expect([...redisErrors, ...otherRedis].every((error) => API_TERMS.test(errorMessage(error)))).toBe(true);
     expect(withHints(redisErrors[0])).toBe(
       'Redis at h:1 cannot be reached (connect ECONNREFUSED): start it, or correct --url.',
     );

@@ -1,3 +1,4 @@
+/** Rewrites the remedies in error messages in terms of CLI commands and flags. */
 import { addressOption, REMEDIES, type RemedyCode } from '../backends/shared/connection/remedies.js';
 import { BackendError } from '../spi/backend-error.js';
 import { errorMessage, LockError } from '../common/errors.js';

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import type { CronTimeClass } from '../jobs/cron-time-class.js';
+import type { CronTimeClass } from '../nest/internals/cron-time-class.js';
 import { LockConfigurationError } from '../common/errors.js';
 
 /** Loads `cron` through the project's `@nestjs/schedule`, because pnpm hides it from the project itself. */

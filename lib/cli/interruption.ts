@@ -1,26 +1,26 @@
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
-/** The end of a command that goes on until somebody interrupts it, or until its time is over. */
+/** Stops a long-running command on SIGINT, SIGTERM or its time limit. */
 export class Interruption {
-  private readonly over = new AbortController();
+  private readonly controller = new AbortController();
   private limit: NodeJS.Timeout | undefined;
-  private readonly abort = (): void => this.over.abort();
+  private readonly abort = (): void => this.controller.abort();
 
   constructor() {
     for (const signal of SIGNALS) process.once(signal, this.abort);
   }
 
   get signal(): AbortSignal {
-    return this.over.signal;
+    return this.controller.signal;
   }
 
   /** @param ms undefined for no limit */
-  comeIn(ms: number | undefined): void {
+  abortAfter(ms: number | undefined): void {
     if (ms !== undefined) this.limit = setTimeout(this.abort, ms);
   }
 
-  /** The command has ended. */
-  end(): void {
+  /** Removes the timer and the signal handlers. */
+  dispose(): void {
     clearTimeout(this.limit);
     for (const signal of SIGNALS) process.off(signal, this.abort);
   }

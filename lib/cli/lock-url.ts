@@ -1,30 +1,31 @@
+/** Selects the backend, migration and diagnostics for a server URL. */
 import { cleanUrl } from '../backends/shared/connection/connection-string.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { show } from '../common/errors.js';
-import { WrongUsage, type Tables } from './command-line.js';
+import { UsageError, type Tables } from './command-line.js';
 
-type Maker = (url: string, tables: Tables) => Promise<LockBackend>;
+type BackendFactory = (url: string, tables: Tables) => Promise<LockBackend>;
 
-/** Whoever looks at locks makes no place for them: where there is none, they are somewhere else. */
+/** The CLI never creates storage: if it is missing, the URL or options are wrong. */
 const create = false;
 
-const redis: Maker = async (url) => (await import('../backends/redis/index.js')).redis(url);
-const postgres: Maker = async (url, tables) =>
+const redis: BackendFactory = async (url) => (await import('../backends/redis/index.js')).redis(url);
+const postgres: BackendFactory = async (url, tables) =>
   (await import('../backends/postgres/index.js')).postgres(url, { ...tables, create });
-const mysql: Maker = async (url, tables) =>
+const mysql: BackendFactory = async (url, tables) =>
   (await import('../backends/mysql/index.js')).mysql(url, { ...tables, create });
-const zookeeper: Maker = async (url) =>
+const zookeeper: BackendFactory = async (url) =>
   (await import('../backends/zookeeper/index.js')).zookeeper(url, { create });
-const etcd: Maker = async (url) => (await import('../backends/etcd/index.js')).etcd(url);
-const DATABASES: ReadonlySet<Maker> = new Set([postgres, mysql]);
+const etcd: BackendFactory = async (url) => (await import('../backends/etcd/index.js')).etcd(url);
+const DATABASES: ReadonlySet<BackendFactory> = new Set([postgres, mysql]);
 
-const PROPER_NAMES: ReadonlyMap<Maker, string> = new Map([
+const DISPLAY_NAMES: ReadonlyMap<BackendFactory, string> = new Map([
   [zookeeper, 'ZooKeeper'],
   [etcd, 'etcd'],
 ]);
 
-/** By the scheme of the URL; each client is loaded when it is needed. */
-const MAKERS: Readonly<Record<string, Maker>> = {
+/** By URL scheme. Drivers are loaded on demand. */
+const FACTORIES: Readonly<Record<string, BackendFactory>> = {
   redis,
   rediss: redis,
   'redis+sentinel': redisNodes,
@@ -51,7 +52,7 @@ const postgresSql: Migration = async (tables) =>
   (await import('../backends/postgres/index.js')).migration(tables);
 const mysqlSql: Migration = async (tables) => (await import('../backends/mysql/index.js')).migration(tables);
 
-/** The SQL that makes the tables, by the names that its database has in URLs. */
+/** By URL scheme. */
 const MIGRATIONS: Readonly<Record<string, Migration>> = {
   postgres: postgresSql,
   postgresql: postgresSql,
@@ -59,70 +60,69 @@ const MIGRATIONS: Readonly<Record<string, Migration>> = {
   mariadb: mysqlSql,
 };
 
-/** What can be said of a database beside its locks. */
-interface Care {
-  /** What will slow the locks down, each as a sentence. */
+interface Diagnostics {
+  /** Describes conditions that slow down locking. */
   warningsAt(url: string, tables: Tables): Promise<readonly string[]>;
-  /** The SQL of what the database lacks; '' when it has all. */
+  /** Returns the SQL for missing objects, or '' if there are none. */
   differenceAt(url: string, tables: Tables): Promise<string>;
 }
 
-const postgresCare = (): Promise<Care> => import('../backends/postgres/diagnostics.js');
-const mysqlCare = (): Promise<Care> => import('../backends/mysql/diagnostics.js');
-const CARE: Readonly<Record<string, () => Promise<Care>>> = {
-  postgres: postgresCare,
-  postgresql: postgresCare,
-  mysql: mysqlCare,
-  mariadb: mysqlCare,
+const postgresDiagnostics = (): Promise<Diagnostics> => import('../backends/postgres/diagnostics.js');
+const mysqlDiagnostics = (): Promise<Diagnostics> => import('../backends/mysql/diagnostics.js');
+const DIAGNOSTICS: Readonly<Record<string, () => Promise<Diagnostics>>> = {
+  postgres: postgresDiagnostics,
+  postgresql: postgresDiagnostics,
+  mysql: mysqlDiagnostics,
+  mariadb: mysqlDiagnostics,
 };
 
-/** What will slow the locks there down, each as a sentence. */
+/** Describes conditions in the database that slow down locking. */
 export async function warningsAt(url = '', tables: Tables): Promise<readonly string[]> {
-  const care = await CARE[schemeOf(url)]?.();
-  return care ? care.warningsAt(url, tables) : [];
+  const diagnostics = await DIAGNOSTICS[schemeOf(url)]?.();
+  return diagnostics ? diagnostics.warningsAt(url, tables) : [];
 }
 
 function schemeOf(url: string): string {
   return /^([a-z+]+):/.exec(cleanUrl(url))?.[1] ?? '';
 }
 
-/** @throws WrongUsage when no backend has such addresses */
+/** @throws UsageError if the URL is missing or unsupported */
 export function backendAt(url: string | undefined, tables: Tables): Promise<LockBackend> {
   if (url === undefined) {
-    throw new WrongUsage('Missing server URL: pass --url redis://localhost:6379, or set INTERLOCK_URL.');
+    throw new UsageError('Missing server URL: pass --url redis://localhost:6379, or set INTERLOCK_URL.');
   }
   const scheme = schemeOf(url);
   if (scheme === 'memory') {
-    throw new WrongUsage('In-memory locks are only visible inside their own process.');
+    throw new UsageError('In-memory locks are only visible inside their own process.');
   }
-  const make = Object.hasOwn(MAKERS, scheme) ? MAKERS[scheme] : undefined;
-  // not the URL itself: there may be a password in it
-  if (!make)
-    throw new WrongUsage(
-      `Unsupported URL scheme "${scheme}:"; supported schemes: ${Object.keys(MAKERS).join(', ')}.`,
+  const factory = Object.hasOwn(FACTORIES, scheme) ? FACTORIES[scheme] : undefined;
+  // do not quote the URL, which may contain a password
+  if (!factory)
+    throw new UsageError(
+      `Unsupported URL scheme "${scheme}:"; supported schemes: ${Object.keys(FACTORIES).join(', ')}.`,
     );
-  const [misplaced] = DATABASES.has(make) ? [] : Object.keys(tables);
+  const [misplaced] = DATABASES.has(factory) ? [] : Object.keys(tables);
   if (misplaced !== undefined)
-    throw new WrongUsage(
-      `--${misplaced} applies only to SQL databases; on ${PROPER_NAMES.get(make) ?? 'Redis'}, use --prefix to select the locks.`,
+    throw new UsageError(
+      `--${misplaced} applies only to SQL databases; on ${DISPLAY_NAMES.get(factory) ?? 'Redis'}, use --prefix to select the locks.`,
     );
-  return make(cleanUrl(url), tables);
+  return factory(cleanUrl(url), tables);
 }
 
 /**
- * @param url where there may be tables already: then only what they lack
- * @throws WrongUsage when that database needs none
+ * @param url if set, only the SQL that this database lacks is returned
+ * @throws UsageError if the database is unsupported or does not match the URL
  */
 export async function migrationOf(database: string, tables: Tables, url?: string): Promise<string> {
-  const make = MIGRATIONS[database];
-  if (!make)
-    throw new WrongUsage(
+  const factory = MIGRATIONS[database];
+  if (!factory)
+    throw new UsageError(
       `SQL is available for ${Object.keys(MIGRATIONS).join(', ')}, not for ${show(database)}.`,
     );
-  const care = CARE[url === undefined ? database : schemeOf(url)];
-  if (care === undefined || care !== CARE[database])
-    throw new WrongUsage(`The --url scheme "${schemeOf(url ?? '')}:" does not match ${database}.`);
-  return url === undefined ? make(tables) : (await care()).differenceAt(url, tables);
+  const diagnostics = DIAGNOSTICS[url === undefined ? database : schemeOf(url)];
+  if (diagnostics === undefined || diagnostics !== DIAGNOSTICS[database])
+    throw new UsageError(`The --url scheme "${schemeOf(url ?? '')}:" does not match ${database}.`);
+  return url === undefined ? factory(tables) : (await diagnostics()).differenceAt(url, tables);
 }
 
 async function redisNodes(url: string): Promise<LockBackend> {
@@ -132,7 +132,7 @@ async function redisNodes(url: string): Promise<LockBackend> {
 
 async function redlock(url: string): Promise<LockBackend> {
   const { nodeUrlsOf } = await import('../backends/redis/client/topology-url.js');
-  const { redlock: make } = await import('../backends/redis/index.js');
+  const { redlock: factory } = await import('../backends/redis/index.js');
   // The CLI locks only keys of its own, so a restarted node cannot have lost a vote on them.
-  return make({ nodes: nodeUrlsOf(url), durable: true });
+  return factory({ nodes: nodeUrlsOf(url), durable: true });
 }

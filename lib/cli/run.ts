@@ -1,15 +1,15 @@
 import { LockConfigurationError, printable } from '../common/errors.js';
 import { redact } from '../common/redact.js';
 import { VERSION } from '../common/version.js';
-import { parseCommandLine, USAGE, WrongUsage } from './command-line.js';
-import { COMMANDS } from './commands.js';
-import { openConsole, type Terminal } from './console.js';
+import { parseCommandLine, USAGE, UsageError } from './command-line.js';
+import { COMMANDS } from './commands/index.js';
+import { createCommandIo, type Terminal } from './command-io.js';
 import { withHints } from './error-hints.js';
 
 /**
- * Does what somebody asked for at a terminal. Never rejects.
+ * Runs one CLI command. Never rejects.
  *
- * @returns the exit code. 0: done, and all is well. 1: it is not, or could not be done. 2: the command line is wrong.
+ * @returns the exit code: 0 for success, 1 for a failure or negative result, 2 for a usage error
  */
 export async function runCommandLine(args: readonly string[], terminal: Terminal): Promise<number> {
   try {
@@ -18,11 +18,11 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
       terminal.output.write(`${call === 'help' ? USAGE : VERSION}\n`);
       return 0;
     }
-    return await COMMANDS[call.command](call, openConsole(call.json, terminal));
+    return await COMMANDS[call.command](call, createCommandIo(call.json, terminal));
   } catch (error) {
     terminal.notes.write(`${printable(redactArguments(withHints(error), args))}\n`);
-    // what the settings of the locks would be comes from the command line
-    if (!(error instanceof WrongUsage || error instanceof LockConfigurationError)) return 1;
+    // lock settings come from flags, so configuration errors are usage errors
+    if (!(error instanceof UsageError || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');
     return 2;
   }

@@ -49,12 +49,12 @@ export type RouteOptions = Required<Pick<ConsoleExtras, 'path' | 'guards' | 'dec
 
 const OPTIONS: ReadonlySet<string> = new Set(['write', 'title', 'by', 'csrfToken', 'csrfHeader']);
 const EXTRAS: ReadonlySet<string> = new Set(['path', 'guards', 'decorators', 'open', 'locks', 'imports']);
-/** Plain segments: anything else would be a pattern to a router. */
+/** Only literal segments, because routers treat other characters as patterns. */
 const PATH = /^\/?[\w.~-]+(?:\/[\w.~-]+)*\/?$/;
 
 export const EXTRA_NAMES: readonly string[] = [...EXTRAS];
 
-/** @throws LockConfigurationError that says which option is wrong, and how */
+/** @throws LockConfigurationError if an option is invalid */
 export function checkOptions(options: ConsoleOptions): ConsoleOptions {
   assertKnownKeys('option of the console', options, OPTIONS);
   const { write = false, title, by, csrfToken, csrfHeader } = options;
@@ -79,7 +79,7 @@ export function checkOptions(options: ConsoleOptions): ConsoleOptions {
   return options;
 }
 
-/** @throws LockConfigurationError when the path is none, or when nobody guards the console and that is not said in words */
+/** @throws LockConfigurationError if an option is invalid, or neither `guards` nor `open` is set */
 export function checkExtras(extras: ConsoleExtras): RouteOptions {
   assertKnownKeys('option of the console', extras, EXTRAS);
   const { path = 'interlock', guards = [], decorators = [], open } = extras;

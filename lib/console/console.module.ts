@@ -1,3 +1,4 @@
+/** The Nest module that mounts the web console. */
 import {
   Inject,
   Module,
@@ -13,7 +14,7 @@ import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import type { QueueService } from '../queues/queue.service.js';
 import { queueServiceToken } from '../queues/queue.tokens.js';
-import { ConsoleHost } from './console-host.js';
+import { ConsoleHost } from './hosting/console-host.js';
 import {
   checkExtras,
   checkOptions,
@@ -21,8 +22,8 @@ import {
   type ConsoleExtras,
   type ConsoleOptions,
 } from './console-options.js';
-import { consoleController, fitTo } from './console.controller.js';
-import { widenPrefixExclusion } from './global-prefix.js';
+import { consoleController, adaptRoutes } from './hosting/console.controller.js';
+import { widenPrefixExclusion } from './hosting/global-prefix.js';
 
 const PATH = Symbol('path of the console');
 const CONTROLLER = Symbol('controller of the console');
@@ -71,7 +72,7 @@ export class LockConsoleModule implements NestModule {
 
   /** @internal */
   configure(): void {
-    fitTo(this.host.httpAdapter.getType(), this.controller);
+    adaptRoutes(this.host.httpAdapter.getType(), this.controller);
     widenPrefixExclusion(this.config, this.path);
   }
 }

@@ -1,3 +1,5 @@
+/** The entry point `nestjs-interlock/console`. */
+
 export type { ConsoleExtras, ConsoleOptions } from './console-options.js';
 export { LockConsoleModule, type ConsoleAsyncOptions } from './console.module.js';
 export type {

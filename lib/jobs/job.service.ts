@@ -1,3 +1,4 @@
+/** The public API for registering, inspecting and controlling jobs. */
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { AliasFor } from '../nest/tokens/class-tokens.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
@@ -8,10 +9,10 @@ import { runnerOf } from '../nest/invocation/runner-of.js';
 import { ANY_CRON } from '../nest/internals/schedule.js';
 import type { Timer } from '../common/clock.js';
 import { errorMessage, LockConfigurationError, LockError } from '../common/errors.js';
-import { jobDeskOf } from './job-desk.js';
+import { jobRuntimeOf } from './job-runtime.js';
 import { jobServiceToken } from './job.tokens.js';
-import { JOB_FAILED, type JobListenerNote } from './on-job-failed.decorator.js';
-import { JOURNAL_KINDS } from './journal-kinds.js';
+import { JOB_FAILED, type JobListenerMetadata } from './on-job-failed.decorator.js';
+import { JOB_STORE_KINDS } from './journal-kinds.js';
 import type {
   JobActor,
   JobInfo,
@@ -20,15 +21,14 @@ import type {
   JobRunDetails,
   JobRunsOptions,
 } from './records/job-records.js';
-import type { RunNote } from './records/job-state.js';
-import type { KnownJob } from './known-job.js';
-import type { Recorder } from './records/recorder.js';
-import { checkTicks, type JobSchedule } from './job-schedule.js';
-import { registeredJob, type JobHandler, type RegisterJobOptions } from './registered-job.js';
+import type { StoredRun } from './state/job-state.js';
+import type { JobDefinition } from './registry/job-definition.js';
+import type { RunRecorder } from './records/run-recorder.js';
+import { checkTicks, type JobSchedule } from './registry/job-schedule.js';
+import { registeredJob, type JobHandler, type RegisterJobOptions } from './registry/registered-job.js';
 import { currentRunScope, outsideOfRuns, type CurrentJobRun } from './run-scope.js';
 
-/** Where records can be kept. */
-const KINDS: ReadonlySet<string> = new Set(JOURNAL_KINDS);
+const KINDS: ReadonlySet<string> = new Set(JOB_STORE_KINDS);
 /** The scheduler may create its timers after this service has started. */
 const TIMER_CHECK_DELAY_MS = 1_000;
 
@@ -41,24 +41,24 @@ const TIMER_CHECK_DELAY_MS = 1_000;
 export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly logger = new Logger(JobService.name);
   private readonly runner: GuardRunner;
-  private recorder: Recorder | undefined;
+  private recorder: RunRecorder | undefined;
   private records: JobRecords | undefined;
   private starting: Promise<void> | undefined;
   private timerCheck: Timer | undefined;
   private hasLoggedIdle = false;
-  private ending: Promise<void> | undefined;
+  private closing: Promise<void> | undefined;
 
   /** @internal */
   constructor(
     private readonly locks: LockService,
     private readonly providers: NestProviders,
     private readonly name: string | undefined,
-    private readonly isOn: boolean,
+    private readonly recordsEnabled: boolean,
     private readonly version?: string,
   ) {
     this.runner = runnerOf(locks);
     // jobs may be registered before the inventory is built
-    jobDeskOf(this.runner).instances = () => providers.instances();
+    jobRuntimeOf(this.runner).instances = () => providers.instances();
   }
 
   /** The run that the caller is part of; undefined outside of recorded runs. */
@@ -74,7 +74,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockConfigurationError if an argument is invalid, or `ScheduleModule` is not imported
    */
   async register(name: string, options: RegisterJobOptions, handler: JobHandler): Promise<void> {
-    const { book, ticks, times } = jobDeskOf(this.runner);
+    const { book, ticks, times } = jobRuntimeOf(this.runner);
     const job = registeredJob(ticks, name, options, handler);
     if (this.isInert) return;
     checkTicks(name, options, times.timeClass);
@@ -86,8 +86,8 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       this.hasLoggedIdle = true;
       return;
     }
-    if (book.start) this.refuseNeeds([job]);
-    if (job.policy.after !== undefined) refuseCircles([...book.known, job]);
+    if (book.start) this.checkRecordsAvailable([job]);
+    if (job.policy.after !== undefined) checkDependencyCycles([...book.known, job]);
     await book.register(job);
   }
 
@@ -99,13 +99,13 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    */
   async reschedule(name: string, schedule: JobSchedule | null, actor?: JobActor): Promise<void> {
     if (this.isInert) return;
-    const { book, times } = jobDeskOf(this.runner);
+    const { book, times } = jobRuntimeOf(this.runner);
     const job = book.jobs.get(name);
-    if (job && !this.isOn)
+    if (job && !this.recordsEnabled)
       throw new LockConfigurationError(
         `${name} cannot be rescheduled, because LockModule has records: false; remove that option.`,
       );
-    await (await this.read()).reschedule(name, schedule, () => times.timeClass, actor, job?.plan);
+    await (await this.loadRecords()).reschedule(name, schedule, () => times.timeClass, actor, job?.plan);
     if (job) await this.recorder?.sync(job);
   }
 
@@ -117,11 +117,11 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    */
   async remove(name: string, actor?: JobActor): Promise<void> {
     if (this.isInert) return;
-    const { book } = jobDeskOf(this.runner);
+    const { book } = jobRuntimeOf(this.runner);
     const wasRegistered = book.unregister(name);
-    if (wasRegistered && (book.reporter || !this.isOn)) return;
+    if (wasRegistered && (book.reporter || !this.recordsEnabled)) return;
     try {
-      await (await this.read()).remove(name, actor);
+      await (await this.loadRecords()).remove(name, actor);
     } catch (error) {
       // the registration may not have been stored yet
       if (!wasRegistered || !(error instanceof LockError) || error.code !== 'JOB_NOT_FOUND') throw error;
@@ -130,17 +130,17 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** Lists all current and former jobs of all replicas. */
   async list(): Promise<readonly JobInfo[]> {
-    return (await this.read()).list();
+    return (await this.loadRecords()).list();
   }
 
   /** Returns a job's recent runs and failures, newest first. */
   async runs(job: string, options?: JobRunsOptions): Promise<readonly JobRecord[]> {
-    return (await this.read()).runs(job, options);
+    return (await this.loadRecords()).runs(job, options);
   }
 
   /** Returns a run with its stack trace and log; undefined if it has not started or is no longer kept. */
   async run(id: string): Promise<JobRunDetails | undefined> {
-    return (await this.read()).run(id);
+    return (await this.loadRecords()).run(id);
   }
 
   /**
@@ -150,8 +150,8 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockError if the tick has succeeded, or a retry is pending or running
    */
   async rerun(id: string, actor?: JobActor): Promise<string> {
-    const attempt = await (await this.read()).rerun(id, actor);
-    void jobDeskOf(this.runner).book.look();
+    const attempt = await (await this.loadRecords()).rerun(id, actor);
+    void jobRuntimeOf(this.runner).book.look();
     return attempt;
   }
 
@@ -161,29 +161,29 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @returns the run ID; a second call within a second returns the same ID
    */
   async trigger(job: string, actor?: JobActor): Promise<string> {
-    const local = jobDeskOf(this.runner).book.jobs.get(job);
+    const local = jobRuntimeOf(this.runner).book.jobs.get(job);
     const refusal = local?.refusal;
     if (refusal !== undefined) throw new LockError(`${job} cannot be triggered manually: ${refusal}.`);
     const id = await (
-      await this.read()
+      await this.loadRecords()
     ).trigger(job, actor, () => {
       if (local) return;
       this.logger.warn(
         `No live replica has the job ${job}, so the triggered run is pending until one starts. Cancel it if the job was removed.`,
       );
     });
-    void jobDeskOf(this.runner).book.look();
+    void jobRuntimeOf(this.runner).book.look();
     return id;
   }
 
   /** Pauses the job on all replicas. Runs in progress continue. */
   async pause(job: string, actor?: JobActor): Promise<void> {
-    await (await this.read()).pause(job, actor);
+    await (await this.loadRecords()).pause(job, actor);
   }
 
   /** Resumes a paused job. Ticks that were due during the pause are not caught up. */
   async resume(job: string, actor?: JobActor): Promise<void> {
-    await (await this.read()).resume(job, actor);
+    await (await this.loadRecords()).resume(job, actor);
   }
 
   /**
@@ -193,17 +193,17 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
    * @returns false if it has already ended
    */
   async cancel(id: string, actor?: JobActor): Promise<boolean> {
-    const isOpen = await (await this.read()).cancel(id, actor);
-    void jobDeskOf(this.runner).book.look();
+    const isOpen = await (await this.loadRecords()).cancel(id, actor);
+    void jobRuntimeOf(this.runner).book.look();
     return isOpen;
   }
 
   /** @throws LockConfigurationError if a job needs records that are not available */
   async onApplicationBootstrap(): Promise<void> {
-    const { book } = jobDeskOf(this.runner);
+    const { book } = jobRuntimeOf(this.runner);
     if (book.start || this.isInert) return;
-    this.refuseNeeds(book.known);
-    refuseCircles(book.known);
+    this.checkRecordsAvailable(book.known);
+    checkDependencyCycles(book.known);
     book.start = () => (this.starting ??= this.start());
     await book.activate();
     for (const job of book.known) book.setTimer(job);
@@ -214,9 +214,9 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   /** Waits for running jobs, then records their outcomes. */
   onModuleDestroy(): Promise<void> {
     this.timerCheck?.clear();
-    return (this.ending ??= this.runner.windDown(async () => {
+    return (this.closing ??= this.runner.windDown(async () => {
       await this.runner.work.drain();
-      await jobDeskOf(this.runner).book.close();
+      await jobRuntimeOf(this.runner).book.close();
     }));
   }
 
@@ -229,20 +229,20 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private get whyNoRecords(): string | undefined {
     if (!KINDS.has(this.runner.server.kind ?? ''))
       return `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
-    return this.isOn ? undefined : 'LockModule has records: false';
+    return this.recordsEnabled ? undefined : 'LockModule has records: false';
   }
 
   /** Runs once, when the process gets its first job. */
   private async start(): Promise<void> {
     const { runner } = this;
-    const { book, times } = jobDeskOf(runner);
+    const { book, times } = jobRuntimeOf(runner);
     const { FailureReporter, JobRecords, Recorder, recordOf, Watch } = await import('./records/index.js');
     if (runner.work.closing.aborted) return;
     const why = this.whyNoRecords;
     if (why !== undefined) {
-      book.reporter = new FailureReporter(runner, (record) => this.tell(record));
+      book.reporter = new FailureReporter(runner, (record) => this.reportFailure(record));
       if (
-        [...markedMethods<JobListenerNote>(JOB_FAILED, this.providers)].some(
+        [...markedMethods<JobListenerMetadata>(JOB_FAILED, this.providers)].some(
           ({ note }) => note.locks === this.name,
         )
       )
@@ -252,16 +252,16 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       return;
     }
     const recorder = new Recorder(runner, times, this.version);
-    const { ledger } = recorder;
-    const tell = (job: KnownJob, run: RunNote, stack?: string): void =>
-      this.tell({
-        ...recordOf(job.name, run, ledger.replicas, ledger.nowMs),
+    const { logs } = recorder;
+    const reportFailure = (job: JobDefinition, run: StoredRun, stack?: string): void =>
+      this.reportFailure({
+        ...recordOf(job.name, run, logs.replicas, logs.nowMs),
         ...(stack !== undefined && { stack }),
       });
-    const watch = new Watch(
+    const supervisor = new Watch(
       {
         runner,
-        tell,
+        reportFailure,
         jobs: book.jobs,
         inspect: (key) => this.locks.inspect(key),
         unregister: (job) => book.unregister(job),
@@ -269,44 +269,44 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       },
       recorder,
     );
-    recorder.listener = { failed: tell, changed: (job) => watch.notice(job) };
+    recorder.listener = { failed: reportFailure, changed: (job) => supervisor.onRunChanged(job) };
     this.recorder = recorder;
-    this.records = new JobRecords(runner.server, ledger);
-    book.open(recorder, watch);
+    this.records = new JobRecords(runner.server, logs);
+    book.open(recorder, supervisor);
   }
 
-  private refuseNeeds(jobs: readonly KnownJob[]): void {
+  private checkRecordsAvailable(jobs: readonly JobDefinition[]): void {
     for (const { name, policy } of jobs) {
-      const need = policy.retry ? 'retry' : policy.after !== undefined ? 'after' : 'misfire';
-      if (need === 'misfire' && policy.misfire === 'skip') continue;
+      const option = policy.retry ? 'retry' : policy.after !== undefined ? 'after' : 'misfire';
+      if (option === 'misfire' && policy.misfire === 'skip') continue;
       const why = this.whyNoRecords;
       if (why === undefined) return;
       throw new LockConfigurationError(
-        `${name} has the option ${need}, which requires job records, but ${why}. Remove the option.`,
+        `${name} has the option ${option}, which requires job records, but ${why}. Remove the option.`,
       );
     }
   }
 
-  private async read(): Promise<JobRecords> {
+  private async loadRecords(): Promise<JobRecords> {
     const { JobRecords } = await import('./records/index.js');
     return (this.records ??= new JobRecords(this.runner.server));
   }
 
-  private tell(record: JobRecord): void {
+  private reportFailure(record: JobRecord): void {
     const { job, id, outcome, error = '', attempt, cause } = record;
     this.runner.announce({ type: 'job-failed', job, run: id, outcome, error, attempt, cause });
-    for (const { site, note, call } of markedMethods<JobListenerNote>(JOB_FAILED, this.providers)) {
+    for (const { site, note, call } of markedMethods<JobListenerMetadata>(JOB_FAILED, this.providers)) {
       if (note.locks !== this.name || (note.job !== undefined && note.job !== job)) continue;
-      const told = async (): Promise<unknown> => outsideOfRuns(() => call(record));
-      void this.runner.work.run(told).catch((failure: unknown) => {
+      const notify = async (): Promise<unknown> => outsideOfRuns(() => call(record));
+      void this.runner.work.run(notify).catch((failure: unknown) => {
         this.logger.warn(`${site} threw while handling a failed job: ${errorMessage(failure)}`);
       });
     }
   }
 }
 
-/** Jobs that wait for each other never begin. */
-function refuseCircles(jobs: readonly KnownJob[]): void {
+/** Jobs in a dependency cycle would never start. */
+function checkDependencyCycles(jobs: readonly JobDefinition[]): void {
   const before = new Map(jobs.map(({ name, policy }) => [name, policy.after]));
   for (const { name } of jobs) {
     const chain = [name];

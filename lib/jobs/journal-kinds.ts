@@ -1,7 +1,7 @@
 import type { ServerLink } from '../spi/server-link.js';
 
 /** The servers that records can be kept on. */
-export const JOURNAL_KINDS = [
+export const JOB_STORE_KINDS = [
   'memory',
   'redis',
   'postgres',

@@ -1,3 +1,4 @@
+/** `@OnJobFailed`: marks a method as a listener for final job failures. */
 import { assertKnownKeys } from '../core/options.js';
 import { markMethod } from '../nest/discovery/marked-method.js';
 import { LockConfigurationError, show } from '../common/errors.js';
@@ -11,8 +12,8 @@ export interface JobListenerOptions {
   readonly locks?: string;
 }
 
-/** Who wants to be told of which jobs. */
-export interface JobListenerNote {
+/** Selects the jobs that a listener is called for. */
+export interface JobListenerMetadata {
   readonly job: string | undefined;
   readonly locks: string | undefined;
 }
@@ -30,7 +31,7 @@ export interface JobListenerNote {
  * async notify({ job, error }: JobRecord) {}
  */
 export function OnJobFailed(job?: string, options: JobListenerOptions = {}): MethodDecorator {
-  return markMethod<JobListenerNote>(JOB_FAILED, '@OnJobFailed', (site) => {
+  return markMethod<JobListenerMetadata>(JOB_FAILED, '@OnJobFailed', (site) => {
     assertKnownKeys(`option of @OnJobFailed on ${site}`, options, OPTIONS);
     if (job !== undefined && (typeof job !== 'string' || job === ''))
       throw new LockConfigurationError(

@@ -2,10 +2,10 @@ import { LockConfigurationError } from '../common/errors.js';
 import { isNamed } from '../nest/discovery/class-name.js';
 import { recordGuard } from '../nest/discovery/guard-record.js';
 import { scheduleOfMethod } from '../nest/internals/schedule.js';
-import { guardsIn, type Guard } from './guard.js';
-import { jobDeskOf } from './job-desk.js';
-import { mayChange } from './made-up-name.js';
-import { tickSettings, type OncePerTickOptions, type TickSettings } from './tick-settings.js';
+import { guardsIn, type Guard } from './inventory/guard.js';
+import { jobRuntimeOf } from './job-runtime.js';
+import { mayBeMangled } from './inventory/mangled-name.js';
+import { tickSettings, type OncePerTickOptions, type TickSettings } from './ticks/tick-settings.js';
 import { guardedMethod } from '../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../nest/invocation/method-wrapper.js';
 import { injectLockService, runnerFor } from '../nest/tokens/service-property.js';
@@ -35,14 +35,14 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
     const method = guardedMethod(DECORATOR, target, descriptor, site);
     const settings = tickSettings(options, site);
     const { locks } = options;
-    /** By its class; where a bundler names that, by its schedule, if that has a name. */
+    /** Names the job after its class or, if a bundler may rename the class, after its named schedule. */
     const namesIn = (instance: object): Pick<TickSettings, 'job' | 'formerJob'> => {
       if (options.job !== undefined) return settings;
       const owner = isNamedSubclass(instance, target) ? instance : target;
       const job = methodLabel(owner, property);
       const schedule = scheduleOfMethod(wrapper, instance, property);
       const name = schedule?.kind === 'cron' ? schedule.name : undefined;
-      const isSafe = name === undefined || name === job || !mayChange(owner.constructor);
+      const isSafe = name === undefined || name === job || !mayBeMangled(owner.constructor);
       return isSafe ? { job } : { job: name, formerJob: job };
     };
     injectLockService(target, locks);
@@ -68,7 +68,7 @@ export function OncePerTick(options: OncePerTickOptions = {}): MethodDecorator {
       const body = async (): Promise<unknown> =>
         invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, args);
       const ofInstance = { ...settings, ...namesIn(self) };
-      return jobDeskOf(runner).ticks.run({
+      return jobRuntimeOf(runner).ticks.run({
         site,
         self,
         guard: wrapper,

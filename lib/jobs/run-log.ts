@@ -1,3 +1,5 @@
+/** The line format and size limits of a run's log. */
+
 const MAX_LINES = 100;
 const MAX_LOG_LENGTH = 8_000;
 export const MAX_LINE_LENGTH = 1_000;

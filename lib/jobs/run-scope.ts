@@ -1,8 +1,9 @@
+/** The async context of a job run, exposed as `JobService.current`. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { detached } from '../core/scope-storage.js';
 import { show } from '../common/errors.js';
 import { truncate } from '../common/describe-error.js';
-import type { JobCause, Order } from './records/job-entry.js';
+import type { JobCause, RunRequest } from './state/job-entry.js';
 import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
 import { wallNowMs } from './wall-clock.js';
 
@@ -26,10 +27,12 @@ export interface CurrentJobRun extends JobRun {
   readonly log: (message: string) => void;
 }
 
-/** A run around its caller, from before its guards to the end of its body. */
+/**
+ * The state of one run, from before its guards to the end of its body. Shared between loaded copies of this package.
+ */
 export class RunScope {
   readonly cancelling = new AbortController();
-  /** Why a guard inside left it out. */
+  /** The reason why an inner guard skipped the run. */
   leftOut: string | undefined;
   /** False after the run has ended: a timer that inherited its context is not part of it. */
   isOpen = true;
@@ -39,7 +42,7 @@ export class RunScope {
 
   constructor(
     readonly job: string,
-    readonly order: Order,
+    readonly order: RunRequest,
     readonly isRecorded = true,
   ) {}
 
@@ -57,7 +60,7 @@ export class RunScope {
 
 const SHARED = Symbol.for('nestjs-interlock.runs');
 const shared = globalThis as { [SHARED]?: AsyncLocalStorage<RunScope | undefined> };
-/** One for the process, though this package may be loaded twice. */
+/** Global, because this package may be loaded twice. */
 export const runScopes = (shared[SHARED] ??= new AsyncLocalStorage<RunScope | undefined>());
 
 /** The run in progress that the caller is part of. */

@@ -6,11 +6,11 @@ import { LeaderService } from '../leadership/leader.service.js';
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
-import { inventoryToken, LockInventory } from '../jobs/lock-inventory.js';
+import { inventoryToken, LockInventory } from '../jobs/inventory/lock-inventory.js';
 import { JobService } from '../jobs/job.service.js';
 import { jobServiceToken } from '../jobs/job.tokens.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
-import { ShardService } from '../jobs/shard.service.js';
+import { ShardService } from '../jobs/shards/shard.service.js';
 import { shardServiceToken } from '../jobs/shard.tokens.js';
 import { HandlerHook } from '../nest/internals/handler-hook.js';
 

@@ -13,7 +13,7 @@ import { LockService } from '../locks/lock.service.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { unservedHandlers } from '../nest/discovery/unserved-handlers.js';
 import { JobService } from '../jobs/job.service.js';
-import { ShardService } from '../jobs/shard.service.js';
+import { ShardService } from '../jobs/shards/shard.service.js';
 import { setModuleDistance } from '../nest/internals/module-order.js';
 import { LastModule } from './last.module.js';
 import { NEST_10_MODULES } from './nest-10.modules.js';

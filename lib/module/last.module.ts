@@ -3,7 +3,7 @@ import { Inject, Module, type OnApplicationShutdown, type OnModuleDestroy } from
 import { ModulesContainer } from '@nestjs/core';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
-import { LockInventory } from '../jobs/lock-inventory.js';
+import { LockInventory } from '../jobs/inventory/lock-inventory.js';
 import { modulesStartedBefore, setModuleDistance, type NestModule } from '../nest/internals/module-order.js';
 
 /**

@@ -3,7 +3,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { redis } from 'nestjs-interlock/redis';
 import { runCommandLine } from '../../lib/cli/run.js';
-import { Ledger } from '../../lib/jobs/records/ledger.js';
+import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { RedisServer } from '../support/servers/redis-server.js';
@@ -14,16 +14,16 @@ const TICK_MS = Date.parse('2099-06-01T03:00:00Z');
 describe('the command line', () => {
   let server: RedisServer;
   let locks: LockService;
-  let ledger: Ledger;
+  let ledger: JobLogClient;
 
   /** What a replica would write. */
   beforeAll(async () => {
     server = await RedisServer.start();
     locks = new LockService(redis(server.url));
-    ledger = new Ledger(runnerOf(locks).server);
+    ledger = new JobLogClient(runnerOf(locks).server);
     const replica = 'web-1~0123456789';
     const order = { id: `${JOB}@2099-06-01T03:00:00Z`, tickMs: TICK_MS, cause: 'cron', attempt: 1 } as const;
-    await ledger.tell({ type: 'alive', replica, jobs: [JOB] }, []);
+    await ledger.addReplicaEntry({ type: 'alive', replica, jobs: [JOB] }, []);
     await ledger.add(JOB, {
       type: 'plan',
       plan: { job: JOB, pattern: '0 3 * * *', timeZone: 'Europe/Berlin' },
@@ -32,7 +32,7 @@ describe('the command line', () => {
     await ledger.add(JOB, { type: 'begin', order, replica, nextMs: TICK_MS + 86_400_000 });
     await ledger.add(JOB, { type: 'end', id: order.id, replica, outcome: 'failed', error: 'no paper' });
   });
-  beforeEach(() => ledger.tell({ type: 'alive', replica: 'web-1~0123456789' }, []));
+  beforeEach(() => ledger.addReplicaEntry({ type: 'alive', replica: 'web-1~0123456789' }, []));
   afterAll(async () => {
     await locks.stop();
     await server.stop();
@@ -108,7 +108,7 @@ describe('the command line', () => {
   it('refuses to trigger a job without replicas, and removes it after confirmation', async () => {
     await ledger.add('retired', { type: 'plan', plan: { job: 'retired', pattern: '0 3 * * *' } });
     expect(await run('trigger', 'retired')).toMatchObject({ code: 1 });
-    expect((await ledger.read('retired')).seen.orders).toEqual([]);
+    expect((await ledger.read('retired')).data.orders).toEqual([]);
     expect(await run('remove', 'retired')).toMatchObject({ code: 1 });
     expect(await run('remove', 'retired', '--yes')).toMatchObject({ code: 0 });
     expect((await run('jobs')).output).not.toContain('retired');

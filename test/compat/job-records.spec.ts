@@ -4,8 +4,8 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { JobState } from '../../lib/jobs/records/job-state.js';
-import { journalAt } from '../../lib/jobs/records/journal-at.js';
+import { JobState } from '../../lib/jobs/state/job-state.js';
+import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { ScheduleSimulation } from '../jobs/support/schedule-simulation.js';
@@ -36,7 +36,7 @@ async function startCurrent(...providers: (typeof Reports)[]) {
   const link = await runnerOf(module.get(LockService)).server.link('Job records', ['redis']);
   return {
     jobs: module.get(JobService),
-    journal: journalAt(link, 'mixed'),
+    journal: createJobLogStore(link, 'mixed'),
     [Symbol.asyncDispose]: () => module.close(),
   };
 }
@@ -49,9 +49,9 @@ describe(`job records shared with ${RELEASE}`, () => {
     );
     const released = (await import(path)) as { JobState: typeof JobState };
     const annotations = ['unaudited', 'resolvedBy', 'error'];
-    const decisions = ({ seen }: JobState): unknown =>
+    const decisions = ({ data }: JobState): unknown =>
       JSON.parse(
-        JSON.stringify(seen, (key, value: unknown) => (annotations.includes(key) ? undefined : value)),
+        JSON.stringify(data, (key, value: unknown) => (annotations.includes(key) ? undefined : value)),
       );
     const pairs: unknown[][] = [];
     const { apply } = JobState.prototype;
@@ -59,7 +59,7 @@ describe(`job records shared with ${RELEASE}`, () => {
       this: JobState,
       ...entry
     ) {
-      const old = new released.JobState(this.base);
+      const old = new released.JobState(this.snapshot);
       old.apply(...entry);
       apply.apply(this, entry);
       pairs.push([decisions(this), decisions(old)]);
@@ -78,7 +78,7 @@ describe(`job records shared with ${RELEASE}`, () => {
     const { jobs, journal } = admin;
     const info = async () => (await jobs.list()).find(({ job }) => job === JOB);
     const compactions = async () =>
-      (await journal.exchange(undefined, 'all')).pages.find(({ log }) => log === JOB)?.no;
+      (await journal.exchange(undefined, 'all')).pages.find(({ log }) => log === JOB)?.generation;
     await using worker = await startCurrent(Reports);
     await until(async () => (await info()) !== undefined, 'the job is listed');
     const id = await worker.jobs.trigger(JOB);

@@ -5,7 +5,7 @@ import { LockService } from 'nestjs-interlock';
 import type { ConsoleState, LockPage } from 'nestjs-interlock/console';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { standAlone, type StandAlone } from '../../lib/console/stand-alone.js';
+import { serveStandalone, type StandaloneServer } from '../../lib/console/standalone-server.js';
 import { QueueService } from '../../lib/queues/queue.service.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
@@ -44,7 +44,7 @@ async function paceOf(url: string, tabs: number, sent: () => number): Promise<nu
 describe('a console beside 100,000 locks', () => {
   let server: RedisServer;
   let holder: LockService;
-  let console: StandAlone;
+  let console: StandaloneServer;
   let client: Redis;
   let monitor: Redis;
   /** What clients have sent; not what scripts do inside of the server. */
@@ -59,7 +59,7 @@ describe('a console beside 100,000 locks', () => {
     await holder.acquire('leader:reports', { ttl: '1h', renew: false });
     const queues = new QueueService(holder);
     for (const queue of ['mail', 'films']) await queues.push(queue, {});
-    console = await standAlone(redis(server.url), { identity: 'console' }, { port: 0, write: false });
+    console = await serveStandalone(redis(server.url), { identity: 'console' }, { port: 0, write: false });
     monitor = await client.monitor();
     monitor.on('monitor', (_time: string, [name = '']: string[], source: string) => {
       if (source !== 'lua') commands.push(name.toLowerCase());
@@ -137,7 +137,7 @@ describe('a console beside 100,000 locks', () => {
 describe('a console beside 100,000 locks on PostgreSQL', () => {
   let server: PostgresServer;
   let holder: LockService;
-  let console: StandAlone;
+  let console: StandaloneServer;
   /** All that this process sends. */
   const sending = jest.spyOn(pg.Client.prototype, 'query');
   const sent = (): number => sending.mock.calls.length;
@@ -147,7 +147,7 @@ describe('a console beside 100,000 locks on PostgreSQL', () => {
     holder = new LockService(postgres(server.url), { identity: 'shop-1' });
     await holder.acquire('seat:000000', { ttl: '1h', renew: false });
     await server.query(ROWS);
-    console = await standAlone(postgres(server.url), { identity: 'console' }, { port: 0, write: false });
+    console = await serveStandalone(postgres(server.url), { identity: 'console' }, { port: 0, write: false });
   });
   afterAll(async () => {
     sending.mockRestore();

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-interlock';
 import type { ConsoleState } from 'nestjs-interlock/console';
 import { redis } from 'nestjs-interlock/redis';
-import { Ledger } from '../../lib/jobs/records/ledger.js';
+import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { runnerOf } from '../../lib/nest/invocation/runner-of.js';
 import { systemClock, type Clock } from '../../lib/common/clock.js';
 import { consoleApp } from '../support/apps/console-app.js';
@@ -24,10 +24,10 @@ it('marks the console data as stale during an outage, and infers no missed or de
   const { app, ask } = await consoleApp('Express', { open: true }, { imports });
   const read = async () => (await (await ask('/state')).json()) as ConsoleState;
 
-  const ledger = new Ledger(runnerOf(app.get(LockService)).server);
+  const ledger = new JobLogClient(runnerOf(app.get(LockService)).server);
   const [job, replica, tickMs] = ['Reports.hourly', 'web-1~0123456789', Date.now()];
   const nextMs = tickMs + HOUR_MS;
-  await ledger.tell({ type: 'alive', replica, jobs: [job] }, []);
+  await ledger.addReplicaEntry({ type: 'alive', replica, jobs: [job] }, []);
   await ledger.add(job, {
     type: 'plan',
     plan: { job, pattern: '0 * * * *', isOncePerTick: true },

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { JobService } from 'nestjs-interlock';
-import { OutputState } from '../../lib/jobs/records/output-state.js';
+import { OutputState } from '../../lib/jobs/state/output-state.js';
 import { Gate } from '../support/gate.js';
 import { jobsOf, story } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
@@ -82,7 +82,7 @@ describe('the log of a run', () => {
     state.apply(0, { type: 'output', id: 'failed', lines: [], stack: 'trace' });
     for (let run = 0; run < 50; run++)
       state.apply(0, { type: 'output', id: `${run}`, lines: [[0, 0, 'x'.repeat(8_000)]] });
-    expect(state.base.length).toBeLessThanOrEqual(100_000);
+    expect(state.snapshot.length).toBeLessThanOrEqual(100_000);
     expect([state.of('failed')?.stack, state.of('49')?.id]).toEqual(['trace', '49']);
   });
 });

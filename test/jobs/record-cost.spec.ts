@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
+import { MemoryJobLogStore } from '../../lib/jobs/stores/memory/memory-job-log-store.js';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/apps/guarded-app.js';
 import { JobApps } from './support/job-apps.js';
@@ -43,7 +43,7 @@ describe.each([
   ])('%s', async (_what, records, expected) => {
     apps.records = records;
     const { replica, run } = await jobWith(guard);
-    const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
+    const exchange = jest.spyOn(MemoryJobLogStore.prototype, 'exchange');
     expect(await run()).toBe('ran');
     await turns(10);
     expect([replica.backend.calls.length, exchange.mock.calls.length]).toEqual(expected);
@@ -52,9 +52,9 @@ describe.each([
   it('has the run wait for the first of them alone', async () => {
     const { run } = await jobWith(guard);
     const gate = new Gate();
-    const { exchange } = MemoryJournal.prototype;
+    const { exchange } = MemoryJobLogStore.prototype;
     let calls = 0;
-    jest.spyOn(MemoryJournal.prototype, 'exchange').mockImplementation(async function (
+    jest.spyOn(MemoryJobLogStore.prototype, 'exchange').mockImplementation(async function (
       this: unknown,
       ...args
     ) {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { BackendError, OncePerTick } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
+import { MemoryJobLogStore } from '../../lib/jobs/stores/memory/memory-job-log-store.js';
 import { Gate } from '../support/gate.js';
 import { JobApps, jobsOf, story } from './support/job-apps.js';
 
@@ -66,7 +66,7 @@ describe('records that cannot be written', () => {
   it('because the server refuses them are tried less and less often, and told of once', async () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const refused = jest
-      .spyOn(MemoryJournal.prototype, 'exchange')
+      .spyOn(MemoryJobLogStore.prototype, 'exchange')
       .mockRejectedValue(new BackendError('no right to', 'denied', { said: 'no right to' }));
     const one = await apps.start(Reports);
     await apps.fire('often', one);
@@ -132,9 +132,9 @@ describe('what is kept of a job', () => {
         if (ran++ === 0) throw new Error('the first one fails');
       }
     }
-    const exchange = jest.spyOn(MemoryJournal.prototype, 'exchange');
+    const exchange = jest.spyOn(MemoryJobLogStore.prototype, 'exchange');
     const one = await apps.start(Pulse);
-    const journal = exchange.mock.contexts[0] as MemoryJournal;
+    const journal = exchange.mock.contexts[0] as MemoryJobLogStore;
     exchange.mockRestore();
     /** Of all that is stored, which is the most that any query reads. */
     const lengths: number[] = [];

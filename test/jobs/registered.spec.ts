@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Inject } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { JobService, type RegisterJobOptions } from 'nestjs-interlock';
-import { MemoryJournal } from '../../lib/jobs/stores/memory/memory-journal.js';
+import { MemoryJobLogStore } from '../../lib/jobs/stores/memory/memory-job-log-store.js';
 import { jobsOf, story } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
 import { LeaderApps, type LeaderApp } from '../support/apps/leader-app.js';
@@ -129,8 +129,8 @@ describe('many jobs on five replicas', () => {
   async function costOf(count: number): Promise<{ requests: number; bytes: number }> {
     const { apps } = fixture;
     const cost = { requests: 0, bytes: 0 };
-    const { exchange } = MemoryJournal.prototype;
-    const spy = jest.spyOn(MemoryJournal.prototype, 'exchange').mockImplementation(async function (
+    const { exchange } = MemoryJobLogStore.prototype;
+    const spy = jest.spyOn(MemoryJobLogStore.prototype, 'exchange').mockImplementation(async function (
       this: unknown,
       ...request
     ) {

@@ -3,9 +3,9 @@ import { memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { JOURNAL_KINDS } from '../../lib/jobs/journal-kinds.js';
-import { journalAt } from '../../lib/jobs/records/journal-at.js';
-import type { Answer, Journal, Mark, Page } from '../../lib/jobs/records/journal.js';
+import { JOB_STORE_KINDS } from '../../lib/jobs/journal-kinds.js';
+import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
+import type { ExchangeResult, JobLogStore, LogPosition, LogPage } from '../../lib/jobs/job-log-store.js';
 import { BackendTrial } from '../support/backends/backend-trial.js';
 import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
@@ -20,7 +20,7 @@ interface Running {
 
 interface World {
   readonly name: string;
-  readonly kind: (typeof JOURNAL_KINDS)[number];
+  readonly kind: (typeof JOB_STORE_KINDS)[number];
   readonly start: () => Promise<Running>;
 }
 
@@ -77,7 +77,7 @@ const WORLDS: readonly World[] = [
 ];
 
 it('is kept on every server that is offered', () => {
-  expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOURNAL_KINDS));
+  expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOB_STORE_KINDS));
   const names = WORLDS.map(({ name }) => name);
   expect(names).toEqual(
     expect.arrayContaining([
@@ -90,13 +90,17 @@ it('is kept on every server that is offered', () => {
   );
 });
 
-const nothing = (log: string): Mark => ({ log, no: 0, length: 0 });
-const markOf = ({ log, no, tail }: Page): Mark => ({ log, no, length: tail.length });
-const entriesOf = ({ tail }: Page): string[] => tail.split('\n').map((line) => line.replace(/^\d+ /, ''));
+const nothing = (log: string): LogPosition => ({ log, generation: 0, length: 0 });
+const markOf = ({ log, generation, tail }: LogPage): LogPosition => ({
+  log,
+  generation,
+  length: tail.length,
+});
+const entriesOf = ({ tail }: LogPage): string[] => tail.split('\n').map((line) => line.replace(/^\d+ /, ''));
 
-function only({ pages }: Answer): Page {
+function only({ pages }: ExchangeResult): LogPage {
   expect(pages).toHaveLength(1);
-  return pages[0] as Page;
+  return pages[0] as LogPage;
 }
 
 describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
@@ -112,18 +116,18 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     await running.stop();
   });
 
-  async function open(prefix = `trial-${++prefixes}`): Promise<Journal> {
+  async function open(prefix = `trial-${++prefixes}`): Promise<JobLogStore> {
     const { backend } = await trial.start(running.connect());
     const link = backend.link?.();
     if (!link) throw new Error('the backend has no link');
-    return journalAt(link, prefix);
+    return createJobLogStore(link, prefix);
   }
 
   it('answers what was added, with the time of the server', async () => {
     const journal = await open();
     const before = await journal.exchange(undefined, [nothing('a')]);
     expect(before.pages).toEqual([]);
-    const answer = await journal.exchange({ log: 'a', entry: '["x"]', known: nothing('a') }, []);
+    const answer = await journal.exchange({ log: 'a', entry: '["x"]', position: nothing('a') }, []);
     const page = only(answer);
     expect(page).toMatchObject({ log: 'a', no: 0, base: undefined });
     expect(page.tail).toMatch(/^\d{13} \["x"\]\n$/);
@@ -134,11 +138,11 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
   it('answers the logs that have changed, and no others', async () => {
     const journal = await open();
     const other = await open(`trial-${prefixes}`);
-    const a = only(await journal.exchange({ log: 'a', entry: '1', known: nothing('a') }, []));
-    const b = only(await other.exchange({ log: 'a.b', entry: '1', known: nothing('a.b') }, []));
+    const a = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
+    const b = only(await other.exchange({ log: 'a.b', entry: '1', position: nothing('a.b') }, []));
     expect((await journal.exchange(undefined, [markOf(a), markOf(b)])).pages).toEqual([]);
-    await other.exchange({ log: 'a', entry: '2', known: nothing('a') }, []);
-    const { pages } = await journal.exchange({ log: 'a.b', entry: '2', known: markOf(b) }, [markOf(a)]);
+    await other.exchange({ log: 'a', entry: '2', position: nothing('a') }, []);
+    const { pages } = await journal.exchange({ log: 'a.b', entry: '2', position: markOf(b) }, [markOf(a)]);
     expect(new Map(pages.map((page) => [page.log, entriesOf(page)]))).toEqual(
       new Map([
         ['a', ['1', '2', '']],
@@ -158,7 +162,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
   it('leaves auxiliary logs out of a full read, and finds one change among 2,000 marks', async () => {
     const journal = await open();
     const log = '~~output:a';
-    const page = only(await journal.exchange({ log, entry: '1', known: nothing(log) }, []));
+    const page = only(await journal.exchange({ log, entry: '1', position: nothing(log) }, []));
     const others = Array.from({ length: 2_000 }, (_, index) => nothing(`tenant:${index}`));
     expect((await journal.exchange(undefined, 'all')).pages).toEqual([]);
     expect(only(await journal.exchange(undefined, [...others, nothing(log)]))).toEqual(page);
@@ -168,15 +172,17 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
   it('puts a base in the place of what its author knew, once, and keeps what others have added since', async () => {
     const journal = await open();
     const other = await open(`trial-${prefixes}`);
-    const first = only(await journal.exchange({ log: 'a', entry: '1', known: nothing('a') }, []));
-    await other.exchange({ log: 'a', entry: '2', known: nothing('a') }, []);
+    const first = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
+    await other.exchange({ log: 'a', entry: '2', position: nothing('a') }, []);
     const known = markOf(first);
-    const folded = only(await journal.exchange({ log: 'a', entry: '3', known, base: '{"sum":1}' }, []));
-    expect([folded.no, entriesOf(folded)]).toEqual([1, ['2', '3', '']]);
+    const folded = only(
+      await journal.exchange({ log: 'a', entry: '3', position: known, base: '{"sum":1}' }, []),
+    );
+    expect([folded.generation, entriesOf(folded)]).toEqual([1, ['2', '3', '']]);
     // whoever was slower changes nothing but by its entry
-    const late = only(await other.exchange({ log: 'a', entry: '4', known, base: '{"sum":9}' }, []));
-    expect([late.no, late.base, entriesOf(late)]).toEqual([1, '{"sum":1}', ['2', '3', '4', '']]);
-    const again = await other.exchange(undefined, [{ log: 'a', no: 1, length: 0 }]);
+    const late = only(await other.exchange({ log: 'a', entry: '4', position: known, base: '{"sum":9}' }, []));
+    expect([late.generation, late.base, entriesOf(late)]).toEqual([1, '{"sum":1}', ['2', '3', '4', '']]);
+    const again = await other.exchange(undefined, [{ log: 'a', generation: 1, length: 0 }]);
     expect(only(again).base).toBeUndefined();
   });
 
@@ -184,7 +190,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     const journals = await Promise.all([open('crowd'), open('crowd'), open('crowd')]);
     const entries = Array.from({ length: 30 }, (_, nth) => String(nth));
     const add = async (entry: string, nth: number): Promise<unknown> =>
-      journals[nth % 3]?.exchange({ log: 'a', entry, known: nothing('a') }, []);
+      journals[nth % 3]?.exchange({ log: 'a', entry, position: nothing('a') }, []);
     await Promise.all(entries.map(add));
     const seen = await Promise.all(journals.map((journal) => journal.exchange(undefined, 'all')));
     const orders = seen.map((answer) => entriesOf(only(answer)));

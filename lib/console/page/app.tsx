@@ -1,38 +1,39 @@
+/** The root component: connects the state feed to the sections and dialogs. */
 import type { JSX } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { ConsoleAction, ConsoleState } from '../state.js';
-import { clock } from './clock.js';
-import { concernsOf } from './concerns.js';
-import { Crew, CrewContext } from './crew.js';
-import { Feed, type Link } from './feed.js';
-import { Head } from './parts/head.js';
-import { Jobs } from './parts/jobs.js';
-import { Leaders } from './parts/leaders.js';
-import { Locks } from './parts/locks.js';
-import { Queues } from './parts/queues.js';
-import { Replicas } from './parts/replicas.js';
-import { RunPage } from './parts/run-page.js';
-import { Servers } from './parts/servers.js';
-import { Shards } from './parts/shards.js';
-import { StaleNotice } from './parts/stale-notice.js';
+import { clock } from './components/clock.js';
+import { warningsOf } from './warnings.js';
+import { ReplicaBadges, BadgesContext } from './components/replica-badges.js';
+import { StateFeed, type ConnectionState } from './state-feed.js';
+import { Alerts } from './sections/alerts.js';
+import { Jobs } from './sections/jobs.js';
+import { Leaders } from './sections/leaders.js';
+import { Locks } from './sections/locks.js';
+import { Queues } from './sections/queues.js';
+import { Replicas } from './sections/replicas.js';
+import { RunPage } from './sections/run-page.js';
+import { Servers } from './sections/servers.js';
+import { Shards } from './sections/shards.js';
+import { StaleNotice } from './sections/stale-notice.js';
 import { useLinkedRun } from './run-link.js';
 import { StaleContext } from './stale-context.js';
-import { ActionCountContext, AskContext, StepDialog } from './step-dialog.js';
-import { warningOf } from './steps.js';
-import { Text } from './text.js';
-import { Trails, TrailsContext } from './trails.js';
-import { Wire } from './wire.js';
+import { ActionCountContext, ConfirmContext, ActionDialog } from './components/action-dialog.js';
+import { warningOf } from './confirmations.js';
+import { Text } from './components/text.js';
+import { SparklineHistory, SparklineContext } from './components/sparkline.js';
+import { ConnectionStatus } from './components/connection-status.js';
 
 function titleOf(state: ConsoleState): string {
-  const problems = (state.missed?.length ?? 0) + concernsOf(state).length;
+  const problems = (state.missed?.length ?? 0) + warningsOf(state).length;
   return `${problems > 0 ? `(${problems}) ` : ''}${state.title}`;
 }
 
-function Parts({ state }: { readonly state: ConsoleState }): JSX.Element {
+function Sections({ state }: { readonly state: ConsoleState }): JSX.Element {
   const { replicas, servers, jobs, leaders, shards, queues } = state;
   return (
     <>
-      <Head state={state} />
+      <Alerts state={state} />
       {replicas && <Replicas replicas={replicas} />}
       {servers.length > 0 && <Servers servers={servers} />}
       {jobs && <Jobs jobs={jobs} nowMs={state.atMs} />}
@@ -55,7 +56,7 @@ function Main({ state, isLost }: { readonly state: ConsoleState; readonly isLost
       {!stale && isLost && <StaleNotice reason="This page is disconnected." sinceMs={atMs} />}
       {run !== undefined && <RunPage key={run} id={run} jobs={jobs} nowMs={atMs} />}
       <div class="overview" hidden={run !== undefined}>
-        <Parts state={state} />
+        <Sections state={state} />
       </div>
     </>
   );
@@ -63,48 +64,48 @@ function Main({ state, isLost }: { readonly state: ConsoleState; readonly isLost
 
 export function App(): JSX.Element {
   const [state, setState] = useState<ConsoleState>();
-  const [link, setLink] = useState<Link>({ is: 'opening' });
+  const [connection, setConnection] = useState<ConnectionState>({ is: 'opening' });
   const [action, setAction] = useState<ConsoleAction>();
   const [actionCount, setActionCount] = useState(0);
-  const isLost = link.is === 'lost';
+  const isLost = connection.is === 'lost';
   const isStale = isLost || state?.stale !== undefined;
-  const crew = useMemo(() => new Crew(), []);
-  const trails = useMemo(() => new Trails(), []);
+  const badges = useMemo(() => new ReplicaBadges(), []);
+  const sparklines = useMemo(() => new SparklineHistory(), []);
   const feed = useMemo(() => {
-    const hear = (heard: ConsoleState): void => {
-      clock.learn(heard.atMs);
-      crew.learn(heard);
-      trails.learn(heard);
-      document.title = titleOf(heard);
-      setState(heard);
+    const receive = (received: ConsoleState): void => {
+      clock.update(received.atMs);
+      badges.update(received);
+      sparklines.update(received);
+      document.title = titleOf(received);
+      setState(received);
     };
-    return new Feed(hear, setLink);
-  }, [crew, trails]);
+    return new StateFeed(receive, setConnection);
+  }, [badges, sparklines]);
 
   useEffect(() => {
-    const look = (): void => (document.hidden ? feed.close() : feed.open());
-    look();
-    document.addEventListener('visibilitychange', look);
+    const syncConnection = (): void => (document.hidden ? feed.close() : feed.open());
+    syncConnection();
+    document.addEventListener('visibilitychange', syncConnection);
     return () => {
-      document.removeEventListener('visibilitychange', look);
+      document.removeEventListener('visibilitychange', syncConnection);
       feed.close();
     };
   }, [feed]);
 
   return (
-    <CrewContext.Provider value={crew}>
-      <TrailsContext.Provider value={trails}>
-        <AskContext.Provider value={state?.write === true ? setAction : undefined}>
+    <BadgesContext.Provider value={badges}>
+      <SparklineContext.Provider value={sparklines}>
+        <ConfirmContext.Provider value={state?.write === true ? setAction : undefined}>
           <header class="top">
             <h1>{state ? <Text text={state.title} /> : 'Console'}</h1>
-            <Wire link={link} isStale={isStale} onRetry={() => feed.open()} />
+            <ConnectionStatus connection={connection} isStale={isStale} onRetry={() => feed.open()} />
           </header>
           <StaleContext.Provider value={isStale}>
             <ActionCountContext.Provider value={actionCount}>
               <main>{state && <Main state={state} isLost={isLost} />}</main>
             </ActionCountContext.Provider>
             {action && (
-              <StepDialog
+              <ActionDialog
                 action={action}
                 warning={warningOf(action, state?.jobs)}
                 onAnswer={() => setActionCount((count) => count + 1)}
@@ -112,8 +113,8 @@ export function App(): JSX.Element {
               />
             )}
           </StaleContext.Provider>
-        </AskContext.Provider>
-      </TrailsContext.Provider>
-    </CrewContext.Provider>
+        </ConfirmContext.Provider>
+      </SparklineContext.Provider>
+    </BadgesContext.Provider>
   );
 }

@@ -1,5 +1,6 @@
+/** The browser entry point of the console page. */
 import { render } from 'preact';
 import { App } from './app.js';
 
-const place = document.getElementById('console');
-if (place) render(<App />, place);
+const container = document.getElementById('console');
+if (container) render(<App />, container);

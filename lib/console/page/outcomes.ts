@@ -1,3 +1,4 @@
+/** Labels and styles for the outcomes and causes of runs. */
 import type { RunRow } from '../state.js';
 
 const FAILURES: ReadonlySet<string> = new Set(['failed', 'timed-out', 'died']);
@@ -24,19 +25,19 @@ export function hasFailed({ outcome }: RunRow): boolean {
   return FAILURES.has(outcome);
 }
 
-/** How a run is drawn; an outcome that this page does not know is one that ended. */
-export function lookOf(run: RunRow): 'done' | 'failed' | 'missed' | 'skipped' | 'running' {
+/** Returns the CSS class of a run. Unknown outcomes are drawn as `done`. */
+export function outcomeClass(run: RunRow): 'done' | 'failed' | 'missed' | 'skipped' | 'running' {
   if (hasFailed(run)) return 'failed';
   const { outcome } = run;
   return outcome === 'missed' || outcome === 'skipped' || outcome === 'running' ? outcome : 'done';
 }
 
-export function outcomeInWords({ outcome }: RunRow): string {
+export function outcomeLabel({ outcome }: RunRow): string {
   return OUTCOME_NAMES[outcome] ?? outcome;
 }
 
 /** Empty for the first attempt of a scheduled run. */
-export function causeInWords(run: Pick<RunRow, 'cause' | 'attempt' | 'by' | 'cancelledBy'>): string {
+export function causeLabel(run: Pick<RunRow, 'cause' | 'attempt' | 'by' | 'cancelledBy'>): string {
   const { cause, attempt, by, cancelledBy } = run;
   return [
     (CAUSES[cause] ?? cause) + (by === undefined ? '' : ` by ${by}`),

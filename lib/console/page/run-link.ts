@@ -1,3 +1,4 @@
+/** Links to the details page of a run. */
 import { useEffect, useState } from 'preact/hooks';
 
 /** The id is in the fragment, so that the page's relative URLs keep working. */

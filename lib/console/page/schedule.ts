@@ -1,12 +1,12 @@
 import cronstrue from 'cronstrue';
-import { took } from './words.js';
+import { duration } from './format.js';
 
 const INTERVAL = /^every (\d+) ms$/;
 
-/** A schedule as people say it; undefined for a pattern that nobody understands. */
-export function scheduleInWords(pattern: string): string | undefined {
+/** Describes a schedule in English; undefined if the pattern cannot be parsed. */
+export function describeSchedule(pattern: string): string | undefined {
   const [, everyMs] = INTERVAL.exec(pattern) ?? [];
-  if (everyMs !== undefined) return `Every ${took(Number(everyMs))}`;
+  if (everyMs !== undefined) return `Every ${duration(Number(everyMs))}`;
   if (pattern === 'once') return 'Once, after startup';
   try {
     return cronstrue.toString(pattern, { use24HourTimeFormat: true });

@@ -1,5 +1,6 @@
+/** A hook that loads and refreshes data outside the shared snapshot. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { CallError } from './call.js';
+import { ApiError } from './api.js';
 
 const REFRESH_MS = 3_000;
 
@@ -19,7 +20,7 @@ export function useResource<T>(
   const latest = useRef({ load, isChanging });
   latest.current = { load, isChanging };
   useEffect(() => {
-    let isWanted = true;
+    let isCurrent = true;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const refreshLater = (): void => {
       timer = setTimeout(() => (document.hidden ? refreshLater() : void refresh()), REFRESH_MS);
@@ -27,19 +28,19 @@ export function useResource<T>(
     const refresh = async (): Promise<void> => {
       try {
         const value = await latest.current.load();
-        if (!isWanted) return;
+        if (!isCurrent) return;
         setResource({ value });
         if (latest.current.isChanging(value)) refreshLater();
       } catch (error) {
-        if (!isWanted) return;
-        const problem = error instanceof CallError ? error.message : 'Could not load the data.';
+        if (!isCurrent) return;
+        const problem = error instanceof ApiError ? error.message : 'Could not load the data.';
         setResource((before) => ({ ...before, problem }));
         refreshLater();
       }
     };
     void refresh();
     return () => {
-      isWanted = false;
+      isCurrent = false;
       clearTimeout(timer);
     };
   }, [version]);

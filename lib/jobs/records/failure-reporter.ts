@@ -1,10 +1,10 @@
 import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
 import { describeError, type ErrorDescription } from '../../common/describe-error.js';
-import type { KnownJob } from '../known-job.js';
+import type { JobDefinition } from '../registry/job-definition.js';
 import { currentRunScope, RunScope, runScopes } from '../run-scope.js';
 import { wallNowMs } from '../wall-clock.js';
 import type { JobRecord } from './job-records.js';
-import { runId } from './job-state.js';
+import { runId } from '../state/job-state.js';
 
 /** Reports the failed and timed-out runs of this process where no records are kept. */
 export class FailureReporter {
@@ -13,7 +13,7 @@ export class FailureReporter {
     private readonly report: (record: JobRecord) => void,
   ) {}
 
-  async run(job: KnownJob, tickMs: number, work: () => Promise<unknown>): Promise<unknown> {
+  async run(job: JobDefinition, tickMs: number, work: () => Promise<unknown>): Promise<unknown> {
     if (currentRunScope()?.job === job.name) return work();
     const { clock, identity } = this.runner;
     const order = { id: runId(job.name, tickMs), cause: 'cron', attempt: 1 } as const;

@@ -1,5 +1,5 @@
-/** What is only loaded where jobs are recorded, or somebody asks for their records. */
+/** The job records, loaded on demand when a process has jobs or reads their history. */
 export { FailureReporter } from './failure-reporter.js';
 export { JobRecords, recordOf } from './job-records.js';
-export { Recorder } from './recorder.js';
-export { Watch } from './watch.js';
+export { RunRecorder as Recorder } from './run-recorder.js';
+export { JobSupervisor as Watch } from './job-supervisor.js';

@@ -1,19 +1,20 @@
+/** Job history queries and admin actions, and their public result types. */
 import { assertKnownKeys } from '../../core/options.js';
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockConfigurationError, LockError, quote, show } from '../../common/errors.js';
-import type { CronTimeClass } from '../cron-time-class.js';
-import { checkSchedule, checkTicks, type JobSchedule } from '../job-schedule.js';
-import type { JobCause, JobOutcome, JobPlan } from './job-entry.js';
+import type { CronTimeClass } from '../../nest/internals/cron-time-class.js';
+import { checkSchedule, checkTicks, type JobSchedule } from '../registry/job-schedule.js';
+import type { JobCause, JobOutcome, JobPlan } from '../state/job-entry.js';
 import {
   DOUBLE_CLICK_MS,
   firstAttemptId,
   nextAttempt,
   runId,
   type JobState,
-  type RunNote,
-} from './job-state.js';
-import { Ledger } from './ledger.js';
-import type { ReplicaState } from './replica-state.js';
+  type StoredRun,
+} from '../state/job-state.js';
+import { JobLogClient } from './job-log-client.js';
+import type { ReplicaState } from '../state/replica-state.js';
 
 /** One run of a job, or a tick that was not run. */
 export interface JobRecord {
@@ -91,47 +92,47 @@ export interface JobRunsOptions {
 const ACTOR: ReadonlySet<string> = new Set(['by']);
 const RUNS: ReadonlySet<string> = new Set(['limit']);
 const SCHEDULE: ReadonlySet<string> = new Set(['cron', 'timeZone']);
-const MOST_RUNS = 100;
-const LONGEST_ACTOR = 100;
+const MAX_RUNS = 100;
+const MAX_ACTOR_LENGTH = 100;
 
-/** What people see of the records, and how they step in. */
+/**
+ * Serves `JobService`, the CLI and the console. It only uses the job logs, so it works in a process without the job.
+ */
 export class JobRecords {
-  private readonly ledger: Ledger;
+  private readonly logs: JobLogClient;
 
   constructor(
     private readonly access: ServerAccess,
-    ledger?: Ledger,
+    logs?: JobLogClient,
   ) {
-    this.ledger = ledger ?? new Ledger(access);
+    this.logs = logs ?? new JobLogClient(access);
   }
 
   async list(): Promise<readonly JobInfo[]> {
-    await this.ledger.readAll();
-    const { nowMs, replicas, states } = this.ledger;
+    await this.logs.readAll();
+    const { nowMs, replicas, states } = this.logs;
     return states.flatMap((state) => infoOf(state, replicas, nowMs)).sort((a, b) => (a.job < b.job ? -1 : 1));
   }
 
   async runs(job: string, options: JobRunsOptions = {}): Promise<readonly JobRecord[]> {
     assertKnownKeys('option of runs', options, RUNS);
     const { limit = 20 } = options;
-    if (!Number.isInteger(limit) || limit < 1 || limit > MOST_RUNS)
-      throw new LockConfigurationError(
-        `limit is ${show(limit)}; expected an integer from 1 to ${MOST_RUNS}.`,
-      );
-    const state = await this.known(job);
-    const { nowMs, replicas } = this.ledger;
-    const records = state.seen.runs.map((run) => recordOf(job, run, replicas, nowMs));
+    if (!Number.isInteger(limit) || limit < 1 || limit > MAX_RUNS)
+      throw new LockConfigurationError(`limit is ${show(limit)}; expected an integer from 1 to ${MAX_RUNS}.`);
+    const state = await this.readExisting(job);
+    const { nowMs, replicas } = this.logs;
+    const records = state.data.runs.map((run) => recordOf(job, run, replicas, nowMs));
     return records.reverse().slice(0, limit);
   }
 
   /** @returns undefined if the run has not started or is no longer kept */
   async run(id: string): Promise<JobRunDetails | undefined> {
     const job = jobOfRun(id);
-    const run = (await this.known(job)).run(id);
+    const run = (await this.readExisting(job)).run(id);
     if (!run) return undefined;
-    const { lines = [], stack } = (await this.ledger.readOutput(job)).of(id) ?? {};
+    const { lines = [], stack } = (await this.logs.readOutput(job)).of(id) ?? {};
     return {
-      ...recordOf(job, run, this.ledger.replicas, this.ledger.nowMs),
+      ...recordOf(job, run, this.logs.replicas, this.logs.nowMs),
       ...(stack !== undefined && { stack }),
       log: lines.map(([, atMs, message]) => ({ at: new Date(atMs), message })),
       droppedLines: (lines.at(-1)?.[0] ?? -1) + 1 - lines.length,
@@ -142,7 +143,7 @@ export class JobRecords {
   async rerun(id: string, actor: JobActor = {}): Promise<string> {
     const by = this.actorOf(actor);
     const job = jobOfRun(id);
-    const { runs, orders } = (await this.known(job)).seen;
+    const { runs, orders } = (await this.readExisting(job)).data;
     const isAttempt = (other = ''): boolean => firstAttemptId(other) === firstAttemptId(id);
     const refusal = (why: string, code = 'JOB_RERUN_REFUSED'): LockError =>
       new LockError(`${quote(id)} cannot be rerun: ${why}.`, { code });
@@ -162,7 +163,7 @@ export class JobRecords {
     let tickMs = rerunMs;
     while (isMerged(tickMs)) tickMs += DOUBLE_CLICK_MS;
     const order = { ...nextAttempt(last), cause: 'manual', tickMs, rerunMs, by } as const;
-    const state = await this.ledger.add(job, { type: 'order', order });
+    const state = await this.logs.add(job, { type: 'order', order });
     if (state.order(order.id) ?? state.run(order.id)) return order.id;
     throw refusal('another manual run of the job is about to start; try again when it has');
   }
@@ -180,8 +181,8 @@ export class JobRecords {
     local?: JobPlan,
   ): Promise<void> {
     const by = this.actorOf(actor);
-    const { plan = local } = (await (local ? this.ledger.read(job) : this.known(job))).seen;
-    if (schedule === null) return this.ledger.addControl(job, { type: 'reschedule' });
+    const { plan = local } = (await (local ? this.logs.read(job) : this.readExisting(job))).data;
+    if (schedule === null) return this.logs.addControl(job, { type: 'reschedule' });
     checkSchedule(job, schedule);
     assertKnownKeys('option of reschedule', schedule, SCHEDULE);
     checkTicks(job, schedule, timeClass());
@@ -189,25 +190,25 @@ export class JobRecords {
       throw new LockConfigurationError(
         `${job} cannot be rescheduled, because it does not run once per tick; add @OncePerTick to it.`,
       );
-    const current = this.ledger.control(job).override ?? plan;
+    const current = this.logs.control(job).override ?? plan;
     const { cron: pattern, timeZone = current.timeZone } = schedule;
     const { systemZone } = current;
     const zone = timeZone === undefined ? systemZone !== undefined && { systemZone } : { timeZone };
-    await this.ledger.addControl(job, { type: 'reschedule', override: { pattern, ...zone, by } });
+    await this.logs.addControl(job, { type: 'reschedule', override: { pattern, ...zone, by } });
   }
 
   /** Deletes a job with its history. A job that a live replica declares with decorators is refused. */
   async remove(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
-    const { plan } = (await this.known(job)).seen;
+    const { plan } = (await this.readExisting(job)).data;
     if (!plan?.isRegistered && this.hasReplica(job))
       throw new LockError(
         `The job ${quote(job)} cannot be removed, because a live replica declares it; pause it, or remove it from the code first.`,
         { code: 'JOB_IN_USE' },
       );
-    await this.ledger.addControl(job, { type: 'remove', by });
-    await this.ledger.clear(job);
-    this.ledger.forget(job);
+    await this.logs.addControl(job, { type: 'remove', by });
+    await this.logs.clear(job);
+    this.logs.forget(job);
   }
 
   /**
@@ -220,68 +221,68 @@ export class JobRecords {
     onOrphan: (job: string) => void = refuseOrphan,
   ): Promise<string> {
     const by = this.actorOf(actor);
-    await this.known(job);
+    await this.readExisting(job);
     if (!this.hasReplica(job)) onOrphan(job);
-    const tickMs = Math.round(this.ledger.nowMs);
+    const tickMs = Math.round(this.logs.nowMs);
     const id = runId(job, tickMs, 1, 'manual');
-    const state = await this.ledger.add(job, {
+    const state = await this.logs.add(job, {
       type: 'order',
       order: { id, tickMs, cause: 'manual', attempt: 1, by },
     });
-    const { orders, runs } = state.seen;
+    const { orders, runs } = state.data;
     return [...runs, ...orders].findLast(({ cause }) => cause === 'manual')?.id ?? id;
   }
 
   async pause(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
-    await this.known(job);
-    await this.ledger.add(job, { type: 'pause', by });
+    await this.readExisting(job);
+    await this.logs.add(job, { type: 'pause', by });
   }
 
   async resume(job: string, actor: JobActor = {}): Promise<void> {
     const by = this.actorOf(actor);
-    const { paused, orders } = (await this.known(job)).seen;
+    const { paused, orders } = (await this.readExisting(job)).data;
     // resuming discards overdue runs, which would leave no record of them
-    const overdue = orders.filter(({ cause, dueMs }) => cause !== 'manual' && dueMs <= this.ledger.nowMs);
+    const overdue = orders.filter(({ cause, dueMs }) => cause !== 'manual' && dueMs <= this.logs.nowMs);
     for (const { id } of paused ? overdue : [])
-      await this.ledger.add(job, { type: 'drop', id, why: 'The job was paused.', replica: '' });
-    await this.ledger.add(job, { type: 'resume', by });
+      await this.logs.add(job, { type: 'drop', id, why: 'The job was paused.', replica: '' });
+    await this.logs.add(job, { type: 'resume', by });
   }
 
-  /** @returns false when it has ended */
+  /** @returns false if the run has ended */
   async cancel(id: string, actor: JobActor = {}): Promise<boolean> {
     const by = this.actorOf(actor);
     const job = jobOfRun(id);
-    const state = await this.known(job);
+    const state = await this.readExisting(job);
     const isOpen = state.order(id) !== undefined || state.run(id)?.outcome === undefined;
     if (!isOpen || (!state.run(id) && !state.order(id))) return false;
-    await this.ledger.add(job, { type: 'cancel', id, by });
+    await this.logs.add(job, { type: 'cancel', id, by });
     return true;
   }
 
-  /** @throws LockError when no replica has ever had such a job */
-  private async known(job: string): Promise<JobState> {
+  /** @throws LockError if the job is unknown */
+  private async readExisting(job: string): Promise<JobState> {
     if (typeof job !== 'string' || job === '')
       throw new LockConfigurationError(
         `The job name is ${show(job)}; expected a string such as 'Reports.nightly'.`,
       );
-    const state = await this.ledger.read(job);
-    if (state.seen.plan) return state;
+    const state = await this.logs.read(job);
+    if (state.data.plan) return state;
     throw new LockError(`No replica has registered the job ${quote(job)}; use a name from JobService.list.`, {
       code: 'JOB_NOT_FOUND',
     });
   }
 
   private hasReplica(job: string): boolean {
-    return this.ledger.replicas.with(job, this.ledger.nowMs).length > 0;
+    return this.logs.replicas.withJob(job, this.logs.nowMs).length > 0;
   }
 
   private actorOf(actor: JobActor): string {
     assertKnownKeys('option', actor, ACTOR);
     const { by = this.access.settings.identity } = actor;
-    if (typeof by === 'string' && by.length > 0 && by.length <= LONGEST_ACTOR) return by;
+    if (typeof by === 'string' && by.length > 0 && by.length <= MAX_ACTOR_LENGTH) return by;
     throw new LockConfigurationError(
-      `by is ${show(by)}; expected a name of 1 to ${LONGEST_ACTOR} characters.`,
+      `by is ${show(by)}; expected a name of 1 to ${MAX_ACTOR_LENGTH} characters.`,
     );
   }
 }
@@ -301,8 +302,8 @@ function refuseOrphan(job: string): never {
   );
 }
 
-export function pendingOf({ seen }: JobState): PendingJobRun[] {
-  return [...seen.orders]
+export function pendingOf({ data }: JobState): PendingJobRun[] {
+  return [...data.orders]
     .sort((a, b) => a.dueMs - b.dueMs)
     .map(({ id, tickMs, rerunMs = tickMs, cause, attempt, by, dueMs }) => ({
       id,
@@ -315,7 +316,7 @@ export function pendingOf({ seen }: JobState): PendingJobRun[] {
 }
 
 function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): JobInfo[] {
-  const { plan, nextMs, paused, runs } = state.seen;
+  const { plan, nextMs, paused, runs } = state.data;
   if (!plan) return [];
   const { job, pattern, timeZone } = plan;
   const last = runs.at(-1);
@@ -328,15 +329,15 @@ function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): JobInfo
       ...(plan.rescheduledBy !== undefined && { rescheduledBy: plan.rescheduledBy }),
       paused: paused !== undefined,
       pausedBy: paused?.by,
-      replicas: replicas.with(job, nowMs),
+      replicas: replicas.withJob(job, nowMs),
       last: last && recordOf(job, last, replicas, nowMs),
-      ...(state.seen.orders.length > 0 && { pending: pendingOf(state) }),
+      ...(state.data.orders.length > 0 && { pending: pendingOf(state) }),
     },
   ];
 }
 
-/** What runs does so by the lease of its replica: without one, it has died, whether anybody has noted that or not. */
-export function recordOf(job: string, run: RunNote, replicas: ReplicaState, nowMs: number): JobRecord {
+/** An open run whose replica's heartbeats have expired counts as died, even before that is recorded. */
+export function recordOf(job: string, run: StoredRun, replicas: ReplicaState, nowMs: number): JobRecord {
   const { id, tickMs, cause, attempt, replica, beganMs, endedMs, outcome, error, by, cancelledBy } = run;
   return {
     id,

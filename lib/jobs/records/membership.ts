@@ -1,11 +1,12 @@
-import type { Ledger } from './ledger.js';
-import { REPLICA_TTL_MS } from './replica-state.js';
+/** Heartbeats and failure detection for the replicas that run jobs. */
+import type { JobLogClient } from './job-log-client.js';
+import { REPLICA_TTL_MS } from '../state/replica-state.js';
 
 export const HEARTBEAT_MS = REPLICA_TTL_MS / 3;
 /** One heartbeat of a healthy replica may be late. */
 const MAX_SILENCE_MS = HEARTBEAT_MS * 1.5;
 
-/** Sends this replica's heartbeats, and judges those of the others. Times are the server's. */
+/** Sends this replica's heartbeats and decides which others are live. Times are the server's. */
 export class Membership {
   /** The time of the first heartbeat. */
   joinedMs: number | undefined;
@@ -14,14 +15,14 @@ export class Membership {
   private announced: string | undefined;
 
   constructor(
-    private readonly ledger: Ledger,
+    private readonly logs: JobLogClient,
     readonly replica: string,
     private readonly version: string | undefined,
   ) {}
 
   /** False after a start, an outage or a stall, until the others have had time to send their heartbeats. */
   get isSettled(): boolean {
-    const { nowMs } = this.ledger;
+    const { nowMs } = this.logs;
     return nowMs - this.connectedSinceMs >= REPLICA_TTL_MS && nowMs - this.beatMs <= MAX_SILENCE_MS;
   }
 
@@ -31,33 +32,33 @@ export class Membership {
 
   /** Sends a heartbeat, and reads the changes to the logs of the `watched` jobs. */
   async beat(jobs: readonly string[], watched: readonly string[]): Promise<void> {
-    const { ledger, replica, version, joinedMs } = this;
+    const { logs, replica, version, joinedMs } = this;
     const names = JSON.stringify(jobs);
-    const isKnown = names === this.announced && ledger.replicas.knows(replica, version);
-    const facts = !isKnown && {
+    const isKnown = names === this.announced && logs.replicas.knows(replica, version);
+    const details = !isKnown && {
       jobs: [...jobs].sort(),
       ...(version !== undefined && { version }),
       ...(joinedMs !== undefined && { sinceMs: joinedMs }),
     };
-    await ledger.tell({ type: 'alive', replica, ...facts }, watched);
+    await logs.addReplicaEntry({ type: 'alive', replica, ...details }, watched);
     this.announced = names;
-    const { nowMs } = ledger;
+    const { nowMs } = logs;
     this.joinedMs ??= Math.floor(nowMs);
     if (nowMs - this.beatMs > MAX_SILENCE_MS) this.connectedSinceMs = nowMs;
     this.beatMs = nowMs;
   }
 
   mayBeLive(replica: string): boolean {
-    return this.ledger.replicas.isLive(replica, this.judgedAtMs);
+    return this.logs.replicas.isLive(replica, this.livenessTimeMs);
   }
 
   /** Whether this is the most recently started live replica with the job. */
   isNewest(job: string): boolean {
-    return this.ledger.replicas.with(job, this.judgedAtMs).at(-1) === this.replica;
+    return this.logs.replicas.withJob(job, this.livenessTimeMs).at(-1) === this.replica;
   }
 
   /** Until this replica is settled, every replica on record counts as live. */
-  private get judgedAtMs(): number {
+  private get livenessTimeMs(): number {
     return this.isSettled ? this.beatMs : 0;
   }
 }

@@ -1,5 +1,6 @@
-import type { TickFinder } from '../cron-ticks.js';
-import type { JobState, TimeRange } from './job-state.js';
+/** Finds the ticks in a time range that have no recorded run. */
+import type { TickFinder } from '../ticks/cron-ticks.js';
+import type { JobState, TimeRange } from '../state/job-state.js';
 
 /** A tick may start late, and its claim is retried for 10 s. After this time it counts as missed. */
 export const GRACE_MS = 15_000;
@@ -29,7 +30,7 @@ export function accountOf(
   nowMs: number,
   skipsWhileBusy: boolean,
 ): TickAccount {
-  const { runs, orders } = state.seen;
+  const { runs, orders } = state.data;
   const known = new Set([...runs, ...orders].map(({ tickMs }) => tickMs));
   const isBusy = (atMs: number): boolean =>
     skipsWhileBusy && runs.some(({ beganMs, endedMs = nowMs }) => beganMs <= atMs && atMs <= endedMs);

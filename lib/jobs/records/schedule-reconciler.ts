@@ -1,9 +1,10 @@
-import type { CronTicks, TickFinder } from '../cron-ticks.js';
-import { isSameSchedule } from '../job-plan.js';
-import type { FiredTick } from '../job-timer.js';
-import type { KnownJob } from '../known-job.js';
-import type { JobPlan, PlanSchedule } from './job-entry.js';
-import type { Ledger } from './ledger.js';
+/** Decides which schedule applies when replicas or overrides disagree. */
+import type { CronTicks, TickFinder } from '../ticks/cron-ticks.js';
+import { isSameSchedule } from '../ticks/job-plan.js';
+import type { FiredTick } from '../registry/job-timer.js';
+import type { JobDefinition } from '../registry/job-definition.js';
+import type { JobPlan, PlanSchedule } from '../state/job-entry.js';
+import type { JobLogClient } from './job-log-client.js';
 import type { Membership } from './membership.js';
 
 /** Earlier schedules that are kept, so that their last ticks can still be accounted for. */
@@ -20,49 +21,49 @@ const MAX_PREVIOUS = 6;
  */
 export class ScheduleReconciler {
   /** Called when the schedule in force may have changed. */
-  onReconciled: (job: KnownJob) => void = () => undefined;
+  onReconciled: (job: JobDefinition) => void = () => undefined;
   /** The local plan of each job when it was last reconciled. */
-  private readonly reconciled = new WeakMap<KnownJob, JobPlan>();
+  private readonly reconciled = new WeakMap<JobDefinition, JobPlan>();
   /** The time of the last removal that preceded each registration. */
-  private readonly priorRemovals = new WeakMap<KnownJob, number>();
+  private readonly priorRemovals = new WeakMap<JobDefinition, number>();
   private readonly timelines = new WeakMap<JobPlan, TickFinder>();
   private readonly writes = new Map<string, Promise<void>>();
 
   constructor(
-    private readonly ledger: Ledger,
+    private readonly logs: JobLogClient,
     private readonly membership: Membership,
     private readonly times: CronTicks,
   ) {}
 
   /** As last read from the server, unless a local change is still to be written. */
-  inForce(job: KnownJob): JobPlan {
-    const { plan = job.plan } = this.ledger.job(job.name).seen;
+  inForce(job: JobDefinition): JobPlan {
+    const { plan = job.plan } = this.logs.job(job.name).data;
     const isOutdated =
       this.hasChanged(job) && plan.rescheduledBy === undefined && !isSameSchedule(plan, job.plan);
     return isOutdated ? job.plan : plan;
   }
 
   /** The ticks on record: each belongs to the schedule that was in force at its time. */
-  timeline(job: KnownJob): TickFinder {
-    return this.timelineOf(this.ledger.job(job.name).seen.plan ?? job.plan);
+  timeline(job: JobDefinition): TickFinder {
+    return this.timelineOf(this.logs.job(job.name).data.plan ?? job.plan);
   }
 
-  isDue(job: KnownJob, { tickMs, source }: FiredTick): boolean {
-    if (this.isRemoved(job) && !this.ledger.job(job.name).seen.plan) return false;
+  isDue(job: JobDefinition, { tickMs, source }: FiredTick): boolean {
+    if (this.isRemoved(job) && !this.logs.job(job.name).data.plan) return false;
     const plan = this.inForce(job);
     if (!plan.isOncePerTick || isSameSchedule(plan, source)) return true;
     return this.timelineOf(plan)(tickMs - 1) === tickMs;
   }
 
-  isRemoved(job: KnownJob): boolean {
-    const { removedMs } = this.ledger.control(job.name);
+  isRemoved(job: JobDefinition): boolean {
+    const { removedMs } = this.logs.control(job.name);
     return job.plan.isRegistered === true && removedMs > (this.priorRemovals.get(job) ?? Infinity);
   }
 
   /** Writes the plan if that is up to this replica. Call it right after the job's logs were read. */
-  async reconcile(job: KnownJob): Promise<void> {
+  async reconcile(job: JobDefinition): Promise<void> {
     const { name } = job;
-    if (!this.priorRemovals.has(job)) this.priorRemovals.set(job, this.ledger.control(name).removedMs);
+    if (!this.priorRemovals.has(job)) this.priorRemovals.set(job, this.logs.control(name).removedMs);
     while (this.writes.has(name)) await this.writes.get(name);
     const local = job.plan;
     if (this.replacement(job)) {
@@ -74,27 +75,27 @@ export class ScheduleReconciler {
     this.onReconciled(job);
   }
 
-  private async write(job: KnownJob): Promise<void> {
-    const { ledger } = this;
+  private async write(job: JobDefinition): Promise<void> {
+    const { logs } = this;
     // the replica list may be older than the plan
-    if (ledger.job(job.name).seen.plan) await ledger.read(job.name);
+    if (logs.job(job.name).data.plan) await logs.read(job.name);
     const replacement = this.replacement(job);
     if (!replacement) return;
-    const state = ledger.job(job.name);
-    const { plan: stored, paused } = state.seen;
-    const sinceMs = Math.max(stored?.sinceMs ?? 0, replacement.sinceMs ?? Math.floor(ledger.nowMs));
+    const state = logs.job(job.name);
+    const { plan: stored, paused } = state.data;
+    const sinceMs = Math.max(stored?.sinceMs ?? 0, replacement.sinceMs ?? Math.floor(logs.nowMs));
     const previous = stored && [...(stored.previous ?? []), scheduleIn(stored)].slice(-MAX_PREVIOUS);
     const plan = { ...replacement, sinceMs, ...(previous && { previous }) };
     const hasBacklog = stored && plan.isOncePerTick && !paused;
-    const nextMs = this.timelineOf(plan)(hasBacklog ? state.cursorMs : ledger.nowMs);
-    await ledger.add(job.name, { type: 'plan', plan, ...(nextMs !== undefined && { nextMs }) });
+    const nextMs = this.timelineOf(plan)(hasBacklog ? state.cursorMs : logs.nowMs);
+    await logs.add(job.name, { type: 'plan', plan, ...(nextMs !== undefined && { nextMs }) });
   }
 
-  private replacement(job: KnownJob): JobPlan | undefined {
+  private replacement(job: JobDefinition): JobPlan | undefined {
     if (this.isRemoved(job)) return undefined;
-    const { ledger, membership } = this;
-    const { plan: stored } = ledger.job(job.name).seen;
-    const { override, rescheduledMs = 0 } = ledger.control(job.name);
+    const { logs, membership } = this;
+    const { plan: stored } = logs.job(job.name).data;
+    const { override, rescheduledMs = 0 } = logs.control(job.name);
     if (override && job.isOncePerTick) {
       const { by, ...schedule } = override;
       if (stored?.rescheduledBy === by && isSameSchedule(stored, schedule)) return undefined;
@@ -111,7 +112,7 @@ export class ScheduleReconciler {
     return isHeld || !membership.isSettled ? undefined : job.plan;
   }
 
-  private hasChanged(job: KnownJob): boolean {
+  private hasChanged(job: JobDefinition): boolean {
     return job.plan !== (this.reconciled.get(job) ?? job.declared);
   }
 

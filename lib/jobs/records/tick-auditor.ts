@@ -1,17 +1,18 @@
+/** Detects missed ticks and applies the job's misfire policy. */
 import type { LockSnapshot } from '../../spi/lock-backend.js';
-import type { KnownJob } from '../known-job.js';
+import type { JobDefinition } from '../registry/job-definition.js';
 import { wallNowMs } from '../wall-clock.js';
 import {
-  LAST_RUNS,
+  RETAINED_RUNS,
   missedText,
   runId,
   type Entry,
   type MissedTicks,
-  type RunNote,
+  type StoredRun,
   type TimeRange,
-} from './job-state.js';
+} from '../state/job-state.js';
 import { accountOf, GRACE_MS, MAX_CATCH_UP, type TickAccount } from './missed-ticks.js';
-import type { Recorder } from './recorder.js';
+import type { RunRecorder } from './run-recorder.js';
 
 /** The number of most recent ticks whose lock is inspected. */
 const MAX_INSPECTIONS = 10;
@@ -19,43 +20,43 @@ const MAX_INSPECTIONS = 10;
 export interface AuditorHost {
   inspect(key: string): Promise<LockSnapshot | null>;
   /** Reports a final failure, or a due tick without a run. */
-  tell(job: KnownJob, run: RunNote): void;
+  reportFailure(job: JobDefinition, run: StoredRun): void;
 }
 
 /** Finds due ticks without a run, and catches them up or reports them. */
 export class TickAuditor {
   /** When a gap that may still grow was first seen. */
-  private readonly gaps = new WeakMap<KnownJob, number>();
+  private readonly gaps = new WeakMap<JobDefinition, number>();
 
   constructor(
     private readonly host: AuditorHost,
-    private readonly recorder: Recorder,
+    private readonly recorder: RunRecorder,
   ) {}
 
-  async audit(job: KnownJob): Promise<void> {
-    const { ledger, membership, schedules } = this.recorder;
-    for (const range of ledger.job(job.name).seen.unaudited ?? [])
+  async audit(job: JobDefinition): Promise<void> {
+    const { logs, membership, schedules } = this.recorder;
+    for (const range of logs.job(job.name).data.unaudited ?? [])
       if (range.untilMs <= this.nowMs - GRACE_MS && membership.isNewest(job.name))
         await this.auditRange(job, range);
-    const state = ledger.job(job.name);
-    const { plan, paused, accountedMs, nextMs: storedMs } = state.seen;
+    const state = logs.job(job.name);
+    const { plan, paused, accountedMs, nextMs: storedMs } = state.data;
     if (!plan || paused) return;
     const nextMs = schedules.timeline(job)(state.cursorMs);
     // unknown after a resume, and wrong after a replica with another schedule has started a run
-    if (nextMs !== storedMs) await ledger.add(job.name, this.cursorEntry(accountedMs, accountedMs, nextMs));
+    if (nextMs !== storedMs) await logs.add(job.name, this.cursorEntry(accountedMs, accountedMs, nextMs));
     if (job.isOncePerTick && plan.isOncePerTick && (nextMs ?? Infinity) <= this.nowMs - GRACE_MS)
       await this.advance(job);
   }
 
   /** Jobs are fired by the replicas' clocks, which may be behind the server's. */
   private get nowMs(): number {
-    return Math.min(this.recorder.ledger.nowMs, wallNowMs());
+    return Math.min(this.recorder.logs.nowMs, wallNowMs());
   }
 
-  private async advance(job: KnownJob): Promise<void> {
-    const { ledger, replica, schedules } = this.recorder;
-    const state = ledger.job(job.name);
-    const { accountedMs } = state.seen;
+  private async advance(job: JobDefinition): Promise<void> {
+    const { logs, replica, schedules } = this.recorder;
+    const state = logs.job(job.name);
+    const { accountedMs } = state.data;
     const account = this.accountOf(job, { afterMs: state.cursorMs, untilMs: this.nowMs });
     const nextMs = schedules.timeline(job)(account.toMs);
     const missed = this.isGrowing(job, account) ? undefined : await this.withoutRun(job, account.missed);
@@ -63,41 +64,41 @@ export class TickAuditor {
     const { misfire } = job.policy;
     const runs = misfire === 'skip' ? [] : missed.slice(misfire === 'last' ? -1 : -MAX_CATCH_UP);
     const lost = missed.slice(0, missed.length - runs.length);
-    const after = await ledger.add(job.name, {
+    const after = await logs.add(job.name, {
       // `accountedMs` always changes, so that only the first of several such entries applies
       ...this.cursorEntry(accountedMs, Math.max(account.toMs, accountedMs + 1), nextMs),
       ...summaryOf(lost, account),
       runs,
     });
-    const note = after.seen.runs.find(
+    const record = after.data.runs.find(
       ({ tickMs, outcome }) => outcome === 'missed' && tickMs === lost.at(-1),
     );
-    if (note?.foundBy === replica) this.host.tell(job, note);
+    if (record?.foundBy === replica) this.host.reportFailure(job, record);
   }
 
   /** Reports the ticks of a range that the cursor has passed over. They are not caught up. */
-  private async auditRange(job: KnownJob, range: TimeRange): Promise<void> {
-    const { ledger, replica } = this.recorder;
-    const later = ledger.job(job.name).seen.runs.filter(({ tickMs }) => tickMs > range.untilMs);
+  private async auditRange(job: JobDefinition, range: TimeRange): Promise<void> {
+    const { logs, replica } = this.recorder;
+    const later = logs.job(job.name).data.runs.filter(({ tickMs }) => tickMs > range.untilMs);
     const account = this.accountOf(job, range);
     // the runs of that time may have left the history
-    const missed = later.length >= LAST_RUNS ? [] : await this.withoutRun(job, account.missed);
+    const missed = later.length >= RETAINED_RUNS ? [] : await this.withoutRun(job, account.missed);
     if (!missed) return;
     const tickMs = missed.at(-1);
     if (tickMs !== undefined) {
       const order = { id: runId(job.name, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
-      const atMs = Math.floor(ledger.nowMs);
+      const atMs = Math.floor(logs.nowMs);
       const error = missedText(summaryOf(missed, account));
       const result = { replica: '', outcome: 'missed', error, beganMs: atMs, endedMs: atMs } as const;
-      const note = (await ledger.add(job.name, { type: 'late', order, ...result })).run(order.id);
-      if (note?.outcome === 'missed') this.host.tell(job, note);
+      const record = (await logs.add(job.name, { type: 'late', order, ...result })).run(order.id);
+      if (record?.outcome === 'missed') this.host.reportFailure(job, record);
     }
-    await ledger.add(job.name, { type: 'audited', untilMs: range.untilMs, by: replica });
+    await logs.add(job.name, { type: 'audited', untilMs: range.untilMs, by: replica });
   }
 
-  private accountOf(job: KnownJob, range: TimeRange): TickAccount {
-    const { ledger, schedules } = this.recorder;
-    return accountOf(ledger.job(job.name), schedules.timeline(job), range, this.nowMs, job.skipsWhileBusy);
+  private accountOf(job: JobDefinition, range: TimeRange): TickAccount {
+    const { logs, schedules } = this.recorder;
+    return accountOf(logs.job(job.name), schedules.timeline(job), range, this.nowMs, job.skipsWhileBusy);
   }
 
   private cursorEntry(fromMs: number, toMs: number, nextMs: number | undefined): Entry<'missed'> {
@@ -115,8 +116,8 @@ export class TickAuditor {
   }
 
   /** A gap that may still grow is handled as a whole, unless it lasts for another grace period. */
-  private isGrowing(job: KnownJob, { missed, isOpen }: TickAccount): boolean {
-    const { nowMs } = this.recorder.ledger;
+  private isGrowing(job: JobDefinition, { missed, isOpen }: TickAccount): boolean {
+    const { nowMs } = this.recorder.logs;
     const sinceMs = this.gaps.get(job) ?? nowMs;
     const isGrowing = isOpen && missed.length > 0 && nowMs - sinceMs < GRACE_MS;
     if (isGrowing) this.gaps.set(job, sinceMs);
@@ -128,7 +129,10 @@ export class TickAuditor {
    * Removes ticks whose lock shows that they ran unrecorded, and all ticks of a timer that the user has stopped.
    * Undefined while undecided: the timer is not set yet, or a run or a claim with a lost response holds a lock.
    */
-  private async withoutRun(job: KnownJob, ticks: readonly number[]): Promise<readonly number[] | undefined> {
+  private async withoutRun(
+    job: JobDefinition,
+    ticks: readonly number[],
+  ): Promise<readonly number[] | undefined> {
     const isStopped = job.isStopped();
     if (isStopped !== false) return isStopped && [];
     const missed = ticks.slice(0, -MAX_INSPECTIONS);

@@ -7,8 +7,8 @@ import { JobService, LockModule, LockService, OncePerTick } from 'nestjs-interlo
 import type { ConsoleAction } from 'nestjs-interlock/console';
 import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import type { Page } from 'playwright-core';
-import { runId } from '../../../lib/jobs/records/job-state.js';
-import { Ledger } from '../../../lib/jobs/records/ledger.js';
+import { runId } from '../../../lib/jobs/state/job-state.js';
+import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import { runnerOf } from '../../../lib/nest/invocation/runner-of.js';
 import { root, run } from '../../../scripts/run.mjs';
 import { consoleApp, isAdmin, StaffGuard, type Platform } from '../../support/apps/console-app.js';
@@ -71,7 +71,7 @@ async function start(
   const [locks, jobs, queues] = [app.get(LockService), app.get(JobService), app.get(QueueService)];
   await until(async () => (await jobs.list())[0]?.replicas.length === 1, 'the job is registered');
 
-  const ledger = new Ledger(runnerOf(locks).server);
+  const ledger = new JobLogClient(runnerOf(locks).server);
   await ledger.add(REMOVED_JOB, { type: 'plan', plan: { job: REMOVED_JOB, pattern: '0 3 * * *' } });
   const tickMs = Math.floor(Date.now() / 1_000 - 3_600) * 1_000;
   const missed = { id: runId(JOB, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;

@@ -4,12 +4,12 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import {
   UNLISTED,
-  type Answer,
-  type Journal,
-  type Mark,
-  type Page,
-  type Post,
-} from '../../records/journal.js';
+  type ExchangeResult,
+  type JobLogStore,
+  type LogPosition,
+  type LogPage,
+  type LogAppend,
+} from '../../job-log-store.js';
 
 /** What databases say differently. */
 interface Dialect {
@@ -41,7 +41,7 @@ const NEWLINE = `'\n'`;
 const MAX_CREATE_ATTEMPTS = 3;
 
 /** Records in a table beside those of the locks. */
-export class SqlJobLogStore implements Journal {
+export class SqlJobLogStore implements JobLogStore {
   private readonly dialect: Dialect;
   private readonly table: string;
   private isCreated = false;
@@ -54,8 +54,11 @@ export class SqlJobLogStore implements Journal {
     this.table = link.nameOf(JOBS.part);
   }
 
-  async exchange(post: Post | undefined, wanted: readonly Mark[] | 'all'): Promise<Answer> {
-    const marks = [...(post ? [post.known] : []), ...(wanted === 'all' ? [] : wanted)];
+  async exchange(
+    post: LogAppend | undefined,
+    wanted: readonly LogPosition[] | 'all',
+  ): Promise<ExchangeResult> {
+    const marks = [...(post ? [post.position] : []), ...(wanted === 'all' ? [] : wanted)];
     const known = wanted === 'all' ? wanted : marks;
     try {
       return parseResponse(await this.send(post, known));
@@ -89,7 +92,10 @@ export class SqlJobLogStore implements Journal {
     }
   }
 
-  private async send(post: Post | undefined, known: readonly Mark[] | 'all'): Promise<readonly string[]> {
+  private async send(
+    post: LogAppend | undefined,
+    known: readonly LogPosition[] | 'all',
+  ): Promise<readonly string[]> {
     const { now, returns } = this.dialect;
     const { prefix } = this;
     const values = { prefix, ...listsOf(known === 'all' ? [] : known), ...(post && valuesOf(post)) };
@@ -149,23 +155,28 @@ const PAGE = `CONCAT(name, ${NEWLINE}, nth, ${NEWLINE},
   CASE WHEN CONCAT(name, ' ', nth) IN (:bases) THEN '' ELSE base END, ${NEWLINE}, tail)`;
 
 /** Each list starts with a value that matches nothing, because SQL has no empty list. */
-function listsOf(marks: readonly Mark[]): Record<string, readonly string[]> {
+function listsOf(marks: readonly LogPosition[]): Record<string, readonly string[]> {
   return {
     names: ['', ...marks.map(({ log }) => log)],
-    bases: ['', ...marks.flatMap(({ log, no }) => (no > 0 ? [`${log} ${no}`] : []))],
-    marks: ['', ...marks.flatMap(({ log, no, length }) => (length > 0 ? [`${log} ${no} ${length}`] : []))],
+    bases: ['', ...marks.flatMap(({ log, generation }) => (generation > 0 ? [`${log} ${generation}`] : []))],
+    marks: [
+      '',
+      ...marks.flatMap(({ log, generation, length }) =>
+        length > 0 ? [`${log} ${generation} ${length}`] : [],
+      ),
+    ],
   };
 }
 
-function valuesOf({ log, entry, known, base = '' }: Post): Record<string, string | number> {
+function valuesOf({ log, entry, position, base = '' }: LogAppend): Record<string, string | number> {
   // texts begin with 1
-  return { name: log, entry, base, nth: known.no, length: known.length + 1 };
+  return { name: log, entry, base, nth: position.generation, length: position.length + 1 };
 }
 
-function parseResponse([nowMs = '', ...rows]: readonly string[]): Answer {
-  const pages = rows.map((row): Page => {
+function parseResponse([nowMs = '', ...rows]: readonly string[]): ExchangeResult {
+  const pages = rows.map((row): LogPage => {
     const [log = '', no = '', base = '', ...tail] = row.split('\n');
-    return { log, no: Number(no), base: base || undefined, tail: tail.join('\n') };
+    return { log, generation: Number(no), base: base || undefined, tail: tail.join('\n') };
   });
   return { nowMs: Number(nowMs), pages };
 }

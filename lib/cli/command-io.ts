@@ -1,0 +1,84 @@
+/** Terminal output, confirmation prompts and table formatting. */
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import { printable } from '../common/errors.js';
+
+/** Longer cells do not affect the width of their column. */
+const MAX_COLUMN_WIDTH = 40;
+
+/** A command's input and output. */
+export interface CommandIo {
+  readonly json: boolean;
+  /** Writes to stdout: the value with `--json`, otherwise the text. */
+  print(value: unknown, text: () => string): void;
+  /** Writes to stderr, also with `--json`. */
+  note(text: string): void;
+  /** Asks a yes/no question. End of input means no. */
+  confirm(question: string): Promise<boolean>;
+}
+
+/** The standard streams and environment of the process. */
+export interface Terminal {
+  readonly input: NodeJS.ReadableStream;
+  readonly output: NodeJS.WritableStream;
+  readonly notes: NodeJS.WritableStream;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+}
+
+export function createCommandIo(json: boolean, { input, output, notes }: Terminal): CommandIo {
+  return {
+    json,
+    print: (value, text) => void output.write(`${printable(json ? toJson(value) : text())}\n`),
+    note: (text) => void notes.write(`${printable(text)}\n`),
+    confirm: (question) => confirm(question, input, notes),
+  };
+}
+
+async function confirm(
+  question: string,
+  input: NodeJS.ReadableStream,
+  output: NodeJS.WritableStream,
+): Promise<boolean> {
+  const lines = createInterface({ input, output });
+  const ended = once(lines, 'close').then(() => '');
+  const answered = new Promise<string>((resolve) => {
+    lines.question(`${question} [y/N] `, resolve);
+  });
+  try {
+    return /^y(es)?$/i.test((await Promise.race([answered, ended])).trim());
+  } finally {
+    lines.close();
+  }
+}
+
+/** Serializes fencing tokens as strings, because they can exceed the safe integer range. */
+function toJson(value: unknown): string {
+  return JSON.stringify(value, (_, part: unknown) => (typeof part === 'bigint' ? part.toString() : part));
+}
+
+/** Escapes newlines and control characters. */
+export function oneLine(text: string): string {
+  return printable(text).replaceAll('\n', '\\n');
+}
+
+/** Formats a table with right-aligned numeric columns. An overlong cell widens only its own row. */
+export function table(head: readonly string[], given: readonly (readonly string[])[]): string {
+  const rows = given.map((row) => row.map(oneLine));
+  const widths = head.map((title, at) => {
+    const lengths = rows.map((row) => row[at]?.length ?? 0).filter((length) => length <= MAX_COLUMN_WIDTH);
+    return Math.max(title.length, ...lengths);
+  });
+  const isNumeric = head.map((_, at) => rows.every((row) => /^[\d.]*( m?s)?$/.test(row[at] ?? '')));
+  const line = (cells: readonly string[]): string =>
+    cells
+      .map((cell, at) => (isNumeric[at] ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
+      .join('  ')
+      .trimEnd();
+  return [head, ...rows].map(line).join('\n');
+}
+
+/** Formats a duration. */
+export function msText(ms: number): string {
+  if (ms >= 10_000) return `${Math.round(ms / 1000)} s`;
+  return ms >= 100 ? `${Math.round(ms)} ms` : `${ms.toFixed(1)} ms`;
+}

@@ -1,0 +1,80 @@
+import type { LockSettings } from '../../core/settings.js';
+import { LockService } from '../../locks/lock.service.js';
+import { QueueService } from '../../queues/queue.service.js';
+import { quote } from '../../common/errors.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
+import type { CommandCall } from '../command-line.js';
+import { msText, table, type CommandIo } from '../command-io.js';
+
+const PAGE_SIZE = 100;
+
+/** Runs `dead`, `retry-dead` or `delete-dead`, and returns the exit code. */
+export async function runDeadLetterCommand(
+  backend: LockBackend,
+  settings: LockSettings,
+  call: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  const locks = new LockService(backend, settings);
+  const queues = new QueueService(locks);
+  const command = call.command === 'retry-dead' ? retry : call.command === 'delete-dead' ? remove : list;
+  try {
+    return await command(queues, call, io);
+  } finally {
+    queues.onApplicationShutdown();
+    await locks.stop();
+  }
+}
+
+async function list(
+  queues: QueueService,
+  { subject: queue = '', cursor }: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  const page = await queues.listDead(queue, { limit: PAGE_SIZE, cursor });
+  io.print(page, () =>
+    page.messages.length === 0
+      ? `No dead letters found in ${quote(queue)}.`
+      : table(
+          ['ID', 'KEY', 'AGE', 'DELIVERIES', 'REASON', 'ERROR'],
+          page.messages.map(({ id, key = '', death: { agoMs, deliveries, reason, error = '' } }) => [
+            id,
+            key,
+            msText(agoMs),
+            `${deliveries}`,
+            reason,
+            error.split('\n', 1)[0] ?? '',
+          ]),
+        ),
+  );
+  if (page.cursor !== undefined) io.note(`For the next page, add --cursor=${page.cursor}`);
+  return 0;
+}
+
+async function retry(
+  queues: QueueService,
+  { subject: queue = '', messageId: id = '' }: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  const retried = await queues.retryDead(queue, id);
+  io.print({ queue, id, retried }, () =>
+    retried ? `Moved ${quote(id)} back to ${quote(queue)}.` : notFound(queue, id),
+  );
+  return retried ? 0 : 1;
+}
+
+async function remove(
+  queues: QueueService,
+  { subject: queue = '', messageId: id = '', yes }: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  const isConfirmed = yes || (await io.confirm(`Permanently delete ${quote(id)} from ${quote(queue)}?`));
+  const deleted = isConfirmed && (await queues.deleteDead(queue, id));
+  const failure = isConfirmed ? notFound(queue, id) : 'Nothing was deleted; confirm, or pass --yes.';
+  io.print({ queue, id, deleted }, () => (deleted ? `Deleted ${quote(id)}.` : failure));
+  return deleted ? 0 : 1;
+}
+
+function notFound(queue: string, id: string): string {
+  return `${quote(queue)} has no dead letter ${quote(id)}, or a consumer holds it; use an ID from \`dead\`.`;
+}

@@ -1,0 +1,161 @@
+/** The CLI commands that list and control jobs. */
+import type { JobInfo, JobRecord, JobRecords } from '../../jobs/records/job-records.js';
+import { quote } from '../../common/errors.js';
+import type { CommandCall } from '../command-line.js';
+import { msText, oneLine, table, type CommandIo } from '../command-io.js';
+import { installedCronTime } from '../installed-cron.js';
+
+export type JobAction = 'trigger' | 'rerun' | 'pause' | 'resume' | 'cancel';
+
+export async function listJobs(jobs: JobRecords, io: CommandIo): Promise<number> {
+  const found = await jobs.list();
+  io.print(found, () =>
+    found.length === 0
+      ? 'No replica has recorded a job under this prefix.'
+      : table(
+          ['JOB', 'PATTERN', 'TIME ZONE', 'NEXT', 'STATE', 'REPLICAS', 'LAST RUN', 'OUTCOME'],
+          found.map(({ job, pattern, timeZone = '', nextTick, replicas, last, ...state }) => [
+            job,
+            pattern,
+            timeZone,
+            dateText(nextTick),
+            stateText(state),
+            `${replicas.length}`,
+            dateText(last?.startedAt),
+            last?.outcome ?? '',
+          ]),
+        ),
+  );
+  return 0;
+}
+
+export async function listRuns(jobs: JobRecords, job: string, io: CommandIo): Promise<number> {
+  const runs = await jobs.runs(job, { limit: 100 });
+  io.print(runs, () =>
+    runs.length === 0
+      ? `No runs of ${quote(job)} are recorded yet.`
+      : table(
+          ['RUN', 'CAUSE', 'STARTED', 'DURATION', 'OUTCOME', 'REPLICA', 'ERROR'],
+          runs.map((run) => [
+            run.id,
+            run.by === undefined ? run.cause : `${run.cause} by ${run.by}`,
+            dateText(run.startedAt),
+            durationText(run),
+            outcomeText(run),
+            run.replica,
+            run.error ?? '',
+          ]),
+        ),
+  );
+  return 0;
+}
+
+export async function showRun(jobs: JobRecords, id: string, io: CommandIo): Promise<number> {
+  const run = await jobs.run(id);
+  io.print(run ?? null, () => {
+    if (!run) return `${quote(id)} has not started or is no longer recorded.`;
+    const lines = [
+      `${oneLine(run.id)}  ${outcomeText(run)}  ${run.replica}`,
+      run.droppedLines > 0 && `(${run.droppedLines} earlier lines were discarded)`,
+      ...run.log.map(({ at, message }) => `${at.toISOString()}  ${oneLine(message)}`),
+      run.stack ?? run.error,
+    ];
+    return lines.filter(Boolean).join('\n');
+  });
+  return run ? 0 : 1;
+}
+
+export async function reschedule(
+  jobs: JobRecords,
+  { subject: job = '', schedule }: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  await jobs.reschedule(job, schedule ?? null, installedCronTime);
+  io.print(
+    { job, schedule: schedule ?? null },
+    () =>
+      `Rescheduled ${job}; its replicas follow ${schedule ? quote(schedule.cron) : 'its declared schedule'} within seconds.`,
+  );
+  return 0;
+}
+
+export async function removeJob(
+  jobs: JobRecords,
+  { subject: job = '', yes }: CommandCall,
+  io: CommandIo,
+): Promise<number> {
+  const removed = yes || (await io.confirm(`Stop ${quote(job)} on all replicas and delete its history?`));
+  if (removed) await jobs.remove(job);
+  io.print({ job, removed }, () => (removed ? `Removed ${job}.` : 'Nothing was removed.'));
+  return removed ? 0 : 1;
+}
+
+export async function runJobAction(
+  jobs: JobRecords,
+  verb: JobAction,
+  subject: string,
+  io: CommandIo,
+): Promise<number> {
+  switch (verb) {
+    case 'trigger': {
+      const run = await jobs.trigger(subject);
+      io.print(
+        { job: subject, run },
+        () => `Triggered ${subject}; a replica will run it within seconds: ${run}`,
+      );
+      return 0;
+    }
+    case 'rerun': {
+      const run = await jobs.rerun(subject);
+      io.print({ run }, () => `A replica will run the tick again within seconds: ${run}`);
+      return 0;
+    }
+    case 'pause':
+      await jobs.pause(subject);
+      io.print({ job: subject, paused: true }, () => `Paused ${subject}; no new runs will start.`);
+      return 0;
+    case 'resume':
+      await jobs.resume(subject);
+      io.print(
+        { job: subject, paused: false },
+        () => `Resumed ${subject}; it runs again from its next tick.`,
+      );
+      return 0;
+    case 'cancel': {
+      const cancelled = await jobs.cancel(subject);
+      io.print({ run: subject, cancelled }, () =>
+        cancelled
+          ? 'Cancellation requested; the run will be signalled within seconds.'
+          : 'That run has already ended.',
+      );
+      return cancelled ? 0 : 1;
+    }
+  }
+}
+
+function stateText({ pausedBy, rescheduledBy, pending = [] }: Partial<JobInfo>): string {
+  const [next] = pending;
+  const parts = [
+    pausedBy !== undefined && `paused by ${pausedBy}`,
+    rescheduledBy !== undefined && `rescheduled by ${rescheduledBy}`,
+    next && `${pending.length} pending (${next.cause} at ${dateText(next.dueAt)})`,
+  ];
+  return parts.filter(Boolean).join(', ');
+}
+
+function outcomeText({ outcome, cancelledBy, resolvedBy }: JobRecord): string {
+  const parts = [
+    outcome,
+    cancelledBy !== undefined && `cancelled by ${cancelledBy}`,
+    resolvedBy !== undefined && 'resolved',
+  ];
+  return parts.filter(Boolean).join(', ');
+}
+
+function dateText(date: Date | undefined): string {
+  return date === undefined ? '' : date.toISOString().replace(/\.\d+Z$/, 'Z');
+}
+
+function durationText({ startedAt, endedAt }: JobRecord): string {
+  return endedAt === undefined ? '' : msText(endedAt.getTime() - startedAt.getTime());
+}

@@ -1,0 +1,91 @@
+/** The `watch` command: prints lock changes. */
+import type { LockSnapshot } from '../../spi/lock-backend.js';
+import { identityOf } from '../../core/owner.js';
+import type { Locks } from '../../core/locks.js';
+import type { CommandCall } from '../command-line.js';
+import { oneLine, type CommandIo } from '../command-io.js';
+import { Interruption } from '../interruption.js';
+import { modeText, waitingText } from '../mode-text.js';
+import { withHints } from '../error-hints.js';
+
+interface LockSummary {
+  readonly key: string;
+  readonly mode: string;
+  readonly holders: readonly { readonly by: string; readonly fence: bigint }[];
+  readonly waiting: number;
+}
+
+/** Polls until it is interrupted or its time limit expires. */
+export async function watch(
+  locks: Locks,
+  { subject, intervalMs, forMs }: Pick<CommandCall, 'subject' | 'intervalMs' | 'forMs'>,
+  io: CommandIo,
+): Promise<number> {
+  const interruption = new Interruption();
+  let before = new Map<string, LockSummary>();
+  await locks.start();
+  interruption.abortAfter(forMs);
+  do {
+    try {
+      const now = await readLocks(locks, subject);
+      printChanges(before, now, io);
+      before = now;
+    } catch (error) {
+      io.note(withHints(error));
+    }
+    await pause(intervalMs, interruption.signal);
+  } while (!interruption.signal.aborted);
+  interruption.dispose();
+  return 0;
+}
+
+async function readLocks(locks: Locks, prefix: string | undefined): Promise<Map<string, LockSummary>> {
+  const seen = new Map<string, LockSummary>();
+  for await (const snapshot of locks.list(prefix)) seen.set(snapshot.key, summarize(snapshot));
+  return seen;
+}
+
+function summarize(snapshot: LockSnapshot): LockSummary {
+  const { key, holders, waiting } = snapshot;
+  const list = holders.map(({ owner, fence }) => ({ by: identityOf(owner), fence }));
+  return { key, mode: modeText(snapshot), holders: list, waiting };
+}
+
+function printChanges(
+  before: ReadonlyMap<string, LockSummary>,
+  now: ReadonlyMap<string, LockSummary>,
+  io: CommandIo,
+): void {
+  const at = new Date().toISOString();
+  for (const [key, seen] of now) {
+    if (textOf(before.get(key)) !== textOf(seen))
+      io.print({ at, ...seen }, () => line(at, key, textOf(seen)));
+  }
+  for (const key of before.keys()) {
+    if (!now.has(key)) io.print({ at, key, holders: [], waiting: 0 }, () => line(at, key, textOf(undefined)));
+  }
+}
+
+function line(at: string, key: string, text: string): string {
+  return `${at.slice(11, 23)}  ${oneLine(key)}  ${text}`;
+}
+
+function textOf(seen: LockSummary | undefined): string {
+  if (!seen) return 'free';
+  const { mode, holders, waiting } = seen;
+  const list = holders.map(({ by, fence }) => `${by} (fence ${fence})`).join(', ');
+  return `${mode}  ${list === '' ? 'no holder' : `held by ${list}`}${waiting > 0 ? `  ${waitingText(waiting)}` : ''}`;
+}
+
+function pause(ms: number, interruption: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      clearTimeout(timer);
+      interruption.removeEventListener('abort', done);
+      resolve();
+    };
+    const timer = setTimeout(done, ms);
+    if (interruption.aborted) done();
+    else interruption.addEventListener('abort', done, { once: true });
+  });
+}

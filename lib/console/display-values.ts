@@ -1,0 +1,21 @@
+/** Derives display values: truncated strings and grant times. */
+
+/** Longer than the names that actions refer to, which must stay intact. */
+const MAX_LENGTH = 500;
+
+/** Shortens a long string, ending it with an ellipsis. */
+export function ellipsize(text: string, maxLength = MAX_LENGTH): string {
+  return text.length > maxLength ? `${text.slice(0, maxLength - 1)}…` : text;
+}
+
+const EARLIEST_MS = Date.UTC(2020, 0);
+const MAX_SKEW_MS = 60_000;
+
+/**
+ * Infers the grant time from a fencing token, which some backends base on Unix microseconds. Undefined if it is no
+ * plausible timestamp.
+ */
+export function grantTimeOf(fence: bigint, nowMs: number): number | undefined {
+  const ms = Number(fence / 1_000n);
+  return ms >= EARLIEST_MS && ms <= nowMs + MAX_SKEW_MS ? Math.min(ms, nowMs) : undefined;
+}

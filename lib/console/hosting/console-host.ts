@@ -1,0 +1,94 @@
+/** Connects the console router to a Nest application. */
+import type { IncomingMessage } from 'node:http';
+import { Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
+import type { LockService } from '../../locks/lock.service.js';
+import type { QueueService } from '../../queues/queue.service.js';
+import { printable } from '../../common/errors.js';
+import { ConsoleRouter } from '../http/console-router.js';
+import type { ConsoleOptions } from '../console-options.js';
+import { rawResponse, sendAfterInterceptors, type PlatformResponse } from './platform-response.js';
+
+const MAX_NAME_LENGTH = 100;
+/** The properties of `request.user` that may name the user, in order of preference. */
+const NAMES = ['name', 'username', 'email', 'id', 'sub'] as const;
+
+/** Express extends Node's request; Fastify wraps it in `raw`. */
+export interface PlatformRequest extends IncomingMessage {
+  readonly raw?: IncomingMessage;
+  readonly body?: unknown;
+  readonly originalUrl?: string;
+}
+
+/** Adapts platform requests and console options to the router, and closes it at shutdown. */
+export class ConsoleHost implements OnApplicationBootstrap, OnModuleDestroy {
+  private readonly router: ConsoleRouter;
+
+  constructor(
+    locks: LockService,
+    queues: QueueService | undefined,
+    private readonly options: ConsoleOptions,
+    private readonly openPath: string | undefined,
+  ) {
+    this.router = new ConsoleRouter(locks, { title: options.title, queues });
+  }
+
+  async handle(
+    request: PlatformRequest,
+    response: PlatformResponse,
+    subpath: string | undefined,
+  ): Promise<void> {
+    const { raw = request, body, originalUrl, url = '' } = request;
+    const [path = ''] = (originalUrl ?? url).split('?', 1);
+    const reply = await this.router.handle({
+      subpath: subpath ?? (path.endsWith('/') ? '' : undefined),
+      request: raw,
+      response: rawResponse(response),
+      body,
+      canWrite: () => this.mayWrite(request),
+      userName: () => this.nameOf(request),
+      csrfHeaders: () => this.csrfHeaders(request, response),
+    });
+    await sendAfterInterceptors(response, reply, (final) => this.router.send(rawResponse(response), final));
+  }
+
+  onApplicationBootstrap(): void {
+    if (this.openPath === undefined) return;
+    const warning = `The console at "${this.openPath}" is open to anyone who can reach this application. Use guards to restrict access.`;
+    new Logger('LockConsoleModule').warn(warning);
+  }
+
+  /** Runs before the HTTP server closes, which would wait for open streams. */
+  onModuleDestroy(): Promise<void> {
+    return this.router.close();
+  }
+
+  private mayWrite(request: PlatformRequest): boolean | Promise<boolean> {
+    const { write = false } = this.options;
+    return typeof write === 'function' ? write(request as never) : write;
+  }
+
+  private async csrfHeaders(
+    request: PlatformRequest,
+    response: PlatformResponse,
+  ): Promise<Record<string, string>> {
+    const { csrfToken, csrfHeader = 'x-csrf-token' } = this.options;
+    return csrfToken ? { [csrfHeader]: await csrfToken(request as never, response as never) } : {};
+  }
+
+  private nameOf(request: PlatformRequest): string {
+    const { by } = this.options;
+    const name = by ? by(request as never) : (userOf(request) ?? request.socket.remoteAddress);
+    return printable(String(name ?? '').replaceAll('\n', ' ')).slice(0, MAX_NAME_LENGTH) || 'somebody';
+  }
+}
+
+function userOf(request: object): string | undefined {
+  const user: unknown = Reflect.get(request, 'user');
+  if (typeof user === 'string') return user;
+  if (typeof user !== 'object' || user === null) return undefined;
+  for (const field of NAMES) {
+    const name: unknown = Reflect.get(user, field);
+    if ((typeof name === 'string' && name !== '') || typeof name === 'number') return String(name);
+  }
+  return undefined;
+}

@@ -1,0 +1,62 @@
+import {
+  All,
+  applyDecorators,
+  Controller,
+  Inject,
+  Param,
+  Req,
+  Res,
+  SetMetadata,
+  UseGuards,
+  VERSION_NEUTRAL,
+  type Type,
+} from '@nestjs/common';
+import { LockConfigurationError } from '../../common/errors.js';
+import type { PlatformRequest, ConsoleHost } from './console-host.js';
+import type { RouteOptions } from '../console-options.js';
+import { mandatoryGuards } from './mandatory-guards.js';
+import type { PlatformResponse } from './platform-response.js';
+import { handlerPaths, wildcardOf, type RouteParams } from './route-syntax.js';
+
+/**
+ * Creates the controller of one console. A single handler serves all routes, so that none can miss the guards.
+ *
+ * @param host the token of its {@link ConsoleHost}
+ */
+export function consoleController({ path, guards, decorators }: RouteOptions, host: symbol): Type {
+  @Controller({ path, version: VERSION_NEUTRAL })
+  @UseGuards(...(decorators.length > 0 ? mandatoryGuards(guards) : guards))
+  // @ApiExcludeController(), without a dependency on @nestjs/swagger
+  @SetMetadata('swagger/apiExcludeController', [true])
+  class ConsoleController {
+    constructor(@Inject(host) private readonly console: ConsoleHost) {}
+
+    @All(handlerPaths('express'))
+    @applyDecorators(...decorators.map(checked))
+    async answer(
+      @Req() request: PlatformRequest,
+      @Res() response: PlatformResponse,
+      @Param() params: RouteParams,
+    ): Promise<void> {
+      await this.console.handle(request, response, wildcardOf(params));
+    }
+  }
+  return ConsoleController;
+}
+
+/** Fastify has another wildcard syntax. Call before the routes are registered. */
+export function adaptRoutes(platform: string, controller: Type): void {
+  const { prototype } = controller as { readonly prototype: object };
+  const method = Object.getOwnPropertyDescriptor(prototype, 'answer');
+  if (method) All(handlerPaths(platform))(prototype, 'answer', method);
+}
+
+/** Rejects a decorator factory that was not called, which would silently do nothing. */
+function checked(decorator: MethodDecorator): MethodDecorator {
+  return (target, key, descriptor) => {
+    const result: unknown = decorator(target, key, descriptor);
+    if (typeof result === 'function')
+      throw new LockConfigurationError('decorators contains a decorator factory; pass Public(), not Public.');
+    Object.assign(descriptor, result);
+  };
+}

@@ -1,0 +1,103 @@
+/** Pushes console snapshots to open pages as server-sent events. */
+import type { ServerResponse } from 'node:http';
+import type { Clock, Timer } from '../../common/clock.js';
+import type { SnapshotPoller, ConsoleSnapshot } from '../readers/snapshot-poller.js';
+import type { OpenResponses } from './open-responses.js';
+import { reply, type Reply } from './replies.js';
+import { HttpError } from './request-errors.js';
+
+/** Forces pages to reconnect, so that the guards run again and revoked access takes effect. */
+const MAX_STREAM_MS = 300_000;
+/** An unchanged snapshot is resent at this interval. */
+const HEARTBEAT_MS = 10_000;
+const MAX_STREAMS = 200;
+
+const HEADERS = {
+  'content-type': 'text/event-stream; charset=utf-8',
+  // compression and proxy buffering would hold events back
+  'cache-control': 'no-store, no-transform',
+  'x-accel-buffering': 'no',
+};
+
+interface Stream {
+  readonly response: ServerResponse;
+  readonly serialize: (snapshot: ConsoleSnapshot) => string;
+  readonly timer: Timer;
+  isStarted: boolean;
+}
+
+/** Broadcasts to a bounded number of streams. It subscribes to the poller only while a stream is open. */
+export class EventStreams {
+  private readonly streams = new Set<Stream>();
+  private unwatch: (() => void) | undefined;
+  private sent = { signature: '', atMs: -Infinity };
+  private isClosed = false;
+
+  constructor(
+    private readonly poller: SnapshotPoller,
+    private readonly clock: Clock,
+    private readonly responses: OpenResponses,
+  ) {}
+
+  /**
+   * Reserves a stream, which starts when the reply is sent.
+   *
+   * @param serialize serializes a snapshot for this viewer
+   * @throws Refusal if no stream is available
+   */
+  async open(response: ServerResponse, serialize: (snapshot: ConsoleSnapshot) => string): Promise<Reply> {
+    const first = await this.poller.latest();
+    if (this.isClosed || !isWritable(response) || this.streams.size >= MAX_STREAMS)
+      throw new HttpError(
+        503,
+        'Too many console pages are open, or the application is shutting down. Try again later.',
+      );
+    const timer = this.clock.setTimer(() => this.end(stream), MAX_STREAM_MS, true);
+    const stream: Stream = { response, serialize, timer, isStarted: false };
+    this.streams.add(stream);
+    this.responses.extend(response, MAX_STREAM_MS);
+    response.once('close', () => this.remove(stream));
+    return reply(200, () => this.start(stream, first), HEADERS);
+  }
+
+  /** Ends all streams, because the HTTP server waits for its connections at shutdown. */
+  close(): void {
+    this.isClosed = true;
+    for (const stream of this.streams) this.end(stream);
+  }
+
+  private start(stream: Stream, first: ConsoleSnapshot): void {
+    stream.isStarted = true;
+    stream.response.write(`retry: 2000\n\ndata: ${stream.serialize(first)}\n\n`);
+    this.unwatch ??= this.poller.watch((snapshot) => this.broadcast(snapshot));
+  }
+
+  /** Unsubscribes first: the response of a stalled viewer ends long before it closes. */
+  private end(stream: Stream): void {
+    this.remove(stream);
+    stream.response.end();
+  }
+
+  private broadcast(snapshot: ConsoleSnapshot): void {
+    const signature = JSON.stringify({ ...snapshot, atMs: 0, locks: { ...snapshot.locks, ageMs: 0 } });
+    const nowMs = this.clock.now();
+    if (signature === this.sent.signature && nowMs - this.sent.atMs < HEARTBEAT_MS) return;
+    this.sent = { signature, atMs: nowMs };
+    for (const { response, serialize, isStarted } of this.streams)
+      // a slow viewer skips snapshots, so at most one is buffered beyond the socket's high-water mark
+      if (isStarted && isWritable(response) && !response.writableNeedDrain)
+        response.write(`data: ${serialize(snapshot)}\n\n`);
+  }
+
+  private remove(stream: Stream): void {
+    stream.timer.clear();
+    this.streams.delete(stream);
+    if (this.streams.size > 0) return;
+    this.unwatch?.();
+    this.unwatch = undefined;
+  }
+}
+
+function isWritable({ destroyed, writableEnded }: ServerResponse): boolean {
+  return !destroyed && !writableEnded;
+}

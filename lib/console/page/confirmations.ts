@@ -1,0 +1,124 @@
+import type { ConsoleAction, JobRow } from '../state.js';
+
+/** The text of the confirmation dialog for an admin action. */
+export interface Confirmation {
+  readonly title: string;
+  /** The target of the action; untrusted text. */
+  readonly target: string;
+  /** The effect of the action. */
+  readonly description: string;
+  readonly button: string;
+}
+
+export function confirmationOf(action: ConsoleAction): Confirmation {
+  switch (action.type) {
+    case 'release-lock':
+      return {
+        title: 'Release this lock?',
+        target: action.key,
+        description:
+          'The lock is force-released and the next waiter acquires it. The current holder is notified, but its work in progress may continue for a while.',
+        button: 'Release lock',
+      };
+    case 'resign-leader':
+      return {
+        title: 'Change the leader of this group?',
+        target: action.group,
+        description:
+          'The leader is deposed and the next standby takes over with a new term. Without a standby, the same replica may be elected again.',
+        button: 'Change leader',
+      };
+    case 'trigger-job':
+      return {
+        title: 'Run this job now?',
+        target: action.job,
+        description: 'One replica runs the job once, even if it is paused. The schedule does not change.',
+        button: 'Run job',
+      };
+    case 'pause-job':
+      return {
+        title: 'Pause this job?',
+        target: action.job,
+        description:
+          'No scheduled runs start until the job is resumed, even after a deployment. A run in progress can finish.',
+        button: 'Pause',
+      };
+    case 'resume-job':
+      return {
+        title: 'Resume this job?',
+        target: action.job,
+        description:
+          'The job runs again at its next scheduled time. Runs skipped while it was paused are not caught up.',
+        button: 'Resume',
+      };
+    case 'cancel-run':
+      return {
+        title: 'Cancel this run?',
+        target: action.run,
+        description:
+          'A pending run does not start. A run in progress is signalled to abort, and is shown as running until it ends.',
+        button: 'Cancel run',
+      };
+    case 'rerun-tick':
+      return {
+        title: 'Run this tick now?',
+        target: action.run,
+        description:
+          'One replica runs the job once for this tick, with its original scheduled time. Success clears the alarm.',
+        button: 'Run tick',
+      };
+    case 'delete-job':
+      return {
+        title: 'Delete this job?',
+        target: action.job,
+        description: 'No live replica has this job. Its schedule, history and logs are deleted permanently.',
+        button: 'Delete job',
+      };
+    case 'retry-dead-letter':
+      return {
+        title: 'Retry this dead letter?',
+        target: `${action.queue}: ${action.id}`,
+        description: 'The message moves to the end of its queue and is delivered again.',
+        button: 'Retry',
+      };
+    case 'delete-dead-letter':
+      return {
+        title: 'Delete this dead letter?',
+        target: `${action.queue}: ${action.id}`,
+        description: 'The message is deleted permanently.',
+        button: 'Delete',
+      };
+    case 'redrive-queue':
+      return {
+        title: 'Redrive the dead letters?',
+        target: action.queue,
+        description: 'All dead letters of this queue are delivered again, as if they were new.',
+        button: 'Redrive',
+      };
+    case 'pause-queue':
+      return {
+        title: 'Pause this queue?',
+        target: action.queue,
+        description:
+          'No messages are delivered until the queue is resumed. New messages are still accepted, and those in flight can finish.',
+        button: 'Pause',
+      };
+    case 'resume-queue':
+      return {
+        title: 'Resume this queue?',
+        target: action.queue,
+        description: 'Message delivery resumes immediately.',
+        button: 'Resume',
+      };
+  }
+}
+
+/** Warns if the action may do the same work twice. */
+export function warningOf(action: ConsoleAction, jobs: readonly JobRow[] = []): string | undefined {
+  const row = action.type === 'trigger-job' ? jobs.find(({ job }) => job === action.job) : undefined;
+  if (row?.pending)
+    return 'A run of this job is already pending. Cancel it first, or the work may be done twice.';
+  return row?.runs.some(({ outcome }) => outcome === 'running')
+    ? 'This job is running now. Another run may do the work twice.'
+    : undefined;
+}

@@ -1,0 +1,58 @@
+/** The Shards section: a map of shard owners for each group. */
+import type { JSX } from 'preact';
+import type { ShardRow } from '../../state.js';
+import { Badge, Replica } from '../components/replica-badges.js';
+import { Rows, Section } from '../components/section.js';
+import { Text } from '../components/text.js';
+import { count } from '../format.js';
+
+/** Groups shard indexes by owner, for the legend. */
+function sharesOf(replicas: ShardRow['replicas']): Map<string | null, number[]> {
+  const shares = new Map<string | null, number[]>();
+  for (const [shard, replica] of replicas.entries())
+    shares.set(replica, [...(shares.get(replica) ?? []), shard]);
+  return shares;
+}
+
+function Group({ group, replicas }: ShardRow): JSX.Element {
+  const shares = [...sharesOf(replicas)].sort(([a], [b]) => (a ?? '').localeCompare(b ?? ''));
+  return (
+    <li>
+      <span class="name">
+        <Text text={group} />
+      </span>
+      <div class="map" aria-hidden="true">
+        {replicas.map((replica, shard) => (
+          <span key={shard} title={`Shard ${shard}: ${replica ?? 'unassigned'}`}>
+            {replica === null ? <i class="badge nobody">–</i> : <Badge replica={replica} />}
+          </span>
+        ))}
+      </div>
+      <ul class="legend">
+        {shares.map(([replica, shards]) => (
+          <li key={replica} title={`Shards ${shards.join(', ')}`}>
+            {replica === null ? <strong class="bad">unassigned</strong> : <Replica replica={replica} />}{' '}
+            <span class="quiet">{count(shards.length, 'shard')}</span>
+          </li>
+        ))}
+      </ul>
+    </li>
+  );
+}
+
+export function Shards({ shards }: { readonly shards: readonly ShardRow[] }): JSX.Element {
+  return (
+    <Section id="shards" title="Shards">
+      {shards.length === 0 ? (
+        <p class="quiet">None yet.</p>
+      ) : (
+        <Rows
+          of={shards}
+          name="groups"
+          variant="rows shards"
+          row={(row) => <Group key={row.group} {...row} />}
+        />
+      )}
+    </Section>
+  );
+}

@@ -1,0 +1,46 @@
+/** Tracks the failures of one periodic console read. */
+import type { Clock } from '../../common/clock.js';
+import { errorMessage } from '../../common/errors.js';
+import { ellipsize } from '../display-values.js';
+
+const FIRST_PAUSE_MS = 5_000;
+/** Each rejected request adds a line to the server's log. */
+const LONGEST_PAUSE_MS = 60_000;
+
+/** Runs a periodic read. After a failure, the previous data stays and reads are skipped with exponential backoff. */
+export class BackoffRefresher {
+  /** The error message of the last read, if it failed. */
+  problem: string | undefined;
+  private pauseMs = FIRST_PAUSE_MS;
+  private nextAtMs = -Infinity;
+  private hasData = false;
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Whether data was read earlier, but the latest read failed. */
+  get isStale(): boolean {
+    return this.hasData && this.problem !== undefined;
+  }
+
+  /** Ends the backoff. */
+  retryNow(): void {
+    this.nextAtMs = -Infinity;
+  }
+
+  /** Never rejects. @param read returns the number of server commands used */
+  async refresh(read: () => Promise<number>): Promise<number> {
+    if (this.clock.now() < this.nextAtMs) return 0;
+    try {
+      const commands = await read();
+      this.problem = undefined;
+      this.pauseMs = FIRST_PAUSE_MS;
+      this.hasData ||= commands > 0;
+      return commands;
+    } catch (error) {
+      this.problem = ellipsize(errorMessage(error));
+      this.nextAtMs = this.clock.now() + this.pauseMs;
+      this.pauseMs = Math.min(LONGEST_PAUSE_MS, 2 * this.pauseMs);
+      return 1;
+    }
+  }
+}

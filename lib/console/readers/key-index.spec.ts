@@ -1,0 +1,40 @@
+import { expect, it } from '@jest/globals';
+import { ManualClock } from '../../testing/manual-clock.js';
+import { KeyIndex } from './key-index.js';
+
+const KEYS = ['a:1', 'leader:x', 'order:1', 'shard-map:y', 'tick:Job.run', 'zebra'];
+
+async function indexOf(all: readonly string[]): Promise<KeyIndex> {
+  const keys = async function* () {
+    yield all.map((key) => ({ key, isWaitedFor: false }));
+  };
+  const index = new KeyIndex({ keys }, new ManualClock());
+  await index.refresh(new AbortController().signal);
+  return index;
+}
+
+it('pages through application locks before leader, shard and tick locks', async () => {
+  const index = await indexOf(KEYS);
+  const seen: string[][] = [];
+  for (let [after, isOver] = ['', false]; !isOver;) {
+    const { keys, isLast, count } = index.page('', after, 2);
+    expect(count).toBe(KEYS.length);
+    seen.push([...keys]);
+    [after, isOver] = [keys.at(-1) ?? '', isLast];
+  }
+  expect(seen).toEqual([
+    ['a:1', 'order:1'],
+    ['zebra', 'leader:x'],
+    ['shard-map:y', 'tick:Job.run'],
+  ]);
+});
+
+it('searches both application and internal locks', async () => {
+  const index = await indexOf(KEYS);
+  expect(index.page('leader:*', '', 5).keys).toEqual(['leader:x']);
+  expect(index.page('r', '', 5)).toEqual({
+    keys: ['order:1', 'zebra', 'leader:x', 'shard-map:y', 'tick:Job.run'],
+    isLast: true,
+    count: 5,
+  });
+});

@@ -1,0 +1,245 @@
+/** Polls the lock server for the snapshot that all console viewers share. */
+import { CombinedSignal } from '../../common/abort.js';
+import { pause, settledWithin } from '../../common/timeouts.js';
+import { RootClock } from '../../common/root-clock.js';
+import type { LockService } from '../../locks/lock.service.js';
+import { runnerOf } from '../../nest/invocation/runner-of.js';
+import type { QueueService } from '../../queues/queue.service.js';
+import type { Clock } from '../../common/clock.js';
+import { errorMessage } from '../../common/errors.js';
+import type { LockHealth } from '../../core/health/health-checker.js';
+import { GroupReader } from './group-reader.js';
+import { JobReader } from './job-reader.js';
+import { KeyIndex } from './key-index.js';
+import { LockPages } from './lock-pages.js';
+import { QueueReader } from './queue-reader.js';
+import { BackoffRefresher } from './backoff-refresher.js';
+import type { ConsoleState, ServerRow } from '../state.js';
+import { ellipsize } from '../display-values.js';
+
+/** The console state without its per-request fields. */
+export type ConsoleSnapshot = Omit<ConsoleState, 'write' | 'title'>;
+
+const MIN_INTERVAL_MS = 2_000;
+/** The poll interval, per command of the last poll. */
+const INTERVAL_PER_COMMAND_MS = 100;
+/** Polling stops after this long without a viewer. */
+const IDLE_MS = 10_000;
+const HEALTH_MS = 5_000;
+/** How long the first snapshot waits for the key scan. */
+const FIRST_SCAN_WAIT_MS = 1_500;
+
+/**
+ * Runs one polling loop, however many viewers there are, and none without viewers. More expensive polls run less often.
+ */
+export class SnapshotPoller {
+  readonly jobs: JobReader;
+  readonly pages: LockPages;
+  private readonly clock: Clock;
+  private readonly index: KeyIndex;
+  private readonly groups: GroupReader;
+  private readonly queueReader: QueueReader;
+  private readonly refreshers: Readonly<
+    Record<'locks' | 'queueNames' | 'jobs' | 'groups' | 'queues', BackoffRefresher>
+  >;
+  private health: LockHealth | undefined;
+  private currentAtMs: number | undefined;
+  private snapshot: ConsoleSnapshot | undefined;
+  private readonly listeners = new Set<(snapshot: ConsoleSnapshot) => void>();
+  private readonly closing = new AbortController();
+  private wakeUp = new AbortController();
+  private requestedAtMs = -Infinity;
+  private first: Promise<number> | undefined;
+  private loop: Promise<void> | undefined;
+  private scanning: Promise<void> | undefined;
+  private counting: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly locks: LockService,
+    queues: QueueService,
+  ) {
+    const { clock: given, server } = runnerOf(locks);
+    const clock = new RootClock(given);
+    this.clock = clock;
+    this.index = new KeyIndex(locks.onServer, clock);
+    this.jobs = new JobReader(server);
+    this.groups = new GroupReader(locks.onServer, this.index, clock);
+    this.queueReader = new QueueReader(server, queues, clock);
+    this.pages = new LockPages(locks.onServer, this.index, clock, this, this.groups);
+    const refresher = (): BackoffRefresher => new BackoffRefresher(clock);
+    this.refreshers = {
+      locks: refresher(),
+      queueNames: refresher(),
+      jobs: refresher(),
+      groups: refresher(),
+      queues: refresher(),
+    };
+  }
+
+  /** The server's time if it reports one, otherwise the local time. */
+  get nowMs(): number {
+    const { logs } = this.jobs;
+    return Math.round(logs.hasServerTime ? logs.nowMs : Date.now());
+  }
+
+  /** Returns the latest snapshot, and starts polling if idle. */
+  async latest(): Promise<ConsoleSnapshot> {
+    await this.ensurePolling();
+    return this.snapshot ?? this.buildSnapshot();
+  }
+
+  /** Calls `listener` with each new snapshot until the returned function is called. */
+  watch(listener: (snapshot: ConsoleSnapshot) => void): () => void {
+    this.listeners.add(listener);
+    void this.ensurePolling();
+    return () => void this.listeners.delete(listener);
+  }
+
+  /** Brings the next poll forward after an admin action. */
+  refreshSoon(): void {
+    this.pages.invalidate();
+    this.wakeUp.abort();
+  }
+
+  async close(): Promise<void> {
+    this.closing.abort();
+    this.listeners.clear();
+    await this.loop;
+  }
+
+  /** Resolves when the first poll since the last idle period is complete. */
+  private async ensurePolling(): Promise<void> {
+    this.requestedAtMs = this.clock.now();
+    if (this.closing.signal.aborted) return;
+    this.loop ??= this.runLoop().finally(() => {
+      this.loop = undefined;
+      this.first = undefined;
+      // a viewer arrived while the loop was stopping
+      if (this.hasViewers) void this.ensurePolling();
+    });
+    await this.first;
+  }
+
+  private get hasViewers(): boolean {
+    const isRecent = this.clock.now() - this.requestedAtMs < IDLE_MS;
+    return !this.closing.signal.aborted && (this.listeners.size > 0 || isRecent);
+  }
+
+  private async runLoop(): Promise<void> {
+    const { signal } = this.closing;
+    void this.scan();
+    const first = settledWithin(this.clock, FIRST_SCAN_WAIT_MS, this.counting).then(() => this.poll());
+    this.first = first;
+    let commands = await first;
+    while (this.hasViewers) {
+      const either = new CombinedSignal([signal, this.wakeUp.signal]);
+      await pause(this.clock, Math.max(MIN_INTERVAL_MS, commands * INTERVAL_PER_COMMAND_MS), either.signal);
+      either.end();
+      if (this.wakeUp.signal.aborted) this.wakeUp = new AbortController();
+      if (!this.hasViewers) break;
+      void this.scan();
+      commands = await this.poll();
+    }
+    await this.scanning;
+  }
+
+  /** Scans for lock keys and then queue names, in the background. */
+  private scan(): Promise<void> {
+    const scanAll = async (): Promise<void> => {
+      const { signal } = this.closing;
+      const { index, queueReader, refreshers } = this;
+      if (index.isDue) this.counting = refreshers.locks.refresh(() => index.refresh(signal).then(() => 0));
+      await this.counting;
+      if (queueReader.isDue)
+        await refreshers.queueNames.refresh(() => queueReader.refresh(signal).then(() => 0));
+    };
+    return (this.scanning ??= scanAll().finally(() => (this.scanning = undefined)));
+  }
+
+  /** Never rejects: errors become part of the snapshot. */
+  private async poll(): Promise<number> {
+    try {
+      return await this.readAll();
+    } catch (error) {
+      const before = this.snapshot ?? { servers: [], locks: this.index.counts };
+      this.publish({
+        ...before,
+        atMs: this.nowMs,
+        stale: this.staleness,
+        problems: [ellipsize(errorMessage(error))],
+      });
+      return 0;
+    }
+  }
+
+  private publish(snapshot: ConsoleSnapshot): void {
+    this.snapshot = snapshot;
+    for (const listener of this.listeners) listener(snapshot);
+  }
+
+  private async readAll(): Promise<number> {
+    const { refreshers, jobs, groups, queueReader } = this;
+    const [health, ...commands] = await Promise.all([
+      this.locks.health({ maxAge: HEALTH_MS }),
+      refreshers.jobs.refresh(() => jobs.poll()),
+      refreshers.groups.refresh(() => groups.poll()),
+      refreshers.queues.refresh(() => queueReader.poll()),
+    ]);
+    if (this.health?.status === 'down' && health.status !== 'down')
+      for (const refresher of Object.values(refreshers)) refresher.retryNow();
+    this.health = health;
+    if (!this.isStale) this.currentAtMs = this.nowMs;
+    this.publish(this.buildSnapshot());
+    return commands.reduce((sum, count) => sum + count, 0);
+  }
+
+  private get isStale(): boolean {
+    return this.health?.status === 'down' || Object.values(this.refreshers).some(({ isStale }) => isStale);
+  }
+
+  private get staleness(): NonNullable<ConsoleSnapshot['stale']> {
+    return this.currentAtMs === undefined ? {} : { sinceMs: this.currentAtMs };
+  }
+
+  private buildSnapshot(): ConsoleSnapshot {
+    const { nowMs, health, refreshers, index, queueReader } = this;
+    const problems = [
+      health?.status === 'up' ? undefined : health?.error,
+      ...Object.values(refreshers).map(({ problem }) => problem),
+      index.problem,
+      queueReader.problem,
+    ];
+    return {
+      atMs: nowMs,
+      servers: (health?.nodes ?? []).map(serverOf),
+      ...this.jobs.rows(this.groups.replicas, nowMs),
+      ...this.groups.rows(nowMs),
+      ...queueReader.rows(nowMs),
+      locks: index.counts,
+      ...(this.isStale && { stale: this.staleness }),
+      problems: [...new Set(problems.filter((problem) => problem !== undefined))].map((text) =>
+        ellipsize(text),
+      ),
+    };
+  }
+}
+
+function serverOf({
+  node,
+  role,
+  state,
+  latencyMs,
+  connections,
+  version,
+  error,
+}: LockHealth['nodes'][number]): ServerRow {
+  return {
+    node: ellipsize(node),
+    role,
+    isUp: state === 'up',
+    ...(latencyMs !== undefined && { latencyMs: Math.round(latencyMs * 10) / 10 }),
+    ...(connections !== undefined && { connections }),
+    ...(version !== undefined && { version }),
+    ...(error !== undefined && { error: ellipsize(error) }),
+  };
+}

@@ -1,0 +1,62 @@
+/**
+ * Stores job records as append-only logs, for each job and for replica heartbeats.
+ *
+ * A log consists of a base (a snapshot of the compacted entries) and a tail of later entries. An append atomically
+ * returns the entries of other writers, so all clients see one order. Clients derive the state ({@link JobState}), so
+ * stores contain no job logic. All strings are ASCII, so their lengths are the same on every server.
+ */
+export interface JobLogStore {
+  /**
+   * Atomically appends the entry, if any, and returns those of the requested logs that have changed.
+   *
+   * @throws BackendError; the outcome may be unknown, so entries must be idempotent
+   */
+  exchange(append: LogAppend | undefined, wanted: readonly LogPosition[] | 'all'): Promise<ExchangeResult>;
+}
+
+/** A client's read position: the number of compactions of the log, and the length of its tail. */
+export interface LogPosition {
+  readonly log: string;
+  readonly generation: number;
+  readonly length: number;
+}
+
+/** An entry to append. The server prefixes its time and adds a newline. */
+export interface LogAppend {
+  readonly log: string;
+  readonly entry: string;
+  /** The writer's read position. */
+  readonly position: LogPosition;
+  /** A snapshot that replaces the log up to `position`, unless another writer has compacted it first. */
+  readonly base?: string;
+}
+
+/** The current content of a log. */
+export interface LogPage {
+  readonly log: string;
+  readonly generation: number;
+  /** Undefined if the client already has it. */
+  readonly base: string | undefined;
+  /** All entries after the base. */
+  readonly tail: string;
+}
+
+export interface ExchangeResult {
+  /** The server's time, in Unix ms. */
+  readonly nowMs: number;
+  readonly pages: readonly LogPage[];
+}
+
+/** Logs whose names start with this are not part of `all`. No job's log does. */
+export const UNLISTED = '~~';
+
+/** Logs may be deleted after this long without an append. */
+export const LOG_RETENTION_MS = 90 * 86_400_000;
+
+/** Whether a log differs from the client's position. */
+export function hasChanged(
+  { generation, length }: Pick<LogPosition, 'no' | 'length'>,
+  position: LogPosition | undefined,
+): boolean {
+  return position?.generation !== generation || position.length !== length;
+}

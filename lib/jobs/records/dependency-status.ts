@@ -1,0 +1,21 @@
+import { isTriggered, latestTickOf, type JobState } from '../state/job-state.js';
+
+/**
+ * Returns the status of the job named in `after`: that of its latest tick up to `tickMs`, with all shards and attempts.
+ * It is `open` while that tick is pending or running.
+ */
+export function dependencyStatus(state: JobState, tickMs: number): 'open' | 'done' | 'failed' {
+  const { plan, nextMs, runs, orders } = state.data;
+  // the job is not registered yet, or its tick has not started
+  if (!plan || (nextMs !== undefined && nextMs <= tickMs)) return 'open';
+  const scheduled = orders.filter((order) => !isTriggered(order));
+  if (scheduled.some((order) => order.tickMs <= tickMs)) return 'open';
+  const lastMs = latestTickOf(runs, tickMs);
+  const parts = runs.filter((run) => run.tickMs === lastMs && !isTriggered(run));
+  // it was not due since it was deployed
+  if (parts.length === 0) return 'done';
+  if (parts.some(({ outcome }) => outcome === undefined)) return 'open';
+  const isRerun = parts.some(({ rerunMs, outcome }) => rerunMs !== undefined && outcome === 'done');
+  if (isRerun || parts.at(-1)?.resolvedBy !== undefined) return 'done';
+  return state.shardOutcome(lastMs) ?? (parts.at(-1)?.outcome === 'done' ? 'done' : 'failed');
+}

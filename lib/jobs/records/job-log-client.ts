@@ -1,0 +1,271 @@
+/** Reads and appends to the job logs, and caches their state. */
+import type { ServerAccess } from '../../core/server-access.js';
+import { LockError, quote } from '../../common/errors.js';
+import { canonicalKey } from '../../common/key.js';
+import { asciiJson } from './ascii.js';
+import { ControlState, type ControlEntry } from '../state/control-state.js';
+import type { JobEntry } from '../state/job-entry.js';
+import { JobState } from '../state/job-state.js';
+import { JOB_STORE_KINDS } from '../journal-kinds.js';
+import { createJobLogStore } from '../stores/create-store.js';
+import {
+  UNLISTED,
+  type ExchangeResult,
+  type JobLogStore,
+  type LogPosition,
+  type LogPage,
+  type LogAppend,
+} from '../job-log-store.js';
+import { OutputState, type OutputEntry } from '../state/output-state.js';
+import { ReplicaState, type ReplicaEntry } from '../state/replica-state.js';
+
+/** Cannot collide with a job's log, whose name is escaped like a lock key. */
+const REPLICAS = '~replicas';
+/** A longer tail is compacted into the base. */
+const MAX_TAIL_LENGTH = 4_000;
+/** The base of an output log is large, so it is rewritten less often. */
+const MAX_OUTPUT_TAIL_LENGTH = 24_000;
+const OUTPUT = `${UNLISTED}output:`;
+const CONTROL = `${UNLISTED}control:`;
+const MAX_CLEAR_ATTEMPTS = 5;
+
+type Entry = JobEntry | ReplicaEntry | OutputEntry | ControlEntry;
+
+interface State {
+  apply(atMs: number, entry: Entry): void;
+  readonly snapshot: string;
+}
+
+type StateClass<S> = new (base: string | undefined) => S;
+
+/** The local copy of one log. */
+interface CachedLog<S> {
+  position: LogPosition;
+  state: S;
+  /** The start of its tail, to detect that the log was recreated after data loss. */
+  head: string;
+  /** The number of requests sent when it was last updated. */
+  updatedAtSequence: number;
+}
+
+const HEAD_LENGTH = 40;
+
+/** Keeps local copies of the logs up to date and compacts long ones. Out-of-order responses never roll a copy back. */
+export class JobLogClient {
+  private readonly jobs = new Map<string, CachedLog<JobState>>();
+  private readonly outputs = new Map<string, CachedLog<OutputState>>();
+  private readonly controls = new Map<string, CachedLog<ControlState>>();
+  private readonly replicaLog = emptyLog(REPLICAS, new ReplicaState(undefined));
+  private sent = 0;
+  private opening: Promise<JobLogStore> | undefined;
+  /** The server and local times of the last response. */
+  private lastResponse = { serverMs: 0, clockMs: 0 };
+
+  constructor(private readonly access: ServerAccess) {}
+
+  open(): Promise<JobLogStore> {
+    this.opening ??= this.access
+      .link('Job records', JOB_STORE_KINDS)
+      .then((link) => createJobLogStore(link, this.access.settings.prefix));
+    this.opening.catch(() => (this.opening = undefined));
+    return this.opening;
+  }
+
+  /** The estimated server time. */
+  get nowMs(): number {
+    return this.lastResponse.serverMs + this.access.settings.clock.now() - this.lastResponse.clockMs;
+  }
+
+  /** Whether any response has arrived, so that `nowMs` is valid. */
+  get hasServerTime(): boolean {
+    return this.lastResponse.serverMs > 0;
+  }
+
+  get replicas(): ReplicaState {
+    return this.replicaLog.state;
+  }
+
+  /** The states of all cached jobs. */
+  get states(): readonly JobState[] {
+    return [...this.jobs.values()].map(({ state }) => state);
+  }
+
+  job(name: string): JobState {
+    return this.jobLogOf(name).state;
+  }
+
+  /** @throws LockUnavailableError; the outcome may be unknown, and a retry is safe */
+  async add(job: string, entry: JobEntry): Promise<JobState> {
+    const cached = this.jobLogOf(job);
+    await this.exchange(`record ${entry.type} of the job ${job}`, appendOf(cached, entry), [
+      this.controlOf(job).position,
+    ]);
+    return this.job(job);
+  }
+
+  control(job: string): ControlState['data'] {
+    return this.controlOf(job).state.data;
+  }
+
+  async addControl(job: string, entry: ControlEntry): Promise<void> {
+    await this.exchange(`${entry.type} the job ${job}`, appendOf(this.controlOf(job), entry), [
+      this.jobLogOf(job).position,
+    ]);
+  }
+
+  async addOutput(job: string, entry: OutputEntry): Promise<void> {
+    await this.exchange(
+      `record the output of the job ${job}`,
+      appendOf(this.outputOf(job), entry, MAX_OUTPUT_TAIL_LENGTH),
+      [],
+    );
+  }
+
+  async readOutput(job: string): Promise<OutputState> {
+    const cached = this.outputOf(job);
+    await this.exchange('read the job records', undefined, [cached.position]);
+    return cached.state;
+  }
+
+  /** Deletes a job's history by compacting its logs to an empty base, which every release follows. */
+  async clear(job: string): Promise<void> {
+    await this.readOutput(job);
+    for (const cached of [this.outputOf(job), this.jobLogOf(job)]) {
+      for (let attempt = 1; cached.position.generation !== 0 || cached.position.length > 0; attempt++) {
+        const { position } = cached;
+        const append = {
+          log: position.log,
+          entry: asciiJson({ type: 'cleared' }),
+          known: position,
+          base: '{}',
+        };
+        const { pages } = await this.exchange(`delete the records of the job ${job}`, append, []);
+        if (pages[0]?.base === append.base) break;
+        if (attempt === MAX_CLEAR_ATTEMPTS)
+          throw new LockError(
+            `The records of ${quote(job)} were not deleted, because replicas keep writing them; try again.`,
+            { code: 'JOB_IN_USE' },
+          );
+      }
+    }
+  }
+
+  /** Frees the cached state of a job. */
+  forget(job: string): void {
+    const log = logName(job);
+    this.jobs.delete(log);
+    this.outputs.delete(OUTPUT + log);
+    this.controls.delete(CONTROL + log);
+  }
+
+  /** Appends a heartbeat or departure, and reads the changes to the given jobs. */
+  async addReplicaEntry(entry: ReplicaEntry, jobs: readonly string[]): Promise<void> {
+    const positions = jobs.flatMap((job) => [this.jobLogOf(job).position, this.controlOf(job).position]);
+    await this.exchange('exchange replica heartbeats', appendOf(this.replicaLog, entry), positions);
+  }
+
+  /** Reads the replicas and all jobs, including those that are not cached yet. */
+  async readAll(): Promise<void> {
+    await this.exchange('read the job records', undefined, 'all');
+  }
+
+  /** Reads only the changes to replicas and cached jobs, which is cheaper than `readAll`. */
+  async readChanges(): Promise<void> {
+    const positions = [...this.jobs.values(), this.replicaLog].map(({ position }) => position);
+    await this.exchange('read the job records', undefined, positions);
+  }
+
+  async read(job: string): Promise<JobState> {
+    const positions = (): LogPosition[] => [this.jobLogOf(job).position, this.controlOf(job).position];
+    await this.exchange('read the job records', undefined, [...positions(), this.replicaLog.position]);
+    const state = this.job(job);
+    // names may come from requests, so unknown ones are not cached
+    if (positions().every(({ generation, length }) => generation === 0 && length === 0)) this.forget(job);
+    return state;
+  }
+
+  private async exchange(
+    operation: string,
+    append: LogAppend | undefined,
+    wanted: readonly LogPosition[] | 'all',
+  ): Promise<ExchangeResult> {
+    const store = await this.open();
+    const sequence = ++this.sent;
+    const response = await this.access.ask(operation, () => store.exchange(append, wanted));
+    this.applyResponse(sequence, response);
+    return response;
+  }
+
+  private applyResponse(sequence: number, { nowMs, pages }: ExchangeResult): void {
+    this.lastResponse = { serverMs: nowMs, clockMs: this.access.settings.clock.now() };
+    for (const page of pages) {
+      const { log } = page;
+      if (log === REPLICAS) this.applyPage(sequence, this.replicaLog, page, ReplicaState);
+      else if (log.startsWith(OUTPUT))
+        this.applyPage(sequence, logIn(this.outputs, log, OutputState), page, OutputState);
+      else if (log.startsWith(CONTROL))
+        this.applyPage(sequence, logIn(this.controls, log, ControlState), page, ControlState);
+      else this.applyPage(sequence, logIn(this.jobs, log, JobState), page, JobState);
+    }
+  }
+
+  /** Applies a page, unless a newer response has overtaken it. */
+  private applyPage<S extends State>(
+    sequence: number,
+    cached: CachedLog<S>,
+    { log, generation: no, base, tail }: LogPage,
+    type: StateClass<S>,
+  ): void {
+    const { position, head } = cached;
+    const isOld = no < position.generation || (no === position.generation && tail.length <= position.length);
+    const isRecreated = no === position.generation && !tail.startsWith(head.slice(0, tail.length));
+    if (isOld && !isRecreated && sequence <= cached.updatedAtSequence) return;
+    const isNext = no === position.generation && !isRecreated && !isOld;
+    cached.updatedAtSequence = this.sent;
+    if (!isNext) {
+      // the log was recreated with the same generation, so the server omitted its base: force a full read
+      if (base === undefined && no > 0) {
+        Object.assign(cached, emptyLog(log, cached.state), { mark: { log, no: -1, length: 0 } });
+        return;
+      }
+      cached.state = new type(base);
+    }
+    for (const line of (isNext ? tail.slice(position.length) : tail).split('\n')) {
+      const at = line.indexOf(' ');
+      if (at > 0) cached.state.apply(Number(line.slice(0, at)), JSON.parse(line.slice(at + 1)) as JobEntry);
+    }
+    cached.position = { log, generation: no, length: tail.length };
+    cached.head = tail.slice(0, HEAD_LENGTH);
+  }
+
+  private jobLogOf(job: string): CachedLog<JobState> {
+    return logIn(this.jobs, logName(job), JobState);
+  }
+
+  private outputOf(job: string): CachedLog<OutputState> {
+    return logIn(this.outputs, OUTPUT + logName(job), OutputState);
+  }
+
+  private controlOf(job: string): CachedLog<ControlState> {
+    return logIn(this.controls, CONTROL + logName(job), ControlState);
+  }
+}
+
+function logName(job: string): string {
+  return canonicalKey('', job).slice(1);
+}
+
+function logIn<S>(logs: Map<string, CachedLog<S>>, log: string, type: StateClass<S>): CachedLog<S> {
+  const cached = logs.get(log) ?? emptyLog(log, new type(undefined));
+  logs.set(log, cached);
+  return cached;
+}
+
+function appendOf({ position, state }: CachedLog<State>, entry: Entry, maxTail = MAX_TAIL_LENGTH): LogAppend {
+  const append = { log: position.log, entry: asciiJson(entry), known: position };
+  return position.length > maxTail ? { ...append, base: state.snapshot } : append;
+}
+
+function emptyLog<S>(log: string, state: S): CachedLog<S> {
+  return { position: { log, generation: 0, length: 0 }, state, head: '', updatedAtSequence: 0 };
+}

@@ -1,0 +1,251 @@
+/** The background loop that sends heartbeats, detects crashed runs and starts pending ones. */
+import type { Timer } from '../../common/clock.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
+import { BackendError } from '../../spi/backend-error.js';
+import { errorMessage, LockError } from '../../common/errors.js';
+import type { PendingRun, StoredRun } from '../state/job-state.js';
+import type { JobDefinition } from '../registry/job-definition.js';
+import { isSameSchedule } from '../ticks/job-plan.js';
+import { outsideOfRuns } from '../run-scope.js';
+import { HEARTBEAT_MS } from './membership.js';
+import { dependencyStatus } from './dependency-status.js';
+import { retryAfter, type RunRecorder } from './run-recorder.js';
+import { TickAuditor, type AuditorHost } from './tick-auditor.js';
+
+/** Each rejected request adds an error to the server's log. Retries continue, because a failover may fix the cause. */
+const REFUSED_PAUSE = { firstMs: HEARTBEAT_MS, longestMs: 3_600_000 };
+const MIN_POLL_DELAY_MS = 10;
+const MAX_LOGGED_WARNINGS = 100;
+
+export interface SupervisorHost extends AuditorHost {
+  readonly runner: GuardRunner;
+  /** The jobs of this process, which change at run time. */
+  readonly jobs: ReadonlyMap<string, JobDefinition>;
+  unregister(job: string): void;
+  /** Looks for timers that the scheduler has added. */
+  observeTimers(): void;
+}
+
+/**
+ * Polls the logs of this process's jobs, one poll at a time. Every replica runs a supervisor. The order of the job's
+ * log decides each action, so it takes effect once, whichever replica crashes.
+ */
+export class JobSupervisor {
+  private readonly auditor: TickAuditor;
+  /** The last configuration warning of each job. */
+  private readonly warnings = new WeakMap<JobDefinition, string | undefined>();
+  /** Warnings that were already logged. */
+  private readonly logged = new Set<string>();
+  private dependencies: ReadonlySet<string> = new Set();
+  private timer: Timer | undefined;
+  private refusedPauseMs = REFUSED_PAUSE.firstMs;
+  /** The server time of the next poll. */
+  private nextMs = 0;
+  private polling: Promise<void> | undefined;
+  private isPollRequested = false;
+  private isClosed = false;
+
+  constructor(
+    private readonly host: SupervisorHost,
+    private readonly recorder: RunRecorder,
+  ) {
+    this.auditor = new TickAuditor(host, recorder);
+  }
+
+  /** Brings the next poll forward if a finished or queued run makes another one due. */
+  onRunChanged({ name }: JobDefinition): void {
+    const { logs } = this.recorder;
+    const isDependency = this.dependencies.has(name);
+    if (isDependency && this.minDelayMs === MIN_POLL_DELAY_MS) return void this.poll();
+    const dueMs = isDependency ? 0 : Math.min(...logs.job(name).data.orders.map((order) => order.dueMs));
+    if (Math.max(dueMs, logs.nowMs + this.minDelayMs) < this.nextMs) this.schedulePoll(dueMs - logs.nowMs);
+  }
+
+  /** Polls now, or again after the poll in flight. Never rejects. */
+  poll(): Promise<void> {
+    this.isPollRequested = true;
+    return (this.polling ??= outsideOfRuns(() => this.pollWhileRequested()).finally(() => {
+      this.polling = undefined;
+    }));
+  }
+
+  /** Stops polling, and announces this replica's departure unless it still has runs. */
+  async close(): Promise<void> {
+    this.isClosed = true;
+    this.timer?.clear();
+    await this.polling;
+    const { logs, replica, running } = this.recorder;
+    if (running.size > 0 || this.recorder.isUnavailable) return;
+    await logs.addReplicaEntry({ type: 'gone', replica }, []).catch(() => undefined);
+  }
+
+  /** A poll covers all jobs, so one poll per retry would make the cost quadratic. */
+  private get minDelayMs(): number {
+    return Math.min(Math.max(MIN_POLL_DELAY_MS, this.host.jobs.size), HEARTBEAT_MS / 3);
+  }
+
+  private async pollWhileRequested(): Promise<void> {
+    while (this.isPollRequested && !this.isClosed) {
+      this.isPollRequested = false;
+      this.timer?.clear();
+      const delayMs = await this.pollOnce().catch((error: unknown) => this.handlePollError(error));
+      this.schedulePoll(delayMs);
+    }
+  }
+
+  private schedulePoll(ms: number): void {
+    if (this.isClosed) return;
+    const delayMs = Math.max(this.minDelayMs, ms);
+    this.timer?.clear();
+    this.nextMs = this.recorder.logs.nowMs + delayMs;
+    this.timer = this.host.runner.clock.setTimer(() => void this.poll(), delayMs, true);
+  }
+
+  /** Returns the retry delay. Rejections back off, because they usually need an operator. */
+  private handlePollError(error: unknown): number {
+    this.recorder.isUnavailable = true;
+    this.recorder.isRejected = !isOutage(error);
+    this.warn('the jobs', error);
+    if (isOutage(error)) return HEARTBEAT_MS;
+    const delayMs = this.refusedPauseMs;
+    this.refusedPauseMs = Math.min(2 * delayMs, REFUSED_PAUSE.longestMs);
+    return delayMs;
+  }
+
+  /** Outages go to the throttled outage log; other errors are logged once. */
+  private warn(what: string, error: unknown): void {
+    const message = `Could not monitor ${what}; retrying: ${errorMessage(error)}`;
+    const isUnreachable = isOutage(error);
+    if (!isUnreachable && this.logged.has(message)) return;
+    if (this.logged.size >= MAX_LOGGED_WARNINGS) this.logged.clear();
+    this.logged.add(message);
+    this.host.runner.warn(message, isUnreachable ? error : undefined);
+  }
+
+  /** Returns the delay until the next poll. */
+  private async pollOnce(): Promise<number> {
+    const { logs, membership } = this.recorder;
+    const jobs = [...this.host.jobs.values()];
+    const names = jobs.map(({ name }) => name);
+    this.dependencies = new Set(jobs.flatMap(({ policy }) => policy.after ?? []));
+    await membership.beat(names, [...new Set([...names, ...this.dependencies])]);
+    this.refusedPauseMs = REFUSED_PAUSE.firstMs;
+    this.host.observeTimers();
+    await this.recorder.flushUnsent();
+    let nextMs = membership.nextBeatMs;
+    for (const job of jobs) {
+      if (this.host.runner.work.closing.aborted) break;
+      // a long pass must not make this replica look dead
+      if (logs.nowMs >= membership.nextBeatMs) await membership.beat(names, []);
+      if (this.host.jobs.get(job.name) !== job) continue;
+      if (this.recorder.schedules.isRemoved(job)) {
+        this.host.unregister(job.name);
+        logs.forget(job.name);
+        continue;
+      }
+      try {
+        await this.supervise(job);
+      } catch (error) {
+        // one failing job must not block the others
+        this.warn(job.name, error);
+      }
+      for (const { dueMs } of logs.job(job.name).data.orders)
+        if (dueMs > logs.nowMs) nextMs = Math.min(nextMs, dueMs);
+    }
+    return nextMs - logs.nowMs;
+  }
+
+  private async supervise(job: JobDefinition): Promise<void> {
+    const { logs, schedules } = this.recorder;
+    await schedules.reconcile(job);
+    this.checkConfiguration(job);
+    for (const run of logs.job(job.name).data.runs) {
+      if (run.outcome !== undefined) continue;
+      const own = this.recorder.running.get(run.id);
+      if (own && run.cancelledBy !== undefined && !own.scope.cancelling.signal.aborted)
+        own.scope.cancelling.abort(
+          new LockError(`${run.cancelledBy} cancelled this run of ${job.name}.`, { code: 'JOB_CANCELLED' }),
+        );
+      await (own ? this.recorder.flushLog(own.scope) : this.detectCrash(job, run));
+    }
+    await this.auditor.audit(job);
+    for (const order of logs.job(job.name).data.orders)
+      if (order.dueMs <= logs.nowMs) await this.startPending(job, order);
+  }
+
+  private checkConfiguration(job: JobDefinition): void {
+    if (!this.recorder.membership.isSettled) return;
+    const warning = this.warningOf(job);
+    if (warning !== undefined && warning !== this.warnings.get(job)) this.host.runner.warn(warning);
+    this.warnings.set(job, warning);
+  }
+
+  private warningOf(job: JobDefinition): string | undefined {
+    const { logs, schedules } = this.recorder;
+    const { after } = job.policy;
+    if (after !== undefined && logs.replicas.withJob(after, logs.nowMs).length === 0)
+      return `${job.name} runs after ${after}, but no live replica has that job, so its ticks may be skipped; correct its after option if the job was renamed or removed.`;
+    const plan = schedules.inForce(job);
+    if (
+      !job.isOncePerTick ||
+      !plan.isOncePerTick ||
+      plan.rescheduledBy !== undefined ||
+      isSameSchedule(plan, job.plan)
+    )
+      return undefined;
+    return `${job.name} follows the schedule "${plan.pattern}" (${plan.timeZone ?? plan.systemZone ?? 'system time zone'}) of another replica instead of its own. Outside a deployment, give all replicas the same pattern and time zone.`;
+  }
+
+  /**
+   * Records a run as died if its replica's heartbeats expired. A retry waits for its lock, because it may still be
+   * running.
+   */
+  private async detectCrash(job: JobDefinition, run: StoredRun): Promise<void> {
+    const { logs, replica } = this.recorder;
+    const { nowMs } = logs;
+    if (run.replica === replica || logs.replicas.isLive(run.replica, nowMs)) return;
+    if (!this.recorder.membership.isSettled) return;
+    if (nowMs - run.tickMs < (job.policy.repeatsForMs ?? 0)) return;
+    const retryInMs = run.cancelledBy === undefined ? retryAfter(job, run) : undefined;
+    if (retryInMs !== undefined && (await this.isHeld(job.keyOf(run)))) return;
+    const state = await logs.add(job.name, {
+      type: 'died',
+      id: run.id,
+      by: replica,
+      ...(retryInMs !== undefined && { retryInMs }),
+    });
+    const crashed = state.run(run.id);
+    if (retryInMs === undefined && crashed?.outcome === 'died' && crashed.foundBy === replica)
+      this.host.reportFailure(job, crashed);
+  }
+
+  private async isHeld(key: string): Promise<boolean> {
+    const holders = (await this.host.inspect(key))?.holders ?? [];
+    return holders.some(({ state }) => state !== 'lingering');
+  }
+
+  /** Starts a due pending run, or skips it if it can never run. */
+  private async startPending(job: JobDefinition, order: PendingRun): Promise<void> {
+    const { runner } = this.host;
+    const { logs } = this.recorder;
+    if (!job.isMine() || (logs.job(job.name).data.paused && order.cause !== 'manual')) return;
+    if (job.refusal !== undefined)
+      return void this.recorder.drop(job, order, `It cannot be triggered: ${job.refusal}.`);
+    const { after } = job.policy;
+    const status =
+      order.cause === 'after' && after !== undefined
+        ? dependencyStatus(logs.job(after), order.tickMs)
+        : 'done';
+    if (status === 'open') return;
+    if (status === 'done') return void runner.work.run(() => this.recorder.runPending(job, order));
+    const why = `It depends on ${after}, which did not complete.`;
+    const skipped = await this.recorder.drop(job, order, why);
+    if (skipped) this.host.reportFailure(job, skipped);
+  }
+}
+
+/** Whether the server was unreachable or unresponsive, as opposed to rejecting the request. */
+function isOutage(error: unknown): boolean {
+  const { cause } = Object(error) as Partial<Error>;
+  return cause instanceof BackendError && (cause.certainty === 'unknown' || cause.said === undefined);
+}

@@ -1,0 +1,96 @@
+/** Builds job definitions from decorated methods. */
+import type { LeaderService } from '../../leadership/leader.service.js';
+import { scheduleOf, type Schedule } from '../../nest/internals/schedule.js';
+import type { CronTicks } from '../ticks/cron-ticks.js';
+import type { Guard } from '../inventory/guard.js';
+import { methodName, type GuardedClass } from '../inventory/guarded-methods.js';
+import type { JobRegistry } from './job-registry.js';
+import { isSameSchedule, planOf } from '../ticks/job-plan.js';
+import type { JobDefinition } from './job-definition.js';
+import { tickKey } from '../ticks/tick-runner.js';
+
+/** Shorter intervals are not recorded, because each run would cost two requests. */
+const MIN_RECORDED_INTERVAL_MS = 5_000;
+
+export interface JobContext {
+  readonly times: CronTicks;
+  readonly leaders: Pick<LeaderService, 'isLeader'>;
+}
+
+/** Adds the guarded, scheduled methods of a class to the registry. */
+export function addDecoratedJobs(registry: JobRegistry, found: GuardedClass, context: JobContext): void {
+  const { type, guards, instances } = found;
+  const [instance] = instances;
+  if (!instance) return;
+  for (const property of new Set(guards.map((guard) => guard.property))) {
+    const schedule = scheduleOf(Reflect.get(type.prototype, property));
+    const own = guards.filter((guard) => guard.property === property && !guard.kind.startsWith('on-'));
+    if (!schedule || own.length === 0) continue;
+    const job = jobOf({ type, property, schedule, guards: own, instance }, context);
+    const isDisabled = schedule.kind === 'cron' && schedule.options.disabled === true;
+    for (const one of instances) registry.note(job, one, nameOf(property), isDisabled);
+  }
+}
+
+interface ScheduledMethod {
+  readonly type: GuardedClass['type'];
+  readonly property: string | symbol;
+  readonly schedule: Schedule;
+  readonly guards: readonly Guard[];
+  readonly instance: object;
+}
+
+function jobOf(
+  { type, property, schedule, guards, instance }: ScheduledMethod,
+  context: JobContext,
+): JobDefinition {
+  const site = methodName(type, { property });
+  const perTick = guards.find(({ kind }) => kind === 'once-per-tick');
+  const name = perTick ? (perTick.subjectOf?.(type.prototype) ?? perTick.subject) : site;
+  const isSharded = guards.some(({ kind }) => kind === 'sharded');
+  const groups = guards.filter(({ kind }) => kind === 'leader-only').map(({ subject }) => subject);
+  const declared = planOf(name, schedule, perTick !== undefined);
+  let plan = declared;
+  return {
+    name,
+    declared,
+    get plan() {
+      if (schedule.kind !== 'cron' || schedule.name === undefined || !context.times.isStarted(schedule))
+        return plan;
+      const current = planOf(
+        name,
+        { ...schedule, options: context.times.optionsOf(schedule) },
+        perTick !== undefined,
+      );
+      if (!isSameSchedule(plan, current)) plan = current;
+      return plan;
+    },
+    sites: new Set([site, ...inheritedLabels(type.prototype, property)]),
+    policy: perTick?.policy ?? { misfire: 'skip' },
+    isOncePerTick: perTick !== undefined,
+    isRecorded: schedule.kind !== 'interval' || schedule.everyMs >= MIN_RECORDED_INTERVAL_MS,
+    ...(isSharded && {
+      refusal: 'its shards are spread over replicas, each of which runs it on its own schedule',
+    }),
+    call: async () => Reflect.apply(Reflect.get(instance, property) as () => unknown, instance, []),
+    isMine: () => groups.every((group) => context.leaders.isLeader(group)),
+    isStopped: () => (schedule.kind === 'cron' ? context.times.isStopped(schedule) : false),
+    skipsWhileBusy: schedule.kind === 'cron' && Reflect.get(schedule.options, 'waitForCompletion') === true,
+    isStarted: () => schedule.kind !== 'cron' || context.times.isStarted(schedule),
+    keyOf: ({ tickMs, ...order }) => tickKey(name, tickMs, order),
+  };
+}
+
+/** An inherited guard labels the method with the class that declares it. */
+function inheritedLabels(prototype: object, property: string | symbol): string[] {
+  const sites: string[] = [];
+  for (let level: object | null = prototype; level && level !== Object.prototype;) {
+    sites.push(`${level.constructor.name}.${String(property)}`);
+    level = Object.getPrototypeOf(level) as object | null;
+  }
+  return sites;
+}
+
+function nameOf(property: string | symbol): string {
+  return typeof property === 'symbol' ? `[${property.description ?? ''}]` : property;
+}

@@ -1,0 +1,259 @@
+/** The registry of this process's jobs. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { randomBytes } from 'node:crypto';
+import { Logger } from '@nestjs/common';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
+import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { LockConfigurationError, quote } from '../../common/errors.js';
+import type { CronTicks } from '../ticks/cron-ticks.js';
+import { describeError } from '../../common/describe-error.js';
+import { isSameSchedule } from '../ticks/job-plan.js';
+import { JobTimer, type FiredTick } from './job-timer.js';
+import type { FailureReporter } from '../records/failure-reporter.js';
+import type { RunRequest, JobPlan } from '../state/job-entry.js';
+import type { JobDefinition } from './job-definition.js';
+import type { RunRecorder, RunCall } from '../records/run-recorder.js';
+import { currentRunScope, outsideOfRuns } from '../run-scope.js';
+import type { JobSupervisor } from '../records/job-supervisor.js';
+import { wallNowMs } from '../wall-clock.js';
+
+/** A run that fires later than this is not attributed to its tick. */
+const LOOK_BACK_MS = 60_000;
+const CLOSE_LIMIT_MS = 2_000;
+/** Exceeds the typical latency difference and clock skew between replicas. */
+const PLACEMENT_DELAY_MS = 50;
+const MAX_PLACEMENT_RANK = 10;
+
+/**
+ * Holds the jobs of one process and routes their runs through the recorder. Until `open` is called, jobs run
+ * unrecorded.
+ */
+export class JobRegistry {
+  readonly jobs = new Map<string, JobDefinition>();
+  /** Starts recording. Set at application bootstrap. */
+  start: (() => Promise<void>) | undefined;
+  /** Replaces the recorder if no records are kept. */
+  reporter: FailureReporter | undefined;
+  /** Jobs declared with `disabled: true` whose timers have not been started. */
+  private readonly disabled = new Map<string, JobDefinition>();
+  /** Ticks of {@link JobTimer} on their way through a job's decorators. */
+  private readonly fired = new Map<string, FiredTick>();
+  private readonly logger = new Logger('JobService');
+  /** Keeps the async context of a request that changes a job out of later runs. */
+  private readonly inStartupContext = AsyncLocalStorage.snapshot();
+  private timer: JobTimer | undefined;
+  private readonly methods = new WeakMap<object, Map<string, JobDefinition>>();
+  private recorder: RunRecorder | undefined;
+  private supervisor: JobSupervisor | undefined;
+
+  constructor(
+    private readonly runner: GuardRunner,
+    private readonly times: CronTicks,
+  ) {
+    times.onTimerChanged = () => void this.activate().then(() => this.look());
+  }
+
+  /** Adds a decorated job. Call before `open`. */
+  note(job: JobDefinition, instance: object, method: string, isDisabled = false): void {
+    if (this.jobs.get(job.name)?.plan.isRegistered) throw nameInUse(job.name);
+    const jobs = isDisabled ? this.disabled : this.jobs;
+    if (!jobs.has(job.name)) jobs.set(job.name, job);
+    const methods = this.methods.get(instance) ?? new Map<string, JobDefinition>();
+    this.methods.set(instance, methods.set(method, job));
+  }
+
+  /** Adds or replaces a registered job. If the server is unreachable, a later heartbeat records it. */
+  async register(job: JobDefinition): Promise<void> {
+    if (this.jobs.get(job.name)?.declared ?? this.disabled.has(job.name)) throw nameInUse(job.name);
+    this.jobs.set(job.name, job);
+    if (!this.start) return;
+    await this.start();
+    this.setTimer(job);
+    await this.recorder?.sync(job);
+  }
+
+  /** @returns whether the job was registered in this process */
+  unregister(name: string): boolean {
+    if (!this.jobs.get(name)?.plan.isRegistered) return false;
+    this.timer?.delete(name);
+    return this.jobs.delete(name);
+  }
+
+  get hasDisabledJobs(): boolean {
+    return this.disabled.size > 0;
+  }
+
+  /** Adds the disabled jobs whose timers the user has started. */
+  async activate(): Promise<void> {
+    if (!this.start || this.jobs.size + this.disabled.size === 0) return;
+    this.times.observeTimers();
+    for (const job of this.disabled.values()) {
+      if (!job.isStarted()) continue;
+      this.disabled.delete(job.name);
+      this.jobs.set(job.name, job);
+    }
+    if (this.jobs.size > 0) await this.start();
+  }
+
+  /** Fires the schedule in force, unless the job's own timer does. */
+  setTimer(job: JobDefinition): void {
+    if (!job.isOncePerTick || this.jobs.get(job.name) !== job) return;
+    const plan = this.recorder?.schedules.inForce(job) ?? job.plan;
+    if (job.declared && (!plan.isOncePerTick || isSameSchedule(plan, job.plan)))
+      return this.timer?.delete(job.name);
+    const { clock, work } = this.runner;
+    this.timer ??= new JobTimer(clock, this.times, work.closing, (name, tick) =>
+      this.inBackground(() => this.fire(name, tick)),
+    );
+    this.timer.set(job.name, plan);
+  }
+
+  /** The tick for which {@link JobTimer} is calling the job. */
+  takeFired(name: string): FiredTick | undefined {
+    const tick = this.fired.get(name);
+    this.fired.delete(name);
+    return tick;
+  }
+
+  /** The reason not to claim a tick, if there is one. */
+  async objection(name: string, tickMs: number, source: JobPlan | undefined): Promise<string | undefined> {
+    await this.activate();
+    const job = this.jobs.get(name);
+    return job && this.recorder?.skipReason(job, { tickMs, source: source ?? job.plan });
+  }
+
+  get known(): readonly JobDefinition[] {
+    return [...this.jobs.values()];
+  }
+
+  /** Starts recording runs and polling for due ones. */
+  open(recorder: RunRecorder, supervisor: JobSupervisor): void {
+    this.recorder = recorder;
+    this.supervisor = supervisor;
+    recorder.schedules.onReconciled = (job) => this.setTimer(job);
+    void this.look();
+  }
+
+  /** Polls for due runs now. */
+  async look(): Promise<void> {
+    await this.inBackground(() => this.supervisor?.poll());
+  }
+
+  /** Call after the last run has ended. */
+  async close(): Promise<void> {
+    await this.recorder?.flush(CLOSE_LIMIT_MS);
+    await this.supervisor?.close();
+  }
+
+  /** Returns the request of the job's enclosing run, such as a retry or a manual run. */
+  orderOf(job: string): RunRequest | undefined {
+    const scope = currentRunScope();
+    return scope?.job === job && scope.isRecorded ? scope.order : undefined;
+  }
+
+  /** Whether the server is unreachable, so that the tick audit will report the job's missed ticks later. */
+  tellsLater(job: string): boolean {
+    return this.recorder?.isUnavailable === true && this.jobs.has(job);
+  }
+
+  /** Aborts when the enclosing run is cancelled. */
+  get cancelled(): AbortSignal | undefined {
+    return currentRunScope()?.cancelling.signal;
+  }
+
+  /** How long this replica delays its claim under the job's placement strategy. */
+  standBackMs(name: string): number {
+    const { recorder } = this;
+    const { place = 'any' } = this.jobs.get(name)?.policy ?? {};
+    if (!recorder || place === 'any') return 0;
+    if (place === 'least-busy')
+      return Math.min(recorder.running.size, MAX_PLACEMENT_RANK) * PLACEMENT_DELAY_MS;
+    // the replica that ran it most recently waits longest
+    const latestFirst = [
+      ...new Set(
+        recorder.logs
+          .job(name)
+          .data.runs.map(({ replica }) => replica)
+          .reverse(),
+      ),
+    ];
+    const at = latestFirst.indexOf(recorder.replica);
+    return at < 0 ? 0 : Math.min(latestFirst.length - at, MAX_PLACEMENT_RANK) * PLACEMENT_DELAY_MS;
+  }
+
+  /** Runs and records a claimed tick, or returns the reason to skip it. */
+  async runTick(
+    name: string,
+    call: Omit<RunCall, 'job'>,
+    work: () => Promise<unknown>,
+  ): Promise<{ readonly result: unknown; readonly isNoted?: boolean } | { readonly why: string }> {
+    const job = this.jobs.get(name);
+    if (!job && call.source?.isRegistered) return { why: 'the job was removed' };
+    if (job && this.recorder) return this.recorder.run({ ...call, job }, work);
+    return { result: await (job && this.reporter ? this.reporter.run(job, call.tickMs, work) : work()) };
+  }
+
+  /** Runs and records a scheduled call that claims no tick. */
+  async account(
+    call: ScheduledCall,
+    work: () => Promise<unknown>,
+    shards?: RunCall['shards'],
+  ): Promise<unknown> {
+    const job = this.methods.get(call.self)?.get(String(Reflect.get(call.guard, 'name')));
+    if (!job || job.isOncePerTick) return work();
+    const activating = this.activate();
+    if (!this.jobs.has(job.name)) return work();
+    if (this.start && !this.recorder && !this.reporter) await activating;
+    const { recorder, reporter } = this;
+    if (!recorder) return reporter && job.isRecorded ? reporter.run(job, this.tickOf(call), work) : work();
+    const { paused } = recorder.logs.job(job.name).data;
+    const skip = (why: string): undefined => this.runner.skip(call.site, job.name, why);
+    if (!job.isRecorded) return paused ? skip(`${paused.by} has paused the job`) : work();
+    const part = randomBytes(3).toString('hex');
+    const run = await recorder.run({ job, tickMs: this.tickOf(call), part, ...(shards && { shards }) }, work);
+    return 'why' in run ? skip(run.why) : run.result;
+  }
+
+  /** Marks the enclosing run as skipped by one of its inner guards. */
+  leftOut(site: string, why: string): void {
+    const scope = currentRunScope();
+    if (scope && this.jobs.get(scope.job)?.sites.has(site)) scope.leftOut = why;
+  }
+
+  private inBackground<T>(fn: () => T): T {
+    return this.inStartupContext(() => outsideOfRuns(fn));
+  }
+
+  private async fire(name: string, tick: FiredTick): Promise<void> {
+    const job = this.jobs.get(name);
+    if (!job?.isStarted()) return;
+    if (job.skipsWhileBusy && [...(this.recorder?.running.values() ?? [])].some((run) => run.job === job))
+      return;
+    this.fired.set(name, tick);
+    try {
+      await job.call();
+    } catch (thrown) {
+      const { error, stack } = describeError(thrown);
+      this.logger.error(`The job ${name} failed: ${error}`, stack);
+    } finally {
+      if (this.fired.get(name) === tick) this.fired.delete(name);
+    }
+  }
+
+  private tickOf({ schedule, site }: ScheduledCall): number {
+    const nowMs = wallNowMs();
+    if (schedule.kind !== 'cron') return nowMs;
+    try {
+      return this.times.latest(schedule, site, nowMs, LOOK_BACK_MS) ?? nowMs;
+    } catch {
+      // called directly, without a scheduler
+      return nowMs;
+    }
+  }
+}
+
+function nameInUse(job: string): LockConfigurationError {
+  return new LockConfigurationError(
+    `The job ${quote(job)} cannot be registered, because a decorated method has that name; choose another name.`,
+  );
+}

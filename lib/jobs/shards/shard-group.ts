@@ -1,0 +1,208 @@
+/** Balances the shards of one group across replicas, without a coordinator. */
+import type { LockSnapshot } from '../../spi/lock-backend.js';
+import { errorMessage, LockTimeoutError, LockUnavailableError } from '../../common/errors.js';
+import type { HeldLease } from '../../core/lease/lease.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
+import { pause, settledWithin } from '../../common/timeouts.js';
+import { ShardMap } from './shard-map.js';
+import { quota, type ShardSettings } from './shard-settings.js';
+import { OwnedShard } from './shard.js';
+
+/**
+ * Membership is read again after this many acquisitions, so that the first of several starting replicas does not take
+ * all shards.
+ */
+const ACQUIRE_BATCH_SIZE = 32;
+/** A rebalance gives up after this many owned shards. The limit grows eightfold after each incomplete rebalance. */
+const MAX_BUSY_ATTEMPTS = 32;
+
+/** One replica's quota. */
+interface Share {
+  readonly shards: number;
+  /** Its rank by join time, from 0 to 1. */
+  readonly rank: number;
+}
+
+/**
+ * Manages this replica's shards in a group.
+ *
+ * Every replica holds a shared lock on the group, so its holders are the live replicas, and their fencing tokens give
+ * the join order. Each replica computes its quota from their number and its rank, releases excess shards and acquires
+ * free ones. A shard is an exclusive lock, so it never has two owners, even if replicas disagree on the membership.
+ */
+export class ShardGroup {
+  private readonly shards = new Map<number, OwnedShard>();
+  private readonly closing = new AbortController();
+  private readonly map: ShardMap;
+  private membership: HeldLease | undefined;
+  private firstPoll: Promise<void> | undefined;
+  private loop: Promise<void> | undefined;
+  private readonly releases = new Set<Promise<void>>();
+  private lastWarning = '';
+  /** The number of consecutive rebalances that ended below the quota. */
+  private shortfalls = 0;
+
+  constructor(
+    private readonly runner: GuardRunner,
+    private readonly inspect: (key: string) => Promise<LockSnapshot | null>,
+    readonly settings: ShardSettings,
+  ) {
+    this.map = new ShardMap(runner, inspect, settings);
+  }
+
+  /** The shards whose leases are valid now. */
+  get owned(): readonly OwnedShard[] {
+    return [...this.shards.values()].filter(({ owned }) => owned).sort((a, b) => a.index - b.index);
+  }
+
+  /** Resolves after the first rebalance. */
+  start(): Promise<void> {
+    this.firstPoll ??= this.poll();
+    this.loop ??= this.runLoop(this.firstPoll);
+    return this.firstPoll;
+  }
+
+  /** Releases all shards, so that other replicas need not wait for their expiry. */
+  async close(): Promise<void> {
+    this.closing.abort();
+    await this.loop;
+    await this.leave();
+  }
+
+  private async runLoop(firstPoll: Promise<void>): Promise<void> {
+    const { signal } = this.closing;
+    const { clock } = this.runner;
+    const { pollIntervalMs } = this.settings;
+    await firstPoll;
+    // jitter separates replicas that start together
+    for (let delayMs = this.runner.spread(pollIntervalMs); !signal.aborted; delayMs = pollIntervalMs) {
+      await pause(clock, delayMs, signal);
+      await this.poll();
+    }
+  }
+
+  private async poll(): Promise<void> {
+    if (this.closing.signal.aborted) return;
+    try {
+      await this.balance();
+      this.lastWarning = '';
+    } catch (error) {
+      this.warn(error);
+    }
+  }
+
+  /** Reads the membership, then releases or acquires shards to meet the quota. */
+  private async balance(): Promise<void> {
+    for (const shard of this.shards.values()) if (!shard.owned) this.release(shard);
+    let hasMore = true;
+    while (hasMore) {
+      const share = await this.share();
+      if (this.closing.signal.aborted || share === undefined) return;
+      for (const shard of this.owned.slice(share.shards)) this.release(shard);
+      hasMore = await this.acquireShards(share);
+      await this.map.publish(this.owned.map(({ index }) => index));
+    }
+  }
+
+  /** Returns undefined if this replica is not listed as a member. */
+  private async share(): Promise<Share | undefined> {
+    const { group, shards, ttlMs } = this.settings;
+    const key = membersKey(group);
+    if (!this.membership?.held) {
+      await this.membership?.[Symbol.asyncDispose]();
+      this.membership = undefined;
+      this.membership = await this.runner.contest(key, {
+        mode: 'shared',
+        ttl: ttlMs,
+        wait: 0,
+        pattern: key,
+      });
+    }
+    const { fence } = this.membership;
+    const holders = (await this.inspect(key))?.holders ?? [];
+    if (!holders.some((holder) => holder.fence === fence)) return undefined;
+    const older = holders.filter((holder) => holder.fence < fence).length;
+    return { shards: quota(shards, older, holders.length), rank: older / holders.length };
+  }
+
+  /**
+   * Acquires free shards, starting at an offset given by the rank to avoid contention. Returns true if the quota should
+   * be read again.
+   */
+  private async acquireShards(share: Share): Promise<boolean> {
+    if (this.shards.size >= share.shards) {
+      this.shortfalls = 0;
+      return false;
+    }
+    const free = (await this.map.free()).filter((index) => !this.shards.has(index));
+    const rank = this.shortfalls === 0 ? share.rank : this.runner.random();
+    const start = Math.floor(rank * free.length);
+    const maxBusy = MAX_BUSY_ATTEMPTS * 8 ** this.shortfalls;
+    let acquired = 0;
+    let busy = 0;
+    for (const index of [...free.slice(start), ...free.slice(0, start)]) {
+      if (this.closing.signal.aborted) return false;
+      if (await this.tryAcquire(index)) acquired++;
+      else busy++;
+      if (this.shards.size >= share.shards || acquired === ACQUIRE_BATCH_SIZE) return true;
+      if (busy === maxBusy) break;
+    }
+    this.shortfalls++;
+    return false;
+  }
+
+  private async tryAcquire(index: number): Promise<boolean> {
+    const { group, shards, ttlMs } = this.settings;
+    try {
+      const options = { ttl: ttlMs, wait: 0, pattern: `shard:${group}:<index>` };
+      const lease = await this.runner.contest(shardKey(group, index), options);
+      this.shards.set(index, new OwnedShard(index, shards, group, lease));
+      return true;
+    } catch (error) {
+      if (!(error instanceof LockTimeoutError)) throw error;
+      return false;
+    }
+  }
+
+  /**
+   * Waits a bounded time for its work to stop, even if the lock is lost, because this replica may reacquire the shard.
+   */
+  private release(shard: OwnedShard): void {
+    const { clock } = this.runner;
+    if (shard.isReleasing) return;
+    shard.isReleasing = true;
+    const leave = async (): Promise<void> => {
+      await settledWithin(clock, this.settings.handoffTimeoutMs, shard.vacate());
+      await shard.release();
+      this.shards.delete(shard.index);
+    };
+    const leaving = leave().finally(() => this.releases.delete(leaving));
+    this.releases.add(leaving);
+  }
+
+  private async leave(): Promise<void> {
+    for (const shard of this.shards.values()) this.release(shard);
+    await Promise.all(this.releases);
+    await this.map.publish([]);
+    await this.membership?.[Symbol.asyncDispose]();
+  }
+
+  /** Logs a repeated error once, because an outage spans many polls. */
+  private warn(error: unknown): void {
+    const message = errorMessage(error);
+    if (message === this.lastWarning) return;
+    this.lastWarning = message;
+    const what =
+      error instanceof LockUnavailableError ? 'could not be rebalanced' : 'hit an unexpected error';
+    this.runner.warn(`The shards of "${this.settings.group}" ${what}; retrying: ${message}`, error);
+  }
+}
+
+/** The lock that all replicas of a group share. */
+export function membersKey(group: string): string {
+  return `shards:${group}`;
+}
+
+function shardKey(group: string, index: number): string {
+  return `shards:${group}/${index}`;
+}

@@ -1,0 +1,55 @@
+/** Validates shard group options and computes each replica's quota. */
+import { durationMs, type Duration } from '../../common/duration.js';
+import { LockConfigurationError, show } from '../../common/errors.js';
+import { assertKnownKeys } from '../../core/options.js';
+import { checkGroup } from '../../leadership/leadership-settings.js';
+
+/** The options of a shard group. */
+export interface ShardOptions {
+  /** The group name, the same on all replicas. */
+  readonly group: string;
+  /** How many shards there are, the same on all replicas. 1 to 1024. */
+  readonly shards: number;
+  /**
+   * How long an unresponsive replica keeps its shards. Replicas poll the membership every quarter of this
+   * time. Default '10s'.
+   */
+  readonly ttl?: Duration;
+}
+
+/** Validated options with defaults applied. */
+export interface ShardSettings {
+  readonly group: string;
+  readonly shards: number;
+  readonly ttlMs: number;
+  readonly pollIntervalMs: number;
+  /** How long a release waits for aborted work to stop. */
+  readonly handoffTimeoutMs: number;
+}
+
+const NAMES: ReadonlySet<string> = new Set(['group', 'shards', 'ttl']);
+const TTL = { minMs: 200, maxMs: 3_600_000 };
+const MAX_SHARDS = 1_024;
+
+/** @throws LockConfigurationError if an option is invalid */
+export function shardSettings(options: ShardOptions): ShardSettings {
+  assertKnownKeys('option of shards', options, NAMES);
+  const { shards, ttl = '10s' } = options;
+  const group = checkGroup(options.group);
+  if (!Number.isInteger(shards) || shards < 1 || shards > MAX_SHARDS) {
+    throw new LockConfigurationError(
+      `shards of "${group}" is ${show(shards)}; expected an integer from 1 to ${MAX_SHARDS}.`,
+    );
+  }
+  const ttlMs = durationMs(`ttl of the shards "${group}"`, ttl, TTL);
+  return { group, shards, ttlMs, pollIntervalMs: ttlMs / 4, handoffTimeoutMs: ttlMs / 2 };
+}
+
+/**
+ * Returns the number of shards for a replica that joined after `older` others. Quotas add up to `shards` and differ by
+ * at most one. None grows on a join or shrinks on a departure, so movement is minimal. Rendezvous hashing moves as few
+ * shards but is uneven; ordering by name would move more.
+ */
+export function quota(shards: number, older: number, replicas: number): number {
+  return Math.ceil(Math.max(0, shards - older) / Math.max(1, replicas));
+}

@@ -1,0 +1,137 @@
+/** The public API for shard groups, which also runs `@Sharded` methods. */
+import { AsyncResource } from 'node:async_hooks';
+import { Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
+import { AliasFor } from '../../nest/tokens/class-tokens.js';
+import { LockConfigurationError } from '../../common/errors.js';
+import type { GuardRunner } from '../../nest/invocation/guard-runner.js';
+import type { LockService } from '../../locks/lock.service.js';
+import { runnerOf } from '../../nest/invocation/runner-of.js';
+import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { jobRuntimeOf } from '../job-runtime.js';
+import { ShardGroup } from './shard-group.js';
+import { shardSettings, type ShardOptions } from './shard-settings.js';
+import type { Shard } from './shard.js';
+import { shardServiceToken } from '../shard.tokens.js';
+
+/** One call of a method that works on shards. */
+export interface ShardedCall {
+  readonly site: string;
+  readonly sharding: ShardOptions;
+  /** The guarded method: two runs of it never work on one shard. */
+  readonly guard: object;
+  readonly body: (shards: readonly Shard[]) => unknown;
+  /** Set if the method is scheduled. */
+  readonly scheduled: ScheduledCall | undefined;
+}
+
+/**
+ * Distributes numbered shards evenly over live replicas. Each shard has one owner at a time, and its own
+ * lease and fencing token.
+ */
+@AliasFor(shardServiceToken())
+@Injectable()
+export class ShardService implements OnApplicationBootstrap, OnModuleDestroy {
+  private readonly groups = new Map<string, ShardGroup>();
+  private state: 'new' | 'running' | 'closing' = 'new';
+  private ending: Promise<void> | undefined;
+  /** Keeps shard leases out of the async context of the caller that joined. */
+  private readonly root = new AsyncResource('nestjs-interlock.shards');
+
+  private readonly runner: GuardRunner;
+
+  /** @internal */
+  constructor(private readonly locks: LockService) {
+    this.runner = runnerOf(locks);
+  }
+
+  /**
+   * Joins a group, effective from application bootstrap. `@Sharded` does this automatically.
+   *
+   * @throws LockConfigurationError if the options are invalid or differ from earlier ones for the group
+   */
+  join(options: ShardOptions): void {
+    const settings = shardSettings(options);
+    const { group, shards, ttlMs } = settings;
+    const known = this.groups.get(group)?.settings;
+    if (known) {
+      if (known.shards === shards && known.ttlMs === ttlMs) return;
+      throw new LockConfigurationError(
+        `The shard group "${group}" is declared with ${known.shards} shards and a ttl of ${known.ttlMs} ms in one place and ${shards} with ${ttlMs} ms in another; use the same values in both.`,
+      );
+    }
+    const { traits } = this.runner;
+    if (!traits.modes.includes('shared')) {
+      throw new LockConfigurationError(
+        `The backend "${traits.name}" has no shared locks, which the shard group "${group}" needs to track its replicas; use another backend for it. ${traits.whyNoOthers ?? ''}`.trimEnd(),
+      );
+    }
+    const created = new ShardGroup(this.runner, (key) => this.locks.inspect(key), settings);
+    this.groups.set(group, created);
+    if (this.state === 'running') void this.start(created);
+  }
+
+  /**
+   * Returns the shards that this replica owns now; none before bootstrap.
+   *
+   * @throws LockConfigurationError if this process has not joined the group
+   */
+  owned(group: string): readonly Shard[] {
+    return this.groupOf(group).owned;
+  }
+
+  /** @internal Calls the method with the owned shards that none of its earlier runs is still using. */
+  async run(call: ShardedCall): Promise<unknown> {
+    const { sharding, guard, body, scheduled } = call;
+    const { work, grantsAll } = this.runner;
+    const refusal = scheduled && work.refusal(scheduled);
+    if (refusal !== undefined) return this.skip(call, refusal);
+    // without a scheduler, the group is not joined before the first call
+    this.join(sharding);
+    const group = this.groupOf(sharding.group);
+    // owning no shards means nothing until the first assignment is complete
+    if (grantsAll || (this.state === 'running' && group.owned.length === 0)) await this.start(group);
+    const { owned } = group;
+    if (owned.length === 0) return this.skip(call, 'this replica owns no shards');
+    const free = owned.filter((shard) => grantsAll || !shard.isOccupied(guard));
+    if (free.length === 0) return this.skip(call, 'its previous run is still working on all of the shards');
+    const run = async (): Promise<unknown> => body(free);
+    const mask = free.reduce((bits, { index }) => bits | (1n << BigInt(index)), 0n).toString(16);
+    const { book } = jobRuntimeOf(this.runner);
+    const result = scheduled ? work.run(() => book.account(scheduled, run, [sharding.shards, mask])) : run();
+    for (const shard of free) shard.occupy(result, guard);
+    return result;
+  }
+
+  onApplicationBootstrap(): void {
+    if (this.state !== 'new') return;
+    this.state = 'running';
+    for (const group of this.groups.values()) void this.start(group);
+  }
+
+  /** Waits for running jobs, then releases all shards. */
+  onModuleDestroy(): Promise<void> {
+    return (this.ending ??= this.runner.windDown(() => this.end()));
+  }
+
+  private start(group: ShardGroup): Promise<void> {
+    return this.root.runInAsyncScope(() => group.start());
+  }
+
+  private async end(): Promise<void> {
+    this.state = 'closing';
+    await this.runner.work.drain();
+    await Promise.all([...this.groups.values()].map((group) => group.close()));
+  }
+
+  private groupOf(name: string): ShardGroup {
+    const group = this.groups.get(name);
+    if (group) return group;
+    throw new LockConfigurationError(
+      `This process has not joined the shard group "${name}": call ShardService.join() first.`,
+    );
+  }
+
+  private skip({ site, sharding }: ShardedCall, why: string): undefined {
+    return this.runner.skip(site, `shards:${sharding.group}`, why);
+  }
+}

@@ -1,0 +1,74 @@
+import { LockError } from '../../common/errors.js';
+import type { HeldLease } from '../../core/lease/lease.js';
+
+/** A partition of a group's work, owned by this replica. */
+export interface Shard {
+  /** From 0 to `of - 1`. */
+  readonly index: number;
+  /** The total number of shards. */
+  readonly of: number;
+  /** The fencing token, greater than those of all earlier owners of this shard. */
+  readonly fence: bigint;
+  /** Aborts when the shard is lost or being reassigned. Stop working on it then. */
+  readonly signal: AbortSignal;
+  /**
+   * Checks ownership against the clock. Call it immediately before an irreversible step.
+   *
+   * @throws LockLostError, LockError if this replica must stop working on the shard
+   */
+  assertOwned(): void;
+}
+
+/** Tracks a shard's lease and the work in progress on it. */
+export class OwnedShard implements Shard {
+  readonly fence: bigint;
+  readonly signal: AbortSignal;
+  private readonly revocation = new AbortController();
+  /** Work in progress, mapped to its guarded method. */
+  private readonly work = new Map<Promise<unknown>, object>();
+  /** Whether it is being released, for reassignment or after a loss. */
+  isReleasing = false;
+
+  constructor(
+    readonly index: number,
+    readonly of: number,
+    private readonly group: string,
+    private readonly lease: HeldLease,
+  ) {
+    this.fence = lease.fence;
+    lease.limitBy(this.revocation.signal);
+    this.signal = lease.signal;
+  }
+
+  /** Reads the clock. */
+  get owned(): boolean {
+    return !this.revocation.signal.aborted && this.lease.held;
+  }
+
+  assertOwned(): void {
+    this.lease.assertHeld();
+  }
+
+  /** Tracks the work until it settles. */
+  occupy(work: Promise<unknown>, guard: object): void {
+    const done = (): void => void this.work.delete(work);
+    this.work.set(work, guard);
+    work.then(done, done);
+  }
+
+  /** Whether an earlier run of the same method is still using it. */
+  isOccupied(guard: object): boolean {
+    return [...this.work.values()].includes(guard);
+  }
+
+  /** Aborts the shard's signal and waits for its work to settle. */
+  async vacate(): Promise<void> {
+    const message = `The shard ${this.index} of "${this.group}" is being reassigned to another replica; stop working on it.`;
+    this.revocation.abort(new LockError(message, { key: this.lease.key }));
+    await Promise.allSettled(this.work.keys());
+  }
+
+  async release(): Promise<void> {
+    await this.lease[Symbol.asyncDispose]();
+  }
+}

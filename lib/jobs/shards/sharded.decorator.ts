@@ -1,0 +1,67 @@
+/** `@Sharded`: calls a method with the shards that this replica owns. */
+import { recordGuard } from '../../nest/discovery/guard-record.js';
+import type { Guard } from '../inventory/guard.js';
+import { scheduleOfMethod } from '../../nest/internals/schedule.js';
+import { shardSettings, type ShardOptions } from './shard-settings.js';
+import type { Shard } from './shard.js';
+import type { ShardService } from './shard.service.js';
+import { shardServiceToken } from '../shard.tokens.js';
+import { guardedMethod } from '../../nest/invocation/guarded-method.js';
+import { wrapMethod } from '../../nest/invocation/method-wrapper.js';
+import { missingServiceError, injectService, serviceOf } from '../../nest/tokens/service-property.js';
+import { methodLabel } from '../../nest/discovery/method-label.js';
+import { invoke } from '../../nest/invocation/invoke.js';
+
+const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
+
+/** The options of `@Sharded`. */
+export interface ShardedOptions extends ShardOptions {
+  /** The `name` of the lock service to use. Default: the unnamed service. */
+  readonly locks?: string;
+}
+
+/**
+ * Calls a method with this replica's shards as its only argument, and skips it while there are none. Shards
+ * are distributed evenly, with one owner at a time; a shard's signal aborts when it is reassigned. Two runs
+ * of the method never work on the same shard.
+ *
+ * Works on any provider method, scheduled or not, above or below other decorators.
+ *
+ * @throws LockConfigurationError at class definition, if an option is invalid
+ *
+ * @example
+ * @Interval(1_000)
+ * @Sharded({ group: 'imports', shards: 16 })
+ * async import(shards: readonly Shard[]) {
+ *   for (const { index, of, fence, signal } of shards) {}
+ * }
+ */
+export function Sharded(
+  options: ShardedOptions,
+): <R>(
+  target: object,
+  property: string | symbol,
+  descriptor: TypedPropertyDescriptor<(shards: readonly Shard[]) => R>,
+) => void {
+  return (target, property, descriptor) => {
+    const site = methodLabel(target, property);
+    const method = guardedMethod(DECORATOR, target, descriptor, site);
+    const { locks, ...sharding } = options;
+    const { group } = shardSettings(sharding);
+    const token = shardServiceToken(locks);
+    injectService(target, token);
+    const guard: Guard = { kind: 'sharded', property, subject: group, locks, sharding };
+    recordGuard(target, guard);
+
+    const wrapper = wrapMethod(method, async (self) => {
+      const service = serviceOf(self, token) as ShardService | null | undefined;
+      if (!service) throw missingServiceError(self, locks, site);
+      const schedule = scheduleOfMethod(wrapper, self, property);
+      const scheduled = schedule && { site, self, guard: wrapper, schedule };
+      const body = async (shards: readonly Shard[]): Promise<unknown> =>
+        invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, [shards]);
+      return service.run({ site, sharding, guard: wrapper, body, scheduled });
+    });
+    Object.assign(descriptor, { value: wrapper });
+  };
+}

@@ -1,0 +1,429 @@
+/** The replicated state machine that derives a job's runs and schedule from its log. */
+import { asciiJson } from '../records/ascii.js';
+import type { JobCause, JobEntry, JobOutcome, JobPlan, RunRequest } from './job-entry.js';
+
+/** The number of finished runs, and of failures, retained per job. */
+export const RETAINED_RUNS = 20;
+const RETAINED_FAILURES = 10;
+/** The number of ticks for which shard progress is retained. */
+const RETAINED_SHARD_TICKS = 3;
+const MAX_UNAUDITED = 20;
+/** Tick locks are kept for at least this long. */
+const MIN_KEEP_MS = 60_000;
+/** Manual requests within this time are merged. */
+export const DOUBLE_CLICK_MS = 1_000;
+
+/** Stored reasons for a skipped run. */
+export const NOT_DUE = 'the tick is not part of the schedule in force';
+export const SUPERSEDED = 'Superseded by the next tick.';
+
+/** The stored form of a run. */
+export interface StoredRun extends RunRequest {
+  readonly replica: string;
+  readonly beganMs: number;
+  readonly endedMs?: number;
+  /** Undefined until its end, or the death of its replica, is recorded. */
+  readonly outcome?: Exclude<JobOutcome, 'running'>;
+  readonly error?: string;
+  readonly cancelledBy?: string;
+  /** The replica that detected that it died or was missed. */
+  readonly foundBy?: string;
+  /** The successful run that made up for this one. */
+  readonly resolvedBy?: string;
+  readonly shards?: readonly [of: number, mask: string];
+}
+
+export interface PendingRun extends RunRequest {
+  readonly dueMs: number;
+}
+
+/** The completed shards of one tick. */
+interface ShardProgress {
+  readonly tickMs: number;
+  readonly of: number;
+  readonly done: string;
+  readonly failed: boolean;
+}
+
+export interface TimeRange {
+  readonly afterMs: number;
+  readonly untilMs: number;
+}
+
+interface JobData {
+  plan?: JobPlan;
+  /** The first tick that is not accounted for, if known. */
+  nextMs?: number | undefined;
+  /** Ticks up to this time have had their run, or are known to be missed. */
+  accountedMs: number;
+  paused?: { readonly by: string; readonly atMs: number } | undefined;
+  /** Ordered by start time. */
+  runs: StoredRun[];
+  orders: PendingRun[];
+  parts: ShardProgress[];
+  /** Ranges that `accountedMs` passes over without checking their ticks, such as the time just before a pause. */
+  unaudited?: TimeRange[];
+}
+
+export type MissedTicks = Pick<Entry<'missed'>, 'lost' | 'firstMs' | 'latestMs' | 'isPartial'>;
+export type Entry<T extends JobEntry['type']> = Extract<JobEntry, { type: T }>;
+
+/**
+ * Applies a job's log. All replicas apply the same entries in the same order, so they agree on who runs a tick, what is
+ * due and what was missed. Duplicate and stale entries have no effect.
+ *
+ * A run is pending (in `orders`), running (in `runs`, without an outcome) or finished (with a `JobOutcome`). A late
+ * start can replace `missed` and `skipped`, and a late end can replace `died`.
+ *
+ * Older releases apply and compact the same log. The rules that decide which runs and orders exist, and `accountedMs`,
+ * must therefore never change. They preserve unknown fields of a plan, an order and the snapshot. Any other addition
+ * can be lost in a compaction, so it must not start a run.
+ */
+export class JobState {
+  private readonly state: JobData;
+
+  constructor(snapshot: string | undefined) {
+    const empty: JobData = { accountedMs: 0, runs: [], orders: [], parts: [] };
+    this.state = snapshot === undefined ? empty : { ...empty, ...(JSON.parse(snapshot) as JobData) };
+  }
+
+  get data(): Readonly<JobData> {
+    return this.state;
+  }
+
+  /** The serialized state, as the constructor accepts it. */
+  get snapshot(): string {
+    return asciiJson(this.state);
+  }
+
+  /** Ticks after this time are not accounted for. A schedule change can leave some before `accountedMs`. */
+  get cursorMs(): number {
+    const { plan, accountedMs, nextMs = Infinity } = this.state;
+    return plan?.previous ? Math.min(accountedMs, nextMs - 1) : accountedMs;
+  }
+
+  run(id: string): StoredRun | undefined {
+    return this.state.runs.find((run) => run.id === id);
+  }
+
+  order(id: string): PendingRun | undefined {
+    return this.state.orders.find((order) => order.id === id);
+  }
+
+  /** The combined outcome of a tick's shards; undefined if none is recorded. */
+  shardOutcome(tickMs: number): 'done' | 'failed' | 'open' | undefined {
+    const parts = this.state.parts.find((known) => known.tickMs === tickMs);
+    if (!parts) return undefined;
+    if (parts.failed) return 'failed';
+    return BigInt(`0x${parts.done}`) === (1n << BigInt(parts.of)) - 1n ? 'done' : 'open';
+  }
+
+  apply(atMs: number, entry: JobEntry): void {
+    switch (entry.type) {
+      case 'plan':
+        return this.plan(atMs, entry);
+      case 'begin':
+        return this.begin(atMs, entry);
+      case 'end':
+        return this.end(atMs, entry);
+      case 'late':
+        return this.addLate(entry);
+      case 'died':
+        return this.markDied(atMs, entry);
+      case 'missed':
+        return this.miss(atMs, entry);
+      case 'order':
+        return this.enqueue(atMs, entry);
+      case 'drop':
+        return this.drop(atMs, entry);
+      case 'audited':
+        if (this.state.unaudited)
+          this.state.unaudited = this.state.unaudited.filter(({ untilMs }) => untilMs !== entry.untilMs);
+        return;
+      case 'pause':
+        this.deferAudit(atMs);
+        this.state.paused ??= { by: entry.by, atMs };
+        return;
+      case 'resume':
+        return this.resume(atMs);
+      case 'cancel':
+        return this.cancel(atMs, entry);
+      default:
+        // written by a later release
+        return;
+    }
+  }
+
+  /** A new or changed schedule starts without missed ticks. */
+  private plan(atMs: number, { plan, nextMs }: Entry<'plan'>): void {
+    const { state } = this;
+    const { plan: known } = state;
+    state.plan = plan;
+    if (known?.pattern === plan.pattern && known.timeZone === plan.timeZone) {
+      state.nextMs ??= nextMs;
+      return;
+    }
+    state.nextMs = undefined;
+    this.advanceCursor(atMs, nextMs);
+  }
+
+  private begin(atMs: number, entry: Entry<'begin'>): void {
+    const { state } = this;
+    const { replica, nextMs, shards, isClaimed } = entry;
+    let { order } = entry;
+    if (state.paused && order.cause !== 'manual') return;
+    let known = this.run(order.id);
+    const isRepeat = isClaimed && known !== undefined;
+    for (
+      let before = isRepeat ? known : undefined;
+      before && canRunAgain(before, replica, atMs);
+      before = known
+    ) {
+      this.markDied(atMs, { type: 'died', id: before.id, by: replica });
+      order = nextAttempt(before);
+      known = this.run(order.id);
+    }
+    if (known && known.outcome !== 'missed' && known.outcome !== 'skipped') return;
+    const pending = this.order(order.id);
+    if (order.cause !== 'cron' && !pending && !isRepeat) return;
+    state.runs = state.runs.filter((run) => run !== known);
+    state.orders = state.orders.filter((one) => one !== pending);
+    this.insert({ ...order, replica, beganMs: atMs, ...(shards && { shards }) });
+    if (order.cause === 'cron') this.accountTick(order.tickMs, nextMs);
+  }
+
+  private end(atMs: number, { id, replica, outcome, error, retryInMs }: Entry<'end'>): void {
+    const run = this.run(id);
+    if (run?.replica !== replica || outcome === 'running') return;
+    if (run.outcome !== undefined && run.outcome !== 'died') return;
+    const next = nextAttempt(run);
+    if (this.run(next.id)) {
+      // the next attempt has started and takes precedence
+      return this.change(run, { error: `${run.error ?? ''} It later reported "${outcome}".`.trim() });
+    }
+    this.state.orders = this.state.orders.filter((order) => order.id !== next.id);
+    const { error: _, ...rest } = run;
+    this.replace(run, { ...rest, endedMs: atMs, outcome, ...(error !== undefined && { error }) });
+    this.recordShards(run, outcome, retryInMs !== undefined);
+    if (outcome === 'done') this.resolve(run);
+    if (retryInMs !== undefined) this.state.orders.push({ ...next, dueMs: atMs + retryInMs });
+  }
+
+  /** A success resolves the earlier attempts of its tick. A triggered one also resolves the latest tick before it. */
+  private resolve(success: StoredRun): void {
+    const { state } = this;
+    if (success.attempt === 1 && !isTriggered(success)) return;
+    const latestMs = isTriggered(success) ? latestTickOf(state.runs, success.tickMs) : undefined;
+    state.runs = state.runs.map((run) => {
+      const isOpen = run.outcome !== undefined && run.outcome !== 'done' && run.resolvedBy === undefined;
+      const isCovered = run.tickMs === latestMs || firstAttemptId(run.id) === firstAttemptId(success.id);
+      return isOpen && isCovered ? { ...run, resolvedBy: success.id } : run;
+    });
+  }
+
+  private addLate(entry: Entry<'late'>): void {
+    const { order, replica, outcome, error, beganMs, endedMs, retryInMs } = entry;
+    const known = this.run(order.id);
+    // the start was recorded, but the response was lost
+    if (known?.replica === replica) return this.end(endedMs, { ...entry, type: 'end', id: order.id });
+    if (outcome === 'running' || (known && known.outcome !== 'missed')) return;
+    const { state } = this;
+    state.runs = state.runs.filter((run) => run !== known);
+    state.orders = state.orders.filter(({ id }) => id !== order.id);
+    this.insert({ ...order, replica, beganMs, endedMs, outcome, ...(error !== undefined && { error }) });
+    if (order.cause === 'cron') this.accountTick(order.tickMs);
+    if (retryInMs !== undefined) state.orders.push({ ...nextAttempt(order), dueMs: endedMs + retryInMs });
+  }
+
+  private markDied(atMs: number, { id, by, retryInMs }: Entry<'died'>): void {
+    const run = this.run(id);
+    if (!run || run.outcome !== undefined) return;
+    const error = `Its replica stopped sending heartbeats (detected by ${replicaName(by)}).`;
+    this.replace(run, { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by });
+    this.recordShards(run, 'died', retryInMs !== undefined);
+    if (retryInMs !== undefined) this.state.orders.push({ ...nextAttempt(run), dueMs: atMs + retryInMs });
+  }
+
+  private miss(atMs: number, entry: Entry<'missed'>): void {
+    const { fromMs, toMs, nextMs, runs, lost, latestMs, by } = entry;
+    const { state } = this;
+    // if several replicas detect the gap, the first entry wins
+    if (fromMs !== state.accountedMs || state.paused || !state.plan) return;
+    state.nextMs = undefined;
+    this.advanceCursor(toMs, nextMs);
+    const { job } = state.plan;
+    for (const tickMs of runs) {
+      const order: RunRequest = { id: runId(job, tickMs), tickMs, cause: 'misfire', attempt: 1 };
+      if (!this.run(order.id) && !this.order(order.id)) state.orders.push({ ...order, dueMs: atMs });
+    }
+    const id = runId(job, latestMs);
+    if (lost === 0 || this.run(id)) return;
+    const error = missedText(entry);
+    const note = {
+      id,
+      tickMs: latestMs,
+      cause: 'cron',
+      attempt: 1,
+      replica: '',
+      foundBy: by,
+      error,
+    } as const;
+    this.insert({ ...note, beganMs: atMs, endedMs: atMs, outcome: 'missed' });
+  }
+
+  private enqueue(atMs: number, { order, nextMs }: Entry<'order'>): void {
+    const { state } = this;
+    if (this.run(order.id) || this.order(order.id)) return;
+    if (order.cause === 'manual') {
+      const isDuplicate = ({ cause, tickMs }: RunRequest): boolean =>
+        cause === 'manual' && Math.abs(order.tickMs - tickMs) < DOUBLE_CLICK_MS;
+      if (state.orders.some(({ cause }) => cause === 'manual') || state.runs.some(isDuplicate)) return;
+    } else {
+      if (state.paused) return;
+      this.accountTick(order.tickMs, nextMs);
+      for (const older of state.orders) if (older.cause === order.cause) this.skip(atMs, older, SUPERSEDED);
+    }
+    state.orders.push({ ...order, dueMs: atMs });
+  }
+
+  private drop(atMs: number, { id, why, replica }: Entry<'drop'>): void {
+    const order = this.order(id);
+    if (order) this.skip(atMs, order, why, replica);
+  }
+
+  /** Ticks that were due during the pause are not caught up. */
+  private resume(atMs: number): void {
+    const { state } = this;
+    if (!state.paused) return;
+    state.paused = undefined;
+    state.nextMs = undefined;
+    this.advanceCursor(atMs);
+    state.orders = state.orders.filter(({ cause, dueMs }) => cause === 'manual' || dueMs > atMs);
+  }
+
+  private cancel(atMs: number, { id, by }: Entry<'cancel'>): void {
+    const run = this.run(id);
+    const order = this.order(id);
+    if (order) this.skip(atMs, order, `${by} cancelled it.`);
+    else if (run && run.outcome === undefined) this.change(run, { cancelledBy: by });
+  }
+
+  private skip(atMs: number, order: PendingRun, error: string, replica = ''): void {
+    const { state } = this;
+    state.orders = state.orders.filter((one) => one !== order);
+    const { dueMs: _, ...rest } = order;
+    this.insert({ ...rest, replica, beganMs: atMs, endedMs: atMs, outcome: 'skipped', error });
+  }
+
+  private accountTick(tickMs: number, nextMs?: number): void {
+    if (this.state.nextMs === undefined) this.deferAudit(tickMs - 1);
+    this.advanceCursor(tickMs, nextMs);
+  }
+
+  private deferAudit(untilMs: number): void {
+    const { state, cursorMs: afterMs } = this;
+    if (!state.plan?.isOncePerTick || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
+    state.unaudited = [...(state.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
+  }
+
+  /** Advances the cursor, but not past an unaccounted tick of a once-per-tick job. */
+  private advanceCursor(atMs: number, nextMs?: number): void {
+    const { state } = this;
+    const isNext = !state.plan?.isOncePerTick || atMs <= (state.nextMs ?? Infinity);
+    if (atMs < state.accountedMs || !isNext) return;
+    state.accountedMs = atMs;
+    state.nextMs = nextMs;
+  }
+
+  private change(run: StoredRun, changes: Partial<StoredRun>): void {
+    this.replace(run, { ...run, ...changes });
+  }
+
+  private replace(old: StoredRun, run: StoredRun): void {
+    this.state.runs = this.state.runs.map((one) => (one === old ? run : one));
+    this.trim();
+  }
+
+  private recordShards({ tickMs, shards }: StoredRun, outcome: JobOutcome, isRepeated: boolean): void {
+    if (!shards) return;
+    const [of, mask] = shards;
+    const { state } = this;
+    const known = state.parts.find((parts) => parts.tickMs === tickMs);
+    const before = known ?? { tickMs, of, done: '0', failed: false };
+    const isDone = outcome === 'done';
+    const done = isDone ? (BigInt(`0x${before.done}`) | BigInt(`0x${mask}`)).toString(16) : before.done;
+    const parts = { ...before, done, failed: before.failed || !(isDone || isRepeated) };
+    state.parts = [...state.parts.filter((one) => one !== known), parts].slice(-RETAINED_SHARD_TICKS);
+  }
+
+  /** Inserts by start time, because a run may be recorded late. */
+  private insert(run: StoredRun): void {
+    const { runs } = this.state;
+    const before = runs.findLastIndex(({ beganMs }) => beganMs <= run.beganMs);
+    runs.splice(before + 1, 0, run);
+    this.trim();
+  }
+
+  /** Retains open runs, the latest finished runs and the latest failures. */
+  private trim(): void {
+    const { runs } = this.state;
+    const ended = runs.filter(({ outcome }) => outcome !== undefined);
+    const failures = ended.filter(({ outcome }) => outcome !== 'done' && outcome !== 'skipped');
+    const kept = new Set([...ended.slice(-RETAINED_RUNS), ...failures.slice(-RETAINED_FAILURES)]);
+    this.state.runs = runs.filter((one) => one.outcome === undefined || kept.has(one));
+  }
+}
+
+/** Whether the new holder of the tick's lock may run it again. */
+function canRunAgain({ outcome, replica, endedMs = 0 }: StoredRun, byReplica: string, atMs: number): boolean {
+  if (outcome === undefined) return replica !== byReplica;
+  if (outcome === 'missed' || outcome === 'skipped') return false;
+  // a lock that was lost early must not cause a second run
+  return outcome === 'died' || atMs - endedMs >= MIN_KEEP_MS;
+}
+
+export function missedText({ lost, firstMs, isPartial }: MissedTicks): string {
+  if (lost === 1) return 'No replica ran it.';
+  const others = lost === 2 ? 'the one' : `${isPartial ? 'at least' : 'the'} ${lost - 1} ticks`;
+  const since = firstMs === undefined ? '' : `, starting at ${dateOf(firstMs)}`;
+  return `No replica ran it or ${others} before it${since}.`;
+}
+
+function dateOf(ms: number): string {
+  return new Date(ms).toISOString().replace('.000', '');
+}
+
+/** Deterministic, so that a tick has the same run id on all replicas. */
+export function runId(job: string, tickMs: number, attempt = 1, part = ''): string {
+  return `${job}@${dateOf(tickMs)}${attempt > 1 ? `#${attempt}` : ''}${part && `~${part}`}`;
+}
+
+export function firstAttemptId(id: string): string {
+  return id.replace(/#\d+$/, '');
+}
+
+/** Whether it is an attempt of a run started with `trigger`, which belongs to no scheduled tick. */
+export function isTriggered({ id }: RunRequest): boolean {
+  return firstAttemptId(id).endsWith('~manual');
+}
+
+/** The latest scheduled tick with a record, up to a time; -Infinity if there is none. */
+export function latestTickOf(runs: readonly StoredRun[], untilMs: number): number {
+  const scheduled = runs.filter((run) => !isTriggered(run) && run.error !== NOT_DUE && run.tickMs <= untilMs);
+  return Math.max(...scheduled.map(({ tickMs }) => tickMs));
+}
+
+export function nextAttempt({ id, tickMs, attempt }: RunRequest): RunRequest {
+  const next = attempt + 1;
+  return {
+    id: `${firstAttemptId(id)}#${next}`,
+    tickMs,
+    cause: 'retry' satisfies JobCause,
+    attempt: next,
+  };
+}
+
+/** Returns the replica name without its random per-start suffix. */
+export function replicaName(replica: string): string {
+  return replica.replace(/~[^~]*$/, '');
+}

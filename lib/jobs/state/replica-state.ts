@@ -1,0 +1,127 @@
+/** The state of the heartbeat log: which replicas are live, and which jobs they have. */
+import { asciiJson } from '../records/ascii.js';
+
+/** A replica counts as dead after this long without a heartbeat. */
+export const REPLICA_TTL_MS = 10_000;
+/** How long a dead replica stays listed. */
+const RETENTION_MS = 60_000;
+
+/** A JSON entry in the heartbeat log. Readers ignore unknown types. */
+export type ReplicaEntry =
+  /** A heartbeat. It includes `jobs` only if the log does not have the current list. */
+  | {
+      readonly type: 'alive';
+      readonly replica: string;
+      readonly jobs?: readonly string[];
+      /** The application version, sent with `jobs`. */
+      readonly version?: string;
+      /** When it first joined, in case it has been forgotten since. */
+      readonly sinceMs?: number;
+    }
+  | { readonly type: 'gone'; readonly replica: string };
+
+interface Replica {
+  readonly seenMs: number;
+  /** An index into `sets`, so that replicas with the same jobs share one list. */
+  readonly set: number;
+  /** The time of its first heartbeat. An older release drops this and `version`. */
+  readonly sinceMs?: number;
+  readonly version?: string;
+}
+
+/** A replica, for display. */
+export interface ReplicaInfo {
+  readonly replica: string;
+  readonly seenMs: number;
+  readonly sinceMs?: number;
+  readonly version?: string;
+}
+
+interface ReplicaData {
+  replicas: Record<string, Replica>;
+  sets: (readonly string[])[];
+}
+
+/** Applies the heartbeat log. Liveness depends only on server timestamps. */
+export class ReplicaState {
+  private readonly state: ReplicaData;
+  private readonly indexes = new WeakMap<readonly string[], ReadonlySet<string>>();
+
+  constructor(snapshot: string | undefined) {
+    this.state = snapshot === undefined ? { replicas: {}, sets: [] } : (JSON.parse(snapshot) as ReplicaData);
+  }
+
+  get snapshot(): string {
+    return asciiJson(this.state);
+  }
+
+  isLive(replica: string, nowMs: number): boolean {
+    const seenMs = this.state.replicas[replica]?.seenMs ?? -Infinity;
+    return nowMs - seenMs <= REPLICA_TTL_MS;
+  }
+
+  /** If false, the replica must announce its jobs again. */
+  knows(replica: string, version?: string): boolean {
+    const known = this.state.replicas[replica];
+    return known !== undefined && known.version === version;
+  }
+
+  /** Includes replicas that died recently. */
+  get all(): readonly ReplicaInfo[] {
+    return Object.entries(this.state.replicas).map(([replica, info]) => ({ replica, ...info }));
+  }
+
+  /** The live replicas that have a job, in the order in which they joined. */
+  withJob(job: string, nowMs: number): readonly string[] {
+    const { replicas, sets } = this.state;
+    return Object.entries(replicas)
+      .filter(([name, { set }]) => this.isLive(name, nowMs) && this.indexOf(sets[set] ?? []).has(job))
+      .sort(([, a], [, b]) => (a.sinceMs ?? 0) - (b.sinceMs ?? 0))
+      .map(([name]) => name);
+  }
+
+  apply(atMs: number, entry: ReplicaEntry): void {
+    const { state } = this;
+    const { replica } = entry;
+    if (entry.type === 'gone') delete state.replicas[replica];
+    if (entry.type !== 'alive') return;
+    const known = state.replicas[replica];
+    const set = entry.jobs ? this.setOf(entry.jobs) : known?.set;
+    // the replica was pruned, and will announce its jobs again
+    if (set === undefined) return;
+    const { version = known?.version } = entry;
+    state.replicas[replica] = {
+      ...(known ?? { sinceMs: entry.sinceMs ?? atMs }),
+      seenMs: atMs,
+      set,
+      ...(version !== undefined && { version }),
+    };
+    if (entry.jobs) this.prune(atMs);
+  }
+
+  private indexOf(jobs: readonly string[]): ReadonlySet<string> {
+    const index = this.indexes.get(jobs) ?? new Set(jobs);
+    this.indexes.set(jobs, index);
+    return index;
+  }
+
+  private setOf(jobs: readonly string[]): number {
+    const { sets } = this.state;
+    const text = jobs.join('\n');
+    const at = sets.findIndex((set) => set.join('\n') === text);
+    return at < 0 ? sets.push(jobs) - 1 : at;
+  }
+
+  /** Removes long-dead replicas and unused job lists. */
+  private prune(nowMs: number): void {
+    const { state } = this;
+    const retained = Object.entries(state.replicas).filter(
+      ([, { seenMs }]) => nowMs - seenMs <= RETENTION_MS,
+    );
+    const used = [...new Set(retained.map(([, { set }]) => set))];
+    state.sets = used.map((set) => state.sets[set] ?? []);
+    state.replicas = Object.fromEntries(
+      retained.map(([name, replica]) => [name, { ...replica, set: used.indexOf(replica.set) }]),
+    );
+  }
+}
