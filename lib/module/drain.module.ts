@@ -20,6 +20,7 @@ import { NEST_10_MODULES } from './nest-10.modules.js';
 
 const BEFORE_ALL = -1;
 const DRAINED_SERVICES = [LockService, LeaderService, ShardService, JobService];
+type DrainedService = InstanceType<(typeof DRAINED_SERVICES)[number]>;
 
 /**
  * Ends the jobs, leaderships and shards of an application before anything that they use is closed. The lock services
@@ -58,10 +59,10 @@ export class DrainModule implements OnModuleInit, OnApplicationBootstrap, OnModu
     return this.services().flatMap((service) => (RUNNER in service ? [service[RUNNER]] : []));
   }
 
-  private services(): InstanceType<(typeof DRAINED_SERVICES)[number]>[] {
+  private services(): DrainedService[] {
     return new DiscoveryService(this.modules)
       .getProviders()
-      .map(({ instance }) => instance)
-      .filter((instance) => DRAINED_SERVICES.some((type) => instance instanceof type));
+      .map(({ instance }): unknown => instance)
+      .filter((value): value is DrainedService => DRAINED_SERVICES.some((type) => value instanceof type));
   }
 }
