@@ -59,6 +59,8 @@ export interface NamedKey {
   readonly name: string;
 }
 
+export type KeyList = readonly [NamedKey, ...NamedKey[]];
+
 /** Resolves caller keys to canonical keys for one service, caching recent ones. */
 export class KeyResolver {
   private readonly cache = new Memo((name): readonly [NamedKey] => [
@@ -72,12 +74,12 @@ export class KeyResolver {
    *
    * @throws LockKeyError if a key is invalid or the list is empty
    */
-  resolve(keys: unknown): readonly [NamedKey, ...NamedKey[]] {
+  resolve(keys: unknown): KeyList {
     return typeof keys === 'string' ? this.cache.of(keys) : canonicalKeys(this.prefix, keys);
   }
 }
 
-function canonicalKeys(prefix: string, keys: unknown): readonly [NamedKey, ...NamedKey[]] {
+function canonicalKeys(prefix: string, keys: unknown): KeyList {
   if (!Array.isArray(keys))
     throw new LockKeyError(`A lock key must be a string or an array of strings, but is ${show(keys)}.`);
   if (keys.length === 0) throw new LockKeyError('The list of keys is empty; pass at least one.');

@@ -27,3 +27,16 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
     if (signal) onceAborted(signal, end);
   });
 }
+
+/** Settles like `work`, or rejects after `limitMs`. The work is not cancelled. */
+export function within<T>(clock: Clock, limitMs: number, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.setTimer(() => reject(new Error(`no response within ${limitMs} ms`)), limitMs);
+    work.then(resolve, reject).finally(() => timer.clear());
+  });
+}
+
+/** Sleeps and, unlike {@link pause}, keeps the process alive. */
+export function sleep(clock: Clock, ms: number): Promise<void> {
+  return new Promise((resolve) => void clock.setTimer(resolve, ms));
+}

@@ -1,4 +1,6 @@
 /** Starts and stops the backend of a lock service. */
+import { backoffMs } from '../common/backoff.js';
+import { sleep } from '../common/timeouts.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { BackendContext, LockBackend } from '../spi/lock-backend.js';
 import type { Clock } from '../common/clock.js';
@@ -7,8 +9,7 @@ import { HealthProblems } from './health/health-problems.js';
 import { outcomeOf } from './outcome.js';
 import type { ResolvedSettings } from './settings.js';
 
-const FIRST_PAUSE_MS = 100;
-const LONGEST_PAUSE_MS = 1_000;
+const CONNECT_BACKOFF = { initialMs: 100, maxMs: 1_000 };
 
 /** Callbacks for backend startup and shutdown. */
 export interface BackendLifecycleHost extends Pick<BackendContext, 'doubt' | 'report'> {
@@ -124,17 +125,16 @@ export class BackendLifecycle {
   private async connect(untilMs: number, onRetry: (error: Error) => void): Promise<void> {
     const { backend, context } = this;
     const { clock } = this.settings;
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
+    for (let retries = 0; ; retries++) {
       try {
         return await backend.start(context);
       } catch (error) {
+        const delayMs = backoffMs(CONNECT_BACKOFF, retries);
         const isRetryable = error instanceof BackendError && error.certainty === 'unknown';
-        if (!isRetryable || this.stopping || clock.now() + pauseMs >= untilMs) throw error;
+        if (!isRetryable || this.stopping || clock.now() + delayMs >= untilMs) throw error;
         onRetry(error);
-        if (pauseMs === FIRST_PAUSE_MS) context.report(error);
-        await new Promise<void>((resolve) => {
-          clock.setTimer(resolve, pauseMs);
-        });
+        if (retries === 0) context.report(error);
+        await sleep(clock, delayMs);
       }
     }
   }

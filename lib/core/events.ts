@@ -5,7 +5,7 @@ import type { Certainty } from '../spi/backend-error.js';
 import type { LockMode } from '../spi/lock-backend.js';
 import type { LossReason } from '../common/errors.js';
 import { safeStream } from '../common/safe-stream.js';
-import { outsideOfScopes } from './scope-storage.js';
+import { detached } from './scope-storage.js';
 
 /** The lock that an event refers to. */
 export interface LockSubject {
@@ -201,7 +201,8 @@ export class LockEvents {
 
   /** Emits synchronously, so that subscribers see the state that the event describes. */
   emit(event: LockEvent): void {
-    outsideOfScopes(() => this.publish(event));
+    // A subscriber must not inherit the locks of the caller that caused the event.
+    detached(() => this.publish(event));
   }
 
   /** Like `emit`, but also logs the event. */

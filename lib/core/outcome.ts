@@ -19,7 +19,7 @@ export type Outcome<T> = { readonly ok: true; readonly value: T } | Failure;
  * After a blocked event loop, timers fire before sockets are read. Timeouts are deferred by one iteration, so that
  * responses already received are read first.
  */
-const TIMEOUT_DEFERRAL_MS = 0;
+export const TIMEOUT_DEFERRAL_MS = 0;
 
 /** Receives the outcome of a call, once. */
 export interface OutcomeListener<T> {

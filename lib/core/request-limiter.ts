@@ -3,12 +3,10 @@ import { AsyncResource } from 'node:async_hooks';
 import { BackendError } from '../spi/backend-error.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { LinkedList, type Link } from '../common/linked-list.js';
-import type { Failure, Outcome } from './outcome.js';
+import { TIMEOUT_DEFERRAL_MS, type Failure, type Outcome } from './outcome.js';
 
 /** Congestion is reported at this queue length and at each doubling. */
 const CONGESTION_THRESHOLD = 1_000;
-/** Defers a timeout by one event-loop iteration, so that responses already received are read first. */
-const TIMEOUT_DEFERRAL_MS = 0;
 /** Deadlines closer together than this are handled in one pass. */
 const TIMER_RESOLUTION_MS = 5;
 

@@ -25,37 +25,18 @@ export class ServerLocks {
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot, void, undefined> {
-    await this.lifecycle.start();
     const namespace = `${this.prefix}:`;
-    const snapshots = relay(() => this.backend.list(namespace + prefix));
-    try {
-      for (;;) {
-        const step = await this.lifecycle.ask('list the locks', () => snapshots.next());
-        if (step.done) return;
-        if (step.value) yield publicSnapshot(step.value, step.value.key.slice(namespace.length));
-      }
-    } finally {
-      void snapshots.return().catch(() => undefined);
-    }
+    for await (const snapshot of this.scan(() => this.backend.list(namespace + prefix)))
+      if (snapshot) yield publicSnapshot(snapshot, snapshot.key.slice(namespace.length));
   }
 
   /** Yields the keys that start with `prefix` in pages, with about one request per page. */
   async *keys(prefix: string): AsyncGenerator<readonly KeySight[], void, undefined> {
     const { backend } = this;
-    await this.lifecycle.start();
     const namespace = `${this.prefix}:`;
-    const pages = relay(
-      () => backend.keys?.(namespace + prefix) ?? keyPagesOf(backend.list(namespace + prefix)),
-    );
-    try {
-      for (;;) {
-        const step = await this.lifecycle.ask('list the locks', () => pages.next());
-        if (step.done) return;
-        yield step.value.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
-      }
-    } finally {
-      void pages.return().catch(() => undefined);
-    }
+    const start = namespace + prefix;
+    for await (const page of this.scan(() => backend.keys?.(start) ?? keyPagesOf(backend.list(start))))
+      yield page.map(({ key, isWaitedFor }) => ({ key: key.slice(namespace.length), isWaitedFor }));
   }
 
   /** Whether `inspectAll` is one command, once the locks have started. */
@@ -89,6 +70,20 @@ export class ServerLocks {
       }
     }
     return false;
+  }
+
+  /** Iterates a backend scan with the call timeout on each step. */
+  private async *scan<T>(open: () => AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+    const items = relay(open);
+    try {
+      for (;;) {
+        const step = await this.lifecycle.ask('list the locks', () => items.next());
+        if (step.done) return;
+        yield step.value;
+      }
+    } finally {
+      void items.return().catch(() => undefined);
+    }
   }
 }
 

@@ -1,5 +1,4 @@
 /** Describes a failed acquisition and converts it to events and errors. */
-import { OneShotResult } from '../one-shot-result.js';
 import { HeldLease } from '../lease/lease.js';
 import type { LockEvent } from '../events.js';
 import type { ResolvedLockOptions } from '../options.js';
@@ -18,11 +17,23 @@ export interface AcquireFailure {
   readonly callerHolds?: readonly string[];
 }
 
-/** The result of an acquisition. */
-export type AcquireReply = OneShotResult<HeldLease | AcquireFailure>;
+/**
+ * Wraps a result so that it can be read once and then collected. A promise retains its value, and one that waited long
+ * has moved to V8's old generation, which only a full collection frees.
+ */
+export class AcquireReply {
+  constructor(private result: HeldLease | AcquireFailure | undefined) {}
+
+  take(): HeldLease | AcquireFailure {
+    const { result } = this;
+    if (!result) throw new Error('This result was already consumed.');
+    this.result = undefined;
+    return result;
+  }
+}
 
 export function replyOf(result: HeldLease | AcquireFailure): AcquireReply {
-  return new OneShotResult(result);
+  return new AcquireReply(result);
 }
 
 export function eventOf(

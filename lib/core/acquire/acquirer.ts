@@ -1,6 +1,6 @@
 /** Acquires one or more keys, all or nothing. */
 import type { Claim, LockBackend } from '../../spi/lock-backend.js';
-import type { NamedKey } from '../../common/key.js';
+import type { KeyList, NamedKey } from '../../common/key.js';
 import { censusOf, type Census } from '../census.js';
 import type { LockEvents } from '../events.js';
 import { FenceMonitor } from '../health/fence-monitor.js';
@@ -128,7 +128,7 @@ export class Acquirer {
   }
 
   /** Acquires all keys in their order, or none. */
-  obtain(wanted: readonly [NamedKey, ...NamedKey[]], options: ResolvedLockOptions): Promise<AcquireReply> {
+  obtain(wanted: KeyList, options: ResolvedLockOptions): Promise<AcquireReply> {
     if (wanted.length > 1) return this.obtainAll(wanted, options).then(replyOf);
     return new Promise((resolve) => {
       this.acquireKey(wanted[0], options, this.settings.clock.now(), new SingleKeyListener(this, resolve));
@@ -160,7 +160,7 @@ export class Acquirer {
   }
 
   private async obtainAll(
-    wanted: readonly [NamedKey, ...NamedKey[]],
+    wanted: KeyList,
     options: ResolvedLockOptions,
   ): Promise<HeldLease | AcquireFailure> {
     const { clock } = this.settings;

@@ -1,6 +1,6 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { LockConfigurationError, LockError } from '../../common/errors.js';
-import { KeyResolver, type Keys, type NamedKey } from '../../common/key.js';
+import { KeyResolver, type Keys, type KeyList } from '../../common/key.js';
 import { CombinedSignal, unlessAborted } from '../../common/abort.js';
 import { currentScope, limitedLeases } from '../context.js';
 import { HeldLease } from '../lease/lease.js';
@@ -12,8 +12,6 @@ import type { LockTracer } from '../tracer.js';
 import type { Acquirer } from './acquirer.js';
 import { findRequestScope } from '../request-scope.js';
 import type { NestedEntries } from './nested-entries.js';
-
-type KeyList = readonly [NamedKey, ...NamedKey[]];
 
 /**
  * Prepares every acquisition: validates its keys and mode, ties it to enclosing leases, traces it and waits for the

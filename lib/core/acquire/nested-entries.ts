@@ -1,7 +1,7 @@
 /** Mutual exclusion between reentrant calls that share a lease. */
 import type { Clock } from '../../common/clock.js';
 import { LockConfigurationError, LockError, quote } from '../../common/errors.js';
-import type { NamedKey } from '../../common/key.js';
+import type { KeyList, NamedKey } from '../../common/key.js';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import { callSite, type UsageWarnings } from '../usage-warnings.js';
 import { keysHeldByCaller, scopesHolding } from '../context.js';
@@ -11,8 +11,6 @@ import { replyOf, type AcquireFailure, type AcquireReply } from './acquire-failu
 import { findRequestScope, openRequestScopes, type RequestScope } from '../request-scope.js';
 import type { Acquirer } from './acquirer.js';
 import { EntryQueue } from './entry-queue.js';
-
-type KeyList = readonly [NamedKey, ...NamedKey[]];
 
 /** A queue that a call has to pass for one key. */
 interface Level {

@@ -1,8 +1,8 @@
 /** Chooses the delay before a waiter retries its claim. */
+import { Backoff } from '../../common/backoff.js';
 import type { Busy } from '../../spi/lock-backend.js';
 
-const FIRST_BACKOFF_MS = 25;
-const LONGEST_BACKOFF_MS = 1_000;
+const FAILURE_BACKOFF = { initialMs: 25, maxMs: 1_000 };
 /** The minimum delay without a notification. */
 const MIN_DELAY_MS = 5;
 /**
@@ -11,25 +11,23 @@ const MIN_DELAY_MS = 5;
 const MAX_IMMEDIATE_RETRIES = 3;
 
 export class RetryBackoff {
-  private backoffMs = FIRST_BACKOFF_MS;
+  private readonly failures = new Backoff(FAILURE_BACKOFF);
   private immediateRetries = 0;
 
   /** Backs off exponentially until the next response. */
   afterFailureMs(): number {
-    const pauseMs = this.backoffMs;
-    this.backoffMs = Math.min(LONGEST_BACKOFF_MS, pauseMs * 2);
-    return pauseMs;
+    return this.failures.nextMs();
   }
 
   /** For a notification that arrived during the request. */
   afterNotificationMs(): number {
-    this.backoffMs = FIRST_BACKOFF_MS;
+    this.failures.reset();
     return ++this.immediateRetries > MAX_IMMEDIATE_RETRIES ? MIN_DELAY_MS : 0;
   }
 
   /** Waits for the holder's expiry or the next poll, whichever is sooner. */
   afterBusyMs({ expiresInMs = NaN }: Busy, pollMs: number): number {
-    this.backoffMs = FIRST_BACKOFF_MS;
+    this.failures.reset();
     this.immediateRetries = 0;
     return Math.max(MIN_DELAY_MS, Number.isNaN(expiresInMs) ? pollMs : Math.min(pollMs, expiresInMs + 1));
   }

@@ -1,9 +1,9 @@
+import { backoffMs } from '../../common/backoff.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { LockEvent, LockEvents } from '../events.js';
 
-const FIRST_PAUSE_MS = 1_000;
-const LONGEST_PAUSE_MS = 15_000;
+const POLL_BACKOFF = { initialMs: 1_000, maxMs: 15_000 };
 
 /**
  * Emits `node-up` and `node-down` when a server's state changes. Sends nothing while healthy; after an error it polls
@@ -12,7 +12,7 @@ const LONGEST_PAUSE_MS = 15_000;
 export class NodeHealthMonitor {
   private readonly down = new Set<string>();
   private timer: Timer | undefined;
-  private pauseMs = FIRST_PAUSE_MS;
+  private checks = 0;
   private stopped = false;
   /** An error occurred, and no check since has found all servers up. */
   private isSuspicious = false;
@@ -54,7 +54,11 @@ export class NodeHealthMonitor {
   suspect(): void {
     if (this.stopped) return;
     this.isSuspicious = true;
-    this.timer ??= this.clock.setTimer(() => void this.checkNow(), this.pauseMs, true);
+    this.timer ??= this.clock.setTimer(
+      () => void this.checkNow(),
+      backoffMs(POLL_BACKOFF, this.checks),
+      true,
+    );
   }
 
   /** Checks immediately after a sign of recovery. */
@@ -72,14 +76,14 @@ export class NodeHealthMonitor {
 
   private async checkNow(): Promise<void> {
     this.timer = undefined;
-    this.pauseMs = Math.min(LONGEST_PAUSE_MS, this.pauseMs * 2);
+    this.checks++;
     await this.check();
     this.scheduleNext();
   }
 
   private scheduleNext(): void {
     if (this.down.size > 0 || this.isSuspicious) this.suspect();
-    else this.pauseMs = FIRST_PAUSE_MS;
+    else this.checks = 0;
   }
 
   private compare({ node, role, state, error = 'it is down' }: NodeHealth): void {

@@ -1,4 +1,5 @@
 /** Removes, in the background, the server state that failed or cancelled requests may have left. */
+import { Backoff } from '../../common/backoff.js';
 import type { Clock, Timer } from '../../common/clock.js';
 import type { LockEvents } from '../events.js';
 import type { RequestLimiters } from '../request-limiters.js';
@@ -6,8 +7,6 @@ import type { RequestLimiters } from '../request-limiters.js';
 const MAX_CONCURRENCY = 32;
 /** A retry round starts with this many cleanups, enough to test whether the server has recovered. */
 const PROBES = 4;
-const FIRST_BACKOFF_MS = 50;
-const LONGEST_BACKOFF_MS = 2_000;
 
 interface Cleanup {
   /** The caller's key; `key` is the canonical one. */
@@ -31,7 +30,7 @@ export class CleanupQueue {
   private readonly pending = new Set<Cleanup>();
   private readonly inFlight = new Set<Cleanup>();
   private round = 0;
-  private backoffMs = 0;
+  private readonly backoff = new Backoff({ initialMs: 50, maxMs: 2_000 });
   private timer: Timer | undefined;
   private closed = false;
   private readonly drainListeners: (() => void)[] = [];
@@ -97,7 +96,7 @@ export class CleanupQueue {
     const outcome = await this.limiters.outcome(cleanup.key, cleanup.run);
     this.inFlight.delete(cleanup);
     if (outcome.ok) {
-      this.backoffMs = 0;
+      this.backoff.reset();
       this.events.alert({ type: 'cleanup-paid', key: cleanup.name });
       this.runPending(MAX_CONCURRENCY);
     } else if (outcome.isFinal) {
@@ -114,8 +113,7 @@ export class CleanupQueue {
   /** The delay grows after each round without a success. */
   private scheduleRound(): void {
     if (this.timer) return;
-    this.backoffMs = Math.min(LONGEST_BACKOFF_MS, Math.max(FIRST_BACKOFF_MS, this.backoffMs * 2));
-    this.timer = this.clock.setTimer(() => this.startRound(PROBES), this.backoffMs, true);
+    this.timer = this.clock.setTimer(() => this.startRound(PROBES), this.backoff.nextMs(), true);
   }
 
   private drop(cleanup: Cleanup): void {
@@ -125,7 +123,7 @@ export class CleanupQueue {
 
   private notifyIfDrained(): void {
     if (this.size > 0) return;
-    this.backoffMs = 0;
+    this.backoff.reset();
     for (const listener of this.drainListeners.splice(0)) listener();
   }
 }

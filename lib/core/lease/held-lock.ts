@@ -5,7 +5,7 @@ import type { Clock } from '../../common/clock.js';
 import { LockLostError, type LossReason, quote } from '../../common/errors.js';
 import type { LockSubject } from '../events.js';
 import type { Failure } from '../outcome.js';
-import { outsideOfScopes } from '../scope-storage.js';
+import { detached } from '../scope-storage.js';
 import type { HandoffOffer, HandoffWindow } from './handoff-window.js';
 
 /** Safety margin for clock drift and timer resolution: a lease expires this much earlier locally than on the server. */
@@ -203,7 +203,7 @@ export class HeldLock implements Link<HeldLock> {
     // A renewal is due with two thirds of the TTL left, so a shorter lag leaves time for retries.
     if (reason === 'silent' && lagMs > this.grant.claim.ttlMs * BLOCKED_TTL_FRACTION) this.blockedMs = lagMs;
     this.loss = this.lossBy(reason);
-    outsideOfScopes(() => this.notifyLoss());
+    detached(() => this.notifyLoss());
     return true;
   }
 

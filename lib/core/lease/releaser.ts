@@ -1,4 +1,6 @@
 /** Releases held locks, with retries and a background cleanup as the fallback. */
+import { backoffMs } from '../../common/backoff.js';
+import { sleep } from '../../common/timeouts.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
@@ -11,7 +13,7 @@ import type { LeaseRenewer } from './lease-renewer.js';
 import type { LocalHandoff } from './local-handoff.js';
 import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../outcome.js';
 
-const FIRST_BACKOFF_MS = 20;
+const RETRY_BACKOFF = { initialMs: 20, maxMs: Infinity };
 
 /** Whether the lock was still held on release, or the error if the server did not confirm. */
 type ReleaseResult = boolean | Error;
@@ -232,12 +234,13 @@ export class Releaser implements ReleaseHost {
     let failure = firstFailure;
     let sentAtMs = startMs;
     let mayHaveReleased = false;
-    for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs *= 2) {
+    for (let retries = 0; ; retries++) {
+      const delayMs = backoffMs(RETRY_BACKOFF, retries);
       if (failure.isFinal) return this.notConfirmed(hold, failure.error);
       if (failure.certainty === 'unknown' && sentAtMs < hold.deadlineMs) mayHaveReleased = true;
       // Reports the first error: later attempts have shorter timeouts and are less informative.
-      if (this.clock.now() + backoffMs >= giveUpAtMs) return this.scheduleRelease(hold, firstFailure.error);
-      await pause(this.clock, backoffMs);
+      if (this.clock.now() + delayMs >= giveUpAtMs) return this.scheduleRelease(hold, firstFailure.error);
+      await sleep(this.clock, delayMs);
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
       const outcome = await this.calls.outcome(() => this.backend.release(hold.grant, hold.lingerMs), leftMs);
@@ -261,10 +264,4 @@ export class Releaser implements ReleaseHost {
       { key: name, cause },
     );
   }
-}
-
-function pause(clock: Clock, ms: number): Promise<void> {
-  return new Promise((resolve) => {
-    clock.setTimer(resolve, ms);
-  });
 }
