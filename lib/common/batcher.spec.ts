@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import { Batcher, type BatcherOptions } from './batcher.js';
 
 function doubler(options: Partial<BatcherOptions<number, number>> = {}) {

@@ -6,7 +6,7 @@ import { StatePoller } from './state-poller.js';
 
 it('reports idleness after the last waiter leaves, also if a wait was aborted before it began', async () => {
   let times = 0;
-  const target = { topic: 'latch:a', look: async () => 'closed', pollMs: 1_000 };
+  const target = { topic: 'latch:a', poll: async () => 'closed', pollMs: 1_000 };
   const poller = new StatePoller(new ManualClock(), new TopicEmitter(), target, () => times++);
   const reason = new Error('enough');
   const until = (signal: AbortSignal): Promise<unknown> =>

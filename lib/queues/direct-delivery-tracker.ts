@@ -1,7 +1,7 @@
 /** Tracks messages that the server sends directly to a waiting process. */
 import type { Delivery, ReceiveResponse, ReceiveRequest } from './queue-store.js';
 
-type Subscription = Pick<ReceiveRequest, 'visibilityMs' | 'byHand'>;
+type Subscription = Pick<ReceiveRequest, 'visibilityMs' | 'acceptsDirect'>;
 
 /** Deduplicates direct deliveries, and gives a lower bound for the start of their visibility timeout. */
 export class DirectDeliveryTracker {

@@ -6,7 +6,7 @@ import type { QueueReceiver, TimedDelivery } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
 import { decodeKey } from './push-options.js';
 import { VISIBILITY } from './queue-settings.js';
-import type { Death, Ending } from './queue-store.js';
+import type { Death, Settlement } from './queue-store.js';
 
 const NACK: ReadonlySet<string> = new Set(['delay', 'error']);
 const DELAY = { minMs: 0, maxMs: 365 * 86_400_000 };
@@ -45,7 +45,7 @@ export class Message<T = unknown> implements AsyncDisposable {
   readonly needsIsolation: boolean;
   /** @internal */
   isSignalUsed = false;
-  private end: { readonly action: Ending['action']; readonly done: Promise<boolean> } | undefined;
+  private end: { readonly action: Settlement['action']; readonly done: Promise<boolean> } | undefined;
 
   /** @internal */
   constructor(
@@ -161,7 +161,7 @@ export class Message<T = unknown> implements AsyncDisposable {
   }
 
   private finish(
-    action: Ending['action'],
+    action: Settlement['action'],
     delayMs = 0,
     reason = '',
     error?: unknown,
@@ -170,7 +170,7 @@ export class Message<T = unknown> implements AsyncDisposable {
     const { origin, hold, id, fence, end } = this;
     if (end) return end.action === action ? end.done : end.done.then(() => false);
     origin.renewer.release(hold);
-    const settlement = { how: action, id, fence: String(fence), delayMs, reason };
+    const settlement = { action, id, fence: String(fence), delayMs, reason };
     const done = origin.receiver.settle(
       error === undefined ? settlement : { ...settlement, error: describe(error) },
       isRetried,

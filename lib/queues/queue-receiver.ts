@@ -7,7 +7,7 @@ import type { Timer } from '../common/clock.js';
 import { unavailable } from './push-batcher.js';
 import type { QueueReporter } from './queue-reporter.js';
 import { MAX_RESPONSE_BYTES, type ResolvedQueue } from './queue-settings.js';
-import type { Delivery, Ending, QueueStore, ReceiveResponse } from './queue-store.js';
+import type { Delivery, Settlement, QueueStore, ReceiveResponse } from './queue-store.js';
 import { RequestSender, type QueueContext } from './request-sender.js';
 import { DirectDeliveryTracker } from './direct-delivery-tracker.js';
 
@@ -37,7 +37,7 @@ export interface TimedDelivery {
 }
 
 interface PendingSettlement {
-  readonly settlement: Ending;
+  readonly settlement: Settlement;
   /** Whether to resend it after a failed request, because it has no caller that could. */
   readonly isRetried: boolean;
   firstFailureMs?: number;
@@ -143,7 +143,7 @@ export class QueueReceiver {
   }
 
   /** @throws LockUnavailableError if the server did not confirm the settlement */
-  settle(settlement: Ending, isRetried: boolean): Promise<boolean> {
+  settle(settlement: Settlement, isRetried: boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const settle = (outcome: Outcome<ReceiveResponse>, applied: boolean | undefined): void => {
         if (applied !== undefined) resolve(applied);
@@ -247,15 +247,15 @@ export class QueueReceiver {
     const acceptsDirect = waits && receives.every(acceptsDirectDelivery);
     const unsubscribes = this.receives.size === 0 && direct.subscription !== undefined;
     const request = {
-      endings: settlements.map(({ settlement }) => settlement),
+      settlements: settlements.map(({ settlement }) => settlement),
       take: Math.min(wanted, MAX_MESSAGES),
       maxBytes: MAX_RESPONSE_BYTES,
       visibilityMs,
       waits,
-      lookMs: POLL_MS,
-      byHand: acceptsDirect,
-      seen: direct.seenFence,
-      leaves: unsubscribes,
+      pollMs: POLL_MS,
+      acceptsDirect,
+      seenFence: direct.seenFence,
+      unsubscribes,
       ...(unsubscribes && direct.subscription),
     };
     const sentAtMs = context.clock.now();

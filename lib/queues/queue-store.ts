@@ -128,7 +128,7 @@ export interface QueueTransaction {
  * - `return`: restores the position of an unprocessed message; the delivery does not count.
  * - `bury`: dead-letters it with `reason`.
  */
-export interface Ending {
+export interface Settlement {
   readonly action: 'ack' | 'nack' | 'return' | 'bury';
   readonly id: string;
   readonly fence: string;
@@ -141,7 +141,7 @@ export interface Ending {
 /** Settles deliveries and receives further messages in one round trip. */
 export interface ReceiveRequest {
   /** Applied first, so that the same request can receive the messages they unblock. */
-  readonly settlements: readonly Ending[];
+  readonly settlements: readonly Settlement[];
   /** The maximum number of messages to receive; may be 0. */
   readonly take: number;
   /** Limits the total stored size of the payloads taken. The first message is taken whatever its size. Default: no limit. */

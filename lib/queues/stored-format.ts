@@ -4,7 +4,7 @@ import {
   type NewMessage,
   type DeadLettered,
   type Death,
-  type Ending,
+  type Settlement,
   type StoredDeadLetter,
   type StoredDeadLetterPage,
 } from './queue-store.js';
@@ -43,7 +43,7 @@ export function decodePayload(stored: string): Payload {
 }
 
 /** Returns `reason` or `reason,error`, URL-encoded; '' for a settlement that cannot dead-letter its message. */
-export function encodeCause({ action, reason, error }: Ending): string {
+export function encodeCause({ action, reason, error }: Settlement): string {
   if (action === 'ack' || action === 'return') return '';
   let cause = action === 'nack' ? 'nack' : encodeURIComponent(reason);
   if (!error) return cause;

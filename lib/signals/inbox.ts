@@ -8,7 +8,7 @@ export type StoreOperation<T> = (store: SignalServer) => Promise<T>;
 /** Runs one store operation with a timeout. */
 export type StoreCaller = <T>(what: string, operation: StoreOperation<T>) => Promise<T>;
 
-export type OutgoingAck = SyncRequest['answers'][number];
+export type OutgoingAck = SyncRequest['acks'][number];
 
 /** An envelope arrives as a notification, and again with each sync until it is acknowledged. */
 const MAX_SEEN = 10_000;

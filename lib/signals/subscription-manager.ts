@@ -145,7 +145,7 @@ export class SubscriptionManager {
       listener: this.listener,
       leaseMs: subscribers.isEmpty ? 0 : this.leaseMs,
       fetchesUnacked,
-      added: [...added].map(([name, maxRetained]) => ({ name, most: maxRetained })),
+      added: [...added].map(([name, maxRetained]) => ({ name, maxRetained })),
       removed: [...removed],
       acks,
     };

@@ -115,11 +115,11 @@ describe('@Consumes', () => {
 
   it('hands back what comes when the application closes, and does not begin with it [7]', async () => {
     const { app, clock, gate, message, mails } = await withLateMessage();
-    const handBack = jest.spyOn(message, 'handBack');
+    const requeue = jest.spyOn(message, 'requeue');
     await app.get(LockService).onModuleDestroy();
     gate.open();
     await clock.settle();
-    expect([mails.sent, handBack.mock.calls.length]).toEqual([[], 1]);
+    expect([mails.sent, requeue.mock.calls.length]).toEqual([[], 1]);
     expect(await app.get(QueueService).take('mail', { wait: 0 })).toMatchObject({ data: '1', deliveries: 1 });
   });
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { checkQueue } from '../../lib/queues/queue-name.js';
-import type { NewMessage, Delivery, Ending, QueueRules } from '../../lib/queues/queue-store.js';
+import type { NewMessage, Delivery, Settlement, QueueRules } from '../../lib/queues/queue-store.js';
 import type { SqlLink } from '../../lib/spi/server-link.js';
 import { until } from '../support/until.js';
 import { Peer } from './store-suite.js';
@@ -9,8 +9,8 @@ import type { VirtualTimeStore } from './virtual-time.js';
 /** More than one operation enqueues, expires or admits. */
 const BACKLOG = 110;
 
-function ending(delivery: Delivery | undefined, how: Ending['action'], reason = ''): Ending {
-  return { action: how, id: delivery!.id, fence: delivery!.fence, delayMs: 0, reason };
+function settlement(delivery: Delivery | undefined, action: Settlement['action'], reason = ''): Settlement {
+  return { action, id: delivery!.id, fence: delivery!.fence, delayMs: 0, reason };
 }
 
 /** Cases that random sequences reach rarely, or that need more messages than they push. */
@@ -31,7 +31,7 @@ export function describeEdgeCases(fixture: () => VirtualTimeStore, isSql: boolea
       Array.from({ length }, (_, n) => peer.arrival(String(n), given));
     const pushAll = (batch: readonly NewMessage[]) => peer.store.push(peer.mark(), peer.rules(), [batch]);
     const reject = async (rules: Partial<QueueRules> = {}) =>
-      peer.serve({ settlements: [ending(await peer.take(60_000, rules), 'bury', 'invalid')] }, rules);
+      peer.serve({ settlements: [settlement(await peer.take(60_000, rules), 'bury', 'invalid')] }, rules);
     const takeDead = async () => peer.take(60_000, { name: checkQueue(`${queue}:dead`) });
     const consume = async (count: number): Promise<string[]> => {
       const consumed: string[] = [];
@@ -92,9 +92,9 @@ export function describeEdgeCases(fixture: () => VirtualTimeStore, isSql: boolea
 
     it('accepts a late ack of the last delivery that arrives with a receive', async () => {
       await peer.push('1');
-      const endings = [ending(await peer.take(100), 'ack')];
+      const settlements = [settlement(await peer.take(100), 'ack')];
       await advance(500);
-      expect(await peer.serve({ settlements: endings, take: 1 }, { maxDeliveries: 1 })).toMatchObject({
+      expect(await peer.serve({ settlements, take: 1 }, { maxDeliveries: 1 })).toMatchObject({
         ended: [true],
       });
     });

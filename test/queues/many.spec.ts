@@ -16,9 +16,9 @@ it('queues at which nothing happens are forgotten by a process, and are there wh
     await queues.push(`customer-${nth}`, nth);
     if (nth % 100 === 0) await clock.advance(1_000);
   }
-  const { counters } = queues['workshop' as never] as { readonly counters: ReadonlyMap<string, unknown> };
-  expect(counters.size).toBeLessThanOrEqual(2_000);
-  expect(counters.has('first')).toBe(false);
+  const { handles } = queues['runtime' as never] as { readonly handles: ReadonlyMap<string, unknown> };
+  expect(handles.size).toBeLessThanOrEqual(2_000);
+  expect(handles.has('first')).toBe(false);
   await queues.push('first', 3);
   expect(await held?.ack()).toBe(true);
   expect((await queues.takeMany('first', { max: 3 })).map(({ data }) => data)).toEqual([2, 3]);

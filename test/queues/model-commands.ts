@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import type { NewMessage, Ending, QueueRules } from '../../lib/queues/queue-store.js';
+import type { NewMessage, Settlement, QueueRules } from '../../lib/queues/queue-store.js';
 
 /** Every command takes this long. No duration below is a multiple of it, so nothing is due exactly at a command. */
 export const TICK_MS = 1_100;
@@ -7,13 +7,13 @@ export const LONG_MS = 1_800_050;
 
 export type MessageSpec = Omit<NewMessage, 'id' | 'data'> & { readonly size: number };
 /** `pick` selects an earlier delivery: an unsettled one, or any if `stale`. */
-type Settlement = Omit<Ending, 'id' | 'fence'> & { readonly pick: number; readonly stale: boolean };
+type SettleCommand = Omit<Settlement, 'id' | 'fence'> & { readonly pick: number; readonly stale: boolean };
 export type Target = 'source' | 'dead';
 
 export interface ServeCommand {
   readonly op: 'serve';
   readonly on: Target;
-  readonly settle: readonly Settlement[];
+  readonly settle: readonly SettleCommand[];
   readonly take: number;
   readonly visibilityMs: number;
   readonly maxBytes: number;
@@ -59,11 +59,11 @@ function push(message: fc.Arbitrary<MessageSpec>): fc.Arbitrary<Command> {
 }
 
 function serve(
-  how: fc.Arbitrary<Ending['action']>,
+  action: fc.Arbitrary<Settlement['action']>,
   fixed: Partial<ServeCommand> = {},
 ): fc.Arbitrary<Command> {
   const settlement = record({
-    how,
+    action,
     pick: fc.nat(7),
     stale: oneOf(false, false, false, true),
     delayMs: oneOf(0, 2_500),

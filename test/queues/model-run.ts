@@ -2,7 +2,7 @@ import { expect } from '@jest/globals';
 import type {
   NewMessage,
   Delivery,
-  Ending,
+  Settlement,
   RequestId,
   StoredDeadLetter,
 } from '../../lib/queues/queue-store.js';
@@ -60,7 +60,7 @@ export class ModelRun {
   /** Consumes both queues to the end, which shows that every remaining message is reachable exactly once. */
   private async drain(): Promise<void> {
     await this.execute({ op: 'pause', paused: false });
-    const ack = { how: 'ack', pick: 0, stale: false, delayMs: 0, reason: '' } as const;
+    const ack = { action: 'ack', pick: 0, stale: false, delayMs: 0, reason: '' } as const;
     const take = {
       op: 'serve',
       take: 20,
@@ -150,24 +150,24 @@ export class ModelRun {
     resend,
   }: ServeCommand): Promise<void> {
     const { model, delivered, unsettled } = this.sides[on];
-    const endings = settle.flatMap(({ pick, stale, ...ending }): Ending[] => {
+    const settlements = settle.flatMap(({ pick, stale, ...settlement }): Settlement[] => {
       const delivery = stale ? delivered[pick] : unsettled.splice(pick % unsettled.length, 1)[0];
-      return delivery ? [{ ...ending, id: delivery.id, fence: delivery.fence }] : [];
+      return delivery ? [{ ...settlement, id: delivery.id, fence: delivery.fence }] : [];
     });
     const service = {
-      endings,
+      settlements,
       take,
       visibilityMs,
       maxBytes,
       waits,
-      lookMs: 5_000,
-      byHand: false,
-      seen: '0',
-      leaves: false,
+      pollMs: 5_000,
+      acceptsDirect: false,
+      seenFence: '0',
+      unsubscribes: false,
     };
     const mark = this.mark();
     const served = await this.fixture.store.receive(mark, model.rules, service);
-    const ended = endings.map((ending) => model.settle(ending));
+    const ended = settlements.map((settlement) => model.settle(settlement));
     const { taken, more } = model.take(take, visibilityMs, maxBytes);
     const deadLettered = model.deadLettered.splice(0);
     expect(served.taken.map(({ id }) => id)).toEqual(taken.map(({ arrival }) => arrival.id));

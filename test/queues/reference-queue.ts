@@ -2,7 +2,7 @@ import type {
   NewMessage,
   PushReceipt,
   DeadLettered,
-  Ending,
+  Settlement,
   QueueCounts,
   QueueRules,
   RetryOutcome,
@@ -75,7 +75,7 @@ export class ReferenceQueue {
     return { taken, more: false };
   }
 
-  settle({ action, fence, delayMs, reason, error }: Ending): boolean {
+  settle({ action, fence, delayMs, reason, error }: Settlement): boolean {
     const message = this.messages.find((one) => one.fence === fence);
     if (!message) return false;
     if (action === 'ack') this.remove(message);

@@ -53,7 +53,7 @@ describe('batches', () => {
     const held: Message[] = [];
     while (held.length < 1_000) held.push(...(await queues.takeMany('q', { max: 100 })));
     jest.spyOn(MemoryQueueStore.prototype, 'push').mockImplementation(never);
-    jest.spyOn(MemoryQueueStore.prototype, 'serve').mockImplementation(never);
+    jest.spyOn(MemoryQueueStore.prototype, 'receive').mockImplementation(never);
     const failed = { pushes: 0, acks: 0 };
     for (const message of held) {
       queues.push('q', 1).catch(() => failed.pushes++);

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import type {
   NewMessage,
   Delivery,
-  Ending,
+  Settlement,
   QueueListener,
   QueueRules,
   QueueStore,
@@ -70,8 +70,8 @@ export class Peer {
     rules: Partial<QueueRules> = {},
     mark = this.mark(),
   ): Promise<ReceiveResponse> {
-    const wait = { waits: false, lookMs: LONG_MS, byHand: false, seen: '0', leaves: false };
-    const service = { endings: [], take: 0, visibilityMs: LONG_MS, ...wait, ...given };
+    const wait = { waits: false, pollMs: LONG_MS, acceptsDirect: false, seenFence: '0', unsubscribes: false };
+    const service = { settlements: [], take: 0, visibilityMs: LONG_MS, ...wait, ...given };
     return this.store.receive(mark, this.rules(rules), service);
   }
 
@@ -85,13 +85,13 @@ export class Peer {
 
   async end(
     delivery: Delivery | undefined,
-    how: Ending['action'] = 'ack',
-    given: Partial<Ending> = {},
+    action: Settlement['action'] = 'ack',
+    given: Partial<Settlement> = {},
   ): Promise<boolean | undefined> {
     if (!delivery) throw new Error('nothing was delivered');
     const { id, fence } = delivery;
-    const ending = { how, id, fence, delayMs: 0, reason: '', ...given };
-    return (await this.serve({ settlements: [ending] })).settled[0];
+    const settlement = { action, id, fence, delayMs: 0, reason: '', ...given };
+    return (await this.serve({ settlements: [settlement] })).settled[0];
   }
 
   async keep({ id, fence }: Delivery, visibilityMs: number): Promise<string | undefined> {
@@ -152,8 +152,8 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       const next = await b.take(2 * SHORT_MS);
       expect(next).toMatchObject({ id: late?.id, deliveries: 2 });
       expect(Number(next?.fence)).toBeGreaterThan(Number(late?.fence));
-      for (const how of ['ack', 'nack', 'return', 'bury'] as const)
-        expect(await a.end(late, how)).toBe(false);
+      for (const action of ['ack', 'nack', 'return', 'bury'] as const)
+        expect(await a.end(late, action)).toBe(false);
       expect(await a.keep(late!, LONG_MS)).toBe('gone');
       expect(await a.take()).toBeUndefined();
       // the late one has not changed its time either
@@ -183,8 +183,8 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       await a.push('1');
       const last = await a.take(SHORT_MS, { maxDeliveries: 1 });
       await options.wait(SHORT_MS + 50);
-      const ending = { how: 'ack', id: last!.id, fence: last!.fence, delayMs: 0, reason: '' } as const;
-      expect((await a.serve({ settlements: [ending] }, { maxDeliveries: 1 })).settled).toEqual([true]);
+      const settlement = { action: 'ack', id: last!.id, fence: last!.fence, delayMs: 0, reason: '' } as const;
+      expect((await a.serve({ settlements: [settlement] }, { maxDeliveries: 1 })).settled).toEqual([true]);
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0, dead: 0 });
     });
 
@@ -198,15 +198,15 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       const { taken } = await a.serve({ take: 1 }, {}, take);
       expect((await a.serve({ take: 1 }, {}, take)).taken).toEqual(taken);
       const end = a.mark();
-      const endings: Ending[] = taken.map(({ id, fence }) => ({
-        how: 'ack',
+      const settlements: Settlement[] = taken.map(({ id, fence }) => ({
+        action: 'ack',
         id,
         fence,
         delayMs: 0,
         reason: '',
       }));
       for (let time = 0; time < 2; time++)
-        expect((await a.serve({ settlements: endings }, {}, end)).settled).toEqual([true]);
+        expect((await a.serve({ settlements }, {}, end)).settled).toEqual([true]);
       await expect(a.serve({ take: 1 }, {}, take)).rejects.toMatchObject({ certainty: 'denied' });
       await expect(push()).rejects.toMatchObject({ certainty: 'denied' });
       expect(await b.data()).toBe('2');
@@ -262,10 +262,10 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
     it('ends each of a batch by itself [8]', async () => {
       for (const data of ['1', '2', '3']) await a.push(data);
       const { taken } = await b.serve({ take: 3 });
-      const endings = taken.map(({ id, fence, data }): Ending => {
+      const settlements = taken.map(({ id, fence, data }): Settlement => {
         return { action: data === '2' ? 'nack' : 'ack', id, fence, delayMs: 0, reason: '' };
       });
-      const served = await b.serve({ settlements: endings, take: 9 });
+      const served = await b.serve({ settlements, take: 9 });
       expect(served.settled).toEqual([true, true, true]);
       expect(served.taken).toMatchObject([{ data: '2', deliveries: 2 }]);
     });
@@ -382,8 +382,8 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ paused: true, waiting: 1 });
       expect(await b.keep(first!, LONG_MS)).toBe('renewed');
       const { id, fence } = first!;
-      const endings: Ending[] = [{ action: 'ack', id, fence, delayMs: 0, reason: '' }];
-      expect(await b.serve({ settlements: endings, take: 1, waits: true })).toMatchObject({
+      const settlements: Settlement[] = [{ action: 'ack', id, fence, delayMs: 0, reason: '' }];
+      expect(await b.serve({ settlements, take: 1, waits: true })).toMatchObject({
         ended: [true],
         taken: [],
       });
@@ -451,7 +451,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           await a.end(await a.take());
         });
 
-        const WAITS = { take: 1, waits: true, byHand: true };
+        const WAITS = { take: 1, waits: true, acceptsDirect: true };
         const handedTo = async ({ handed }: Peer): Promise<Delivery> => {
           await until(() => handed.length > 0, 'a message was handed over');
           return handed[0]!;

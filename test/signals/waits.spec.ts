@@ -105,8 +105,8 @@ describe('a signal for one', () => {
       const [one, two, sender] = services as [SignalService, SignalService, SignalService];
       await sender.onModuleInit();
       const deaf = new MemorySignalStore(server.link(), 'interlock', { receive: () => {}, missed: () => {} });
-      const looks = [{ name: 'x', most: 1 }];
-      const visit = { wantsLetters: false, looks, left: [], answers: [] };
+      const looks = [{ name: 'x', maxRetained: 1 }];
+      const visit = { fetchesUnacked: false, looks, removed: [], acks: [] };
       await deaf.sync({ listener: 'frozen', leaseMs: 60_000, ...visit });
       const controller = new AbortController();
       const first = Promise.allSettled([one.wait('x', { signal: controller.signal })]);
@@ -187,7 +187,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     const { clock, signals } = await still();
     const waiting = signals.wait('x');
     await clock.advance(0);
-    await signals.broadcast('x', { left: undefined, at: new Date(0) });
+    await signals.broadcast('x', { removed: undefined, at: new Date(0) });
     expect((await waiting).data).toEqual({ at: '1970-01-01T00:00:00.000Z' });
   });
 });

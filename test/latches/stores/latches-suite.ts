@@ -329,7 +329,7 @@ function barriers(scene: Scene): void {
       const [dead, one, two] = (await stage.all(3)) as [Replica, Replica, Replica];
       const desk = runtimeOf(dead.locks);
       // it arrives, and is never heard of again
-      const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, over: 0 };
+      const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, endedRound: 0 };
       await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
       const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
       await stage.pass(1_200);

@@ -5,7 +5,7 @@ import type {
   PushReceipt,
   DeadLetterQuery,
   Delivery,
-  Ending,
+  Settlement,
   Renewal,
   QueueCounts,
   QueueRules,
@@ -44,7 +44,7 @@ export class MemoryQueue {
   private readonly inFlight = new MessageHeap();
   /** Per ordering key: the deliverable message and those blocked behind it. */
   private readonly keyGroups = new Map<string, { head: StoredMessage; readonly rest: MessageHeap }>();
-  private readonly once = new Map<string, { readonly id: string; readonly endsMs: number }>();
+  private readonly once = new Map<string, { readonly id: string; readonly expiresAtMs: number }>();
   private sweeper = this.once.entries();
   private readonly consumers: WaitingConsumers;
   private readonly responses: ResponseCache;
@@ -297,7 +297,7 @@ export class MemoryQueue {
     };
   }
 
-  private settle(settlement: Ending, rules: QueueRules): boolean {
+  private settle(settlement: Settlement, rules: QueueRules): boolean {
     const { action, id, fence, delayMs } = settlement;
     const stored = this.messages.get(id);
     if (!stored || stored.fence > Number(fence)) return false;
@@ -323,7 +323,7 @@ export class MemoryQueue {
     const { id, key, dedupe, delayMs, priority, ttlMs } = message;
     const first = dedupe && this.findDuplicate(dedupe.id);
     if (first !== undefined) return { id: first, duplicate: true };
-    if (dedupe) this.once.set(dedupe.id, { id, endsMs: this.nowMs + dedupe.ttlMs });
+    if (dedupe) this.once.set(dedupe.id, { id, expiresAtMs: this.nowMs + dedupe.ttlMs });
     const sequence = this.nextSequence();
     const dueUs = Math.max(sequence, Math.floor((this.nowMs + delayMs) * 1_000));
     const place = priority * PRIORITY + dueUs * (newestFirst ? -1 : 1);
@@ -342,14 +342,14 @@ export class MemoryQueue {
         this.sweeper = this.once.entries();
         break;
       }
-      if (value[1].endsMs <= this.nowMs) this.once.delete(value[0]);
+      if (value[1].expiresAtMs <= this.nowMs) this.once.delete(value[0]);
     }
     const record = this.once.get(dedupeId);
-    return record && record.endsMs > this.nowMs ? record.id : undefined;
+    return record && record.expiresAtMs > this.nowMs ? record.id : undefined;
   }
 
   private add(
-    message: Pick<StoredMessage, 'id' | 'data' | 'key' | 'sequence' | 'endsMs' | 'failure'>,
+    message: Pick<StoredMessage, 'id' | 'data' | 'key' | 'sequence' | 'expiresAtMs' | 'failure'>,
     place: number,
   ): StoredMessage {
     // with a new fence, so that a consumer from before a redrive cannot settle it
@@ -359,7 +359,7 @@ export class MemoryQueue {
       fence: this.last,
       deliveries: 0,
       afterTimeout: false,
-      shelf: undefined,
+      heap: undefined,
       entry: 0,
     };
     this.messages.set(stored.id, stored);

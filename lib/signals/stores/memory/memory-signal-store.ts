@@ -102,7 +102,7 @@ export class MemorySignalStore implements SignalServer {
     const found = added.map(({ name, maxRetained }) => {
       const isNew = !entry.names.has(name);
       entry.names.add(name);
-      return { isNew, kept: this.findRetained(name, maxRetained) };
+      return { isNew, retained: this.findRetained(name, maxRetained) };
     });
     for (const name of removed) entry.names.delete(name);
     for (const { id, to, text } of acks) {

@@ -60,7 +60,7 @@ export class RedisSignalStore implements SignalServer {
     for (const { id, to, text } of acks) args.push(id, to.channel, to.mark + text);
     const reply = await this.run({ what: 'wait for signals', script: scripts.attend, args });
     const [wasKnown, newFlags, envelopes, ...retained] = reply as [number, string, string[], ...string[][]];
-    const found = retained.map((some, index) => ({ isNew: newFlags.charAt(index) === '1', kept: some }));
+    const found = retained.map((some, index) => ({ isNew: newFlags.charAt(index) === '1', retained: some }));
     return { wasKnown: Number(wasKnown) === 1, envelopes, found };
   }
 

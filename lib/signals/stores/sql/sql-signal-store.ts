@@ -113,7 +113,7 @@ export class SqlSignalStore implements SignalServer {
     return {
       wasKnown,
       envelopes: inbox,
-      found: names.map((name) => ({ isNew: !known.has(name), kept: kept.get(name) ?? [] })),
+      found: names.map((name) => ({ isNew: !known.has(name), retained: kept.get(name) ?? [] })),
       pollMs: pollInterval.nextMs(names.length > 0, inbox.length > 0),
     };
   }

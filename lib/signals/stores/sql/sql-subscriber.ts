@@ -94,7 +94,7 @@ export class SqlSubscriber {
   }
 
   /** What is remembered, the latest first, by the names that it was looked for by. */
-  async retained(lookups: SyncRequest['looks']): Promise<ReadonlyMap<string, readonly string[]>> {
+  async retained(lookups: SyncRequest['added']): Promise<ReadonlyMap<string, readonly string[]>> {
     const { executor, prefix } = this;
     const kept = new Map<string, readonly string[]>();
     const wanted = lookups.filter(({ maxRetained }) => maxRetained > 0);
@@ -130,7 +130,7 @@ export class SqlSubscriber {
   }
 
   /** Tells the senders, and is done with their letters then. */
-  async acknowledge(listener: string, acks: SyncRequest['answers']): Promise<void> {
+  async acknowledge(listener: string, acks: SyncRequest['acks']): Promise<void> {
     const { executor } = this;
     const { mail } = executor.tables;
     const what = 'acknowledge signals';
