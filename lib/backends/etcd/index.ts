@@ -1,5 +1,5 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
-import { checkTarget } from '../shared/connection/given-target.js';
+import { checkTarget } from '../shared/connection/check-target.js';
 import { EtcdBackend } from './etcd-backend.js';
 import { EXAMPLE, settingsOf, type EtcdOptions } from './etcd-settings.js';
 

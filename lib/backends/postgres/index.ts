@@ -1,4 +1,4 @@
-import { checkTarget, refuseTarget } from '../shared/connection/given-target.js';
+import { checkTarget, refuseTarget } from '../shared/connection/check-target.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { SqlBackend } from '../shared/sql/sql-backend.js';
 import { differenceOf } from './migration.js';

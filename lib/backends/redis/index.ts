@@ -1,9 +1,9 @@
-import { checkTarget } from '../shared/connection/given-target.js';
+import { checkTarget } from '../shared/connection/check-target.js';
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { RedisBackend } from './redis-backend.js';
 import { redisConfig } from './client/connection-config.js';
 import type { NodeRedisClient } from './client/node-redis/node-redis-client.js';
-import { assertRecent, isGivenClient, type GivenClient } from './client/given-client.js';
+import { assertSupportedVersion, isSuppliedClient, type SuppliedClient } from './client/supplied-client.js';
 import { assertNoClient, type RedisClient, type RedisOptions } from './client/redis-client.js';
 import { lockSettingsOf, withoutLockSettings, type RedisLockSettings } from './redis-settings.js';
 
@@ -37,12 +37,12 @@ export function redis(options?: RedisOptions): LockBackend;
 /** @param client an application-owned client, which stays open at shutdown */
 export function redis(client: RedisClient | NodeRedisClient, settings?: RedisLockSettings): LockBackend;
 export function redis(
-  ...given: [target?: string | URL | RedisOptions | GivenClient, more?: RedisOptions | RedisLockSettings]
+  ...given: [target?: string | URL | RedisOptions | SuppliedClient, more?: RedisOptions | RedisLockSettings]
 ): LockBackend {
   checkTarget('redis', 'redis://localhost:6379', given);
   const [target, more] = given;
-  if (isGivenClient(target)) {
-    assertRecent(target);
+  if (isSuppliedClient(target)) {
+    assertSupportedVersion(target);
     return new RedisBackend({ client: target }, lockSettingsOf(more));
   }
   assertNoClient(target);

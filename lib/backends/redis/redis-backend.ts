@@ -1,3 +1,4 @@
+/** The lock backend for standalone Redis, Sentinel and Cluster. */
 import { randomBytes } from 'node:crypto';
 import type {
   BackendContext,
@@ -19,7 +20,7 @@ import { PendingReleases } from '../shared/pending-releases.js';
 import type { QueueEntryHost, QueueEntry } from '../shared/queue-entry.js';
 import { RedisConnection, type RedisTarget } from './client/redis-connection.js';
 import { notRunning } from './redis-error.js';
-import { linkBy } from './redis-link.js';
+import { createLink } from './redis-link.js';
 import { lockSettingsOf, type ResolvedLockSettings } from './redis-settings.js';
 import {
   abandonScript,
@@ -30,29 +31,28 @@ import {
 } from './scripts/redis-script.js';
 import { Replication } from './servers/replication.js';
 import { ClaimFormat } from './steps/claim-format.js';
-import { ClaimSteps } from './steps/claim-steps.js';
-import { KeepAlive, LONGEST_POLL_MS, POLL_MS } from './steps/keep-alive.js';
+import { ClaimOperations } from './steps/claim-operations.js';
+import { KeepAlive, MAX_POLL_MS, POLL_MS } from './steps/keep-alive.js';
 import { lockName } from './steps/key-names.js';
 import { scanKeys, scanLocks } from './steps/lock-scan.js';
 import { readSnapshot, readSnapshots } from './steps/redis-reply.js';
 import { StepKeys } from './steps/step-keys.js';
 
-/** A claim that arrives after it was abandoned is refused for so long, and an eviction that arrives again does nothing. */
-const REMEMBERED_MS = '60000';
-/** So many of those who wait for a lock are named. */
-const LONGEST_LINE = '20';
+/** How long late claims of an abandoned owner, and resent evictions, are ignored. */
+const TOMBSTONE_TTL_MS = '60000';
+const MAX_LISTED_WAITERS = '20';
 
-/** What there is between the start and the stop. */
+/** State between `start()` and `stop()`. */
 interface Running {
   readonly connection: RedisConnection;
   readonly format: ClaimFormat;
-  readonly claims: ClaimSteps;
+  readonly claims: ClaimOperations;
   readonly keepAlive: KeepAlive;
   readonly replication: Replication | undefined;
   link?: RedisLink;
 }
 
-/** Locks on one Redis server. Each verb is one script, so one atomic step. */
+/** Each operation is one Lua script, and therefore atomic. */
 export class RedisBackend implements LockBackend, QueueEntryHost {
   readonly traits: BackendTraits;
 
@@ -71,7 +71,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
       fence: 'clocked',
       wakeUp: 'queue',
       pollMs: POLL_MS,
-      longestPollMs: LONGEST_POLL_MS,
+      longestPollMs: MAX_POLL_MS,
       remote: true,
       lockDelayMs: settings.lockDelayMs,
     };
@@ -85,7 +85,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
         this.users.combinedContext(context),
         this.settings.replicas,
       );
-      this.use(await this.opening);
+      this.attach(await this.opening);
     } catch (error) {
       this.opening = undefined;
       this.users.remove();
@@ -93,18 +93,18 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
     }
   }
 
-  /** Further users come to the connection of the first. */
-  private use(connection: RedisConnection): void {
+  /** All services that use this backend share one connection. */
+  private attach(connection: RedisConnection): void {
     if (connection === this.running?.connection) return;
     const { lockDelayMs, replicas } = this.settings;
     const replication = replicas > 0 ? new Replication(connection, this.settings) : undefined;
-    // a cluster does not tell whether anybody hears a message, and replicas have to acknowledge a grant
-    const handsOver = !connection.servers.isDivided && replicas === 0;
-    const format = new ClaimFormat(connection.hints.channel, lockDelayMs, handsOver);
+    // Direct handoff needs PUBLISH's subscriber count, which a cluster lacks, and cannot wait for replicas.
+    const directHandoff = !connection.servers.isDivided && replicas === 0;
+    const format = new ClaimFormat(connection.notifications.channel, lockDelayMs, directHandoff);
     this.running = {
       connection,
       format,
-      claims: new ClaimSteps(this, connection, format, this.releases, replication),
+      claims: new ClaimOperations(this, connection, format, this.releases, replication),
       keepAlive: new KeepAlive(connection, format, replication),
       replication,
     };
@@ -115,18 +115,18 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
-    return begin(() => this.ask(claim));
+    return rejectOnThrow(() => this.ask(claim));
   }
 
   async abandon(claim: Claim): Promise<void> {
     const { connection, format } = this.opened;
-    connection.hints.forget(claim.owner);
-    const place = format.placeOf(claim);
-    await this.run('abandon', claim, abandonScript, asItIs, claim.owner, place, REMEMBERED_MS);
+    connection.notifications.forget(claim.owner);
+    const place = format.queueEntryOf(claim);
+    await this.run('abandon', claim, abandonScript, identity, claim.owner, place, TOMBSTONE_TTL_MS);
   }
 
   renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
-    return begin(() => {
+    return rejectOnThrow(() => {
       const { keepAlive } = this.opened;
       this.releases.flush();
       return keepAlive.renew(grants);
@@ -134,23 +134,24 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   }
 
   stay(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
-    return begin(() => {
+    return rejectOnThrow(() => {
       const { keepAlive } = this.opened;
       this.releases.flush();
-      return keepAlive.stay(claims, nextMs);
+      return keepAlive.heartbeat(claims, nextMs);
     });
   }
 
   release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
     const { claim } = grant;
-    const send = (): Promise<'released' | 'gone'> => begin(() => this.opened.claims.release(grant, lingerMs));
+    const send = (): Promise<'released' | 'gone'> =>
+      rejectOnThrow(() => this.opened.claims.release(grant, lingerMs));
     return followed && claim.mode === 'exclusive' && lingerMs === 0
       ? this.releases.defer(claim, send)
       : send();
   }
 
   reserve(grant: Grant, count: number): Promise<bigint | undefined> {
-    return begin(() => this.opened.claims.reserve(grant, count));
+    return rejectOnThrow(() => this.opened.claims.reserve(grant, count));
   }
 
   async inspect(key: string): Promise<LockSnapshot | null> {
@@ -163,7 +164,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
       const fresh = keys.filter((key) => !seen.has(key));
       for (const key of fresh) seen.add(key);
       const snapshots = await Promise.all([...new Set(fresh)].map((key) => this.inspect(key)));
-      // a server full of keys that are none of ours answers all the time, though it has nothing to tell
+      // Report progress while scanning pages that contain no locks.
       if (snapshots.length === 0) yield undefined;
       for (const snapshot of snapshots) yield snapshot ?? undefined;
     }
@@ -173,29 +174,31 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
     return scanKeys(this.opened.connection, prefix);
   }
 
-  /** In one step, but in a cluster, where each lock has a slot of its own. */
+  /** One script call, or one per lock in a cluster. */
   async inspectAll(keys: readonly string[]): Promise<readonly (LockSnapshot | null)[]> {
     const { connection } = this.opened;
     const { isDivided } = connection.servers;
-    const look = (some: readonly string[]): Promise<readonly (LockSnapshot | null)[]> => {
-      const names = some.map(lockName);
-      const witnesses = isDivided ? some.flatMap((key) => connection.servers.witnesses(key)) : [];
+    const inspectBatch = (batch: readonly string[]): Promise<readonly (LockSnapshot | null)[]> => {
+      const names = batch.map(lockName);
+      const extraKeys = isDivided ? batch.flatMap((key) => connection.servers.migrationKeys(key)) : [];
       return connection.run({
         verb: 'inspect',
-        key: some[0] ?? '',
+        key: batch[0] ?? '',
         script: inspectAllScript,
-        keys: new StepKeys([...names, ...witnesses]),
-        given: [String(names.length), LONGEST_LINE],
-        read: (reply) => readSnapshots(some, reply as unknown[]),
+        keys: new StepKeys([...names, ...extraKeys]),
+        args: [String(names.length), MAX_LISTED_WAITERS],
+        parse: (reply) => readSnapshots(batch, reply as unknown[]),
       });
     };
     if (keys.length === 0) return [];
-    return isDivided ? (await Promise.all(keys.map((key) => look([key])))).flat() : look(keys);
+    return isDivided
+      ? (await Promise.all(keys.map((key) => inspectBatch([key])))).flat()
+      : inspectBatch(keys);
   }
 
   async evict(key: string): Promise<boolean> {
     const name = randomBytes(12).toString('base64url');
-    return this.run('evict', { key }, evictScript, (reply) => Number(reply) === 1, name, REMEMBERED_MS);
+    return this.run('evict', { key }, evictScript, (reply) => Number(reply) === 1, name, TOMBSTONE_TTL_MS);
   }
 
   async nodes(limitMs?: number): Promise<readonly NodeHealth[]> {
@@ -205,7 +208,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
 
   link(): RedisLink {
     const { opened } = this;
-    return (opened.link ??= linkBy(opened.connection, opened.replication));
+    return (opened.link ??= createLink(opened.connection, opened.replication));
   }
 
   async stop(): Promise<void> {
@@ -217,26 +220,26 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
     await running?.connection.close();
   }
 
-  /** @internal One step of a claim. */
+  /** @internal Makes one acquisition attempt. */
   ask(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
     return this.opened.claims.claim(claim, place);
   }
 
   /** @internal */
   listen(claim: Claim, listener: WakeupListener): void {
-    if (claim.queue) this.running?.connection.hints.listen(claim.owner, listener);
+    if (claim.queue) this.running?.connection.notifications.listen(claim.owner, listener);
   }
 
   /** @internal */
   forget({ owner }: Claim): void {
-    this.running?.connection.hints.forget(owner);
+    this.running?.connection.notifications.forget(owner);
   }
 
   /** @internal */
   takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
     const connection = this.running?.connection;
     const grant = connection && handoffGrant(claim, fence, stoodAtMs, connection.clock.now());
-    if (grant) connection.hints.forget(claim.owner);
+    if (grant) connection.notifications.forget(claim.owner);
     return grant;
   }
 
@@ -245,12 +248,12 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
     { key, mode }: Pick<Claim, 'key'> & Partial<Pick<Claim, 'mode'>>,
     script: RedisScript,
     read: (reply: unknown) => T,
-    ...given: string[]
+    ...args: string[]
   ): Promise<T> {
     this.releases.flush();
     const { connection } = this.opened;
-    const keys = new StepKeys([lockName(key), ...connection.servers.witnesses(key, mode)]);
-    return connection.run({ verb, key, script, keys, given, read });
+    const keys = new StepKeys([lockName(key), ...connection.servers.migrationKeys(key, mode)]);
+    return connection.run({ verb, key, script, keys, args, parse: read });
   }
 
   private get opened(): Running {
@@ -259,16 +262,16 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   }
 }
 
-/** What is thrown before anything is sent rejects, as all that fails later does. */
-function begin<T>(step: () => Promise<T>): Promise<T> {
+/** Turns a synchronous exception into a rejection. */
+function rejectOnThrow<T>(operation: () => Promise<T>): Promise<T> {
   try {
-    return step();
+    return operation();
   } catch (error) {
     const cause = error as Error;
     return Promise.reject(cause);
   }
 }
 
-function asItIs(reply: unknown): unknown {
+function identity(reply: unknown): unknown {
   return reply;
 }

@@ -1,12 +1,10 @@
+/** Translates driver and server errors into `BackendError`s with a cause, a remedy and a certainty. */
 import { BackendError } from '../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../shared/connection/remedies.js';
 import { closedClient } from '../shared/connection/closed-client.js';
 import { certificateProblemOf } from '../shared/connection/tls-error.js';
 
-/**
- * Replies by which the server says that it did not do it, and what to do about that. Everything else that
- * comes back after a request was written may have been done.
- */
+/** Replies that prove a command was not executed. After any other error, a written command's outcome is unknown. */
 const REFUSALS = new Map(
   Object.entries({
     ASK: 'the key is being moved to another node of the cluster',
@@ -38,49 +36,45 @@ const ERROR_CODES = new Map<string | undefined, RemedyCode>([
   ['NOAUTH', 'REDIS_PASSWORD_REQUIRED'],
 ]);
 
-const LISTENS_ALONE =
+const SUBSCRIBER_MODE =
   'the supplied client is in subscriber mode and cannot run other commands: pass another client, or the address';
 
-/**
- * The word by which the server says what is wrong. A cluster's client puts its own words before it when it gives up,
- * and servers before 7.0 put theirs when it was a command inside of a script.
- */
+/** Extracts the error code. Cluster clients add a prefix, as do servers before 7.0 for errors inside scripts. */
 const CODE =
   /^(?:Too many Cluster redirections\. Last error: \w*Error: |ERR Error running script .*: -?)?([A-Z]+) /;
 
-/** Refusals of a server that may be there in a moment. */
-const PASSING: ReadonlySet<string> = new Set(['CLUSTERDOWN', 'LOADING', 'MASTERDOWN']);
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['CLUSTERDOWN', 'LOADING', 'MASTERDOWN']);
 
 export function codeOf(message: string): string | undefined {
   return CODE.exec(message)?.[1];
 }
 
-/** The words of the server, when it was the server that spoke. */
-function saidBy(message: string): string | undefined {
+/** Returns the message if it came from the server. */
+function serverMessageOf(message: string): string | undefined {
   return codeOf(message) === undefined ? undefined : message;
 }
 
-/** The remedy for a refusal; undefined when it is none. */
+/** Returns the explanation if the message is a known refusal. */
 function refusalOf(message: string): string | undefined {
   if (/^ERR max number of clients .*reached/.test(message))
     return 'it has reached its connection limit: raise maxclients';
   // with RESP2
-  if (message.endsWith(' are allowed in this context')) return LISTENS_ALONE;
+  if (message.endsWith(' are allowed in this context')) return SUBSCRIBER_MODE;
   const code = codeOf(message);
   return code === undefined ? undefined : REFUSALS.get(code);
 }
 
-/** Why, with the remedy where there is one. */
+/** Returns the message, with a remedy if one is known. */
 export function reasonOf(cause: unknown): string {
   const message = messageOf(cause);
   const refusal = refusalOf(message);
   return refusal === undefined ? message : `${refusal} (${message})`;
 }
 
-/** By its shape: an error of another realm, as in Jest, is no instance of our `Error`. */
+/** Checks structurally, because errors from another realm (as in Jest) fail `instanceof`. */
 export function messageOf(reason: unknown): string {
   if (typeof reason !== 'object' || reason === null) return String(reason);
-  // a cluster's client says only that no node answered, and keeps apart what the last one said
+  // A cluster client's own message only says that no node responded.
   if ('lastNodeError' in reason && reason.lastNodeError) return messageOf(reason.lastNodeError);
   return String('message' in reason ? reason.message : reason);
 }
@@ -89,15 +83,14 @@ export function isMissingScript(reason: unknown): boolean {
   return messageOf(reason).startsWith('NOSCRIPT');
 }
 
-/** The server has become a replica, or has lost its primary as one. */
+/** True if the server is now a replica. */
 export function isDemoted(reason: unknown): boolean {
   const code = codeOf(messageOf(reason));
   return code === 'READONLY' || code === 'MASTERDOWN';
 }
 
-/** Nothing was sent, because there is no connection to send it over. */
+/** The request was not sent, because there is no connection. */
 export class NotSent extends Error {
-  /** @param status of the client */
   constructor(readonly status: string) {
     super(`there is no connection (${status})`);
   }
@@ -108,27 +101,26 @@ export function notRunning(): BackendError {
   return new BackendError('The Redis backend is not running: call start() before using it.', 'denied');
 }
 
-/** What a client says in place of writing: first ioredis, then redis. */
+/** Errors of ioredis and node-redis for commands that were never written. */
 const NOT_WRITTEN =
   /^(Stream isn't writeable|Cluster isn't ready|Connection in subscriber mode|The client is (closed|offline)|The queue is full|The command was aborted)/;
 
 /**
- * Turns what the client rejected with into a sentence. It is `denied` only when the server said so, or when
- * nothing was written.
+ * Translates a failed request. It is `denied` only if the server refused it or it was never written.
  *
- * @param what what was attempted, as in "release lock:a"
- * @param isRepeated whether the client may have sent it before, and this is what the second one came to
+ * @param what the operation, such as "release lock:a"
+ * @param wasResent true if the error may belong to a second execution
  */
-export function redisError(what: string, address: string, cause: unknown, isRepeated = false): BackendError {
+export function redisError(what: string, address: string, cause: unknown, wasResent = false): BackendError {
   const message = messageOf(cause);
   const refusal = refusalOf(message);
   if (cause instanceof NotSent && cause.status === 'end')
     return closedClient(`Redis at ${address}`, what, cause);
-  const options = { cause, code: ERROR_CODES.get(codeOf(message)), said: saidBy(message) };
-  if (cause instanceof NotSent || (!isRepeated && NOT_WRITTEN.test(message))) {
+  const options = { cause, code: ERROR_CODES.get(codeOf(message)), said: serverMessageOf(message) };
+  if (cause instanceof NotSent || (!wasResent && NOT_WRITTEN.test(message))) {
     return new BackendError(`Redis at ${address} did not ${what}: ${message}.`, 'denied', options);
   }
-  if (!isRepeated && refusal !== undefined) {
+  if (!wasResent && refusal !== undefined) {
     return new BackendError(
       `Redis at ${address} did not ${what}: ${refusal} (${message}).`,
       'denied',
@@ -144,8 +136,8 @@ export function redisError(what: string, address: string, cause: unknown, isRepe
 
 const NO_TLS = `it does not seem to support TLS on this port: ${REMEDIES.REDIS_TLS_UNSUPPORTED}`;
 
-/** What the first contact fails with when somebody else is behind the address, and what to do about it. */
-const MISTAKES: readonly (readonly [RegExp, string, RemedyCode?])[] = [
+/** Connection errors that indicate the wrong kind of server, with remedies. */
+const MISCONFIGURATIONS: readonly (readonly [RegExp, string, RemedyCode?])[] = [
   [
     /unknown command .?sentinel/i,
     `it is not a Sentinel: ${REMEDIES.REDIS_NOT_SENTINEL}, or use the addresses of the Sentinels`,
@@ -161,7 +153,7 @@ const MISTAKES: readonly (readonly [RegExp, string, RemedyCode?])[] = [
     `it is not a cluster node: ${REMEDIES.REDIS_NOT_CLUSTER}`,
     'REDIS_NOT_CLUSTER',
   ],
-  [/subscriber mode/, LISTENS_ALONE],
+  [/subscriber mode/, SUBSCRIBER_MODE],
   [/wrong version number|packet length too long|EPROTO/i, NO_TLS, 'REDIS_TLS_UNSUPPORTED'],
   [
     /self[- ]signed certificate|unable to (verify|get)|certificate|ERR_TLS/i,
@@ -170,13 +162,13 @@ const MISTAKES: readonly (readonly [RegExp, string, RemedyCode?])[] = [
   ],
 ];
 
-/** A server without TLS takes the beginning of a handshake for a command that is not complete, and waits for the rest. */
-const SILENT = /no response within|ETIMEDOUT|socket disconnected before secure TLS/;
+/** A server without TLS reads the handshake as an incomplete command and waits. */
+const HANDSHAKE_TIMEOUT = /no response within|ETIMEDOUT|socket disconnected before secure TLS/;
 
 /**
- * Why a connection could not be made; `unknown` when it may be possible in a moment.
+ * Translates a connection failure; `unknown` means retryable.
  *
- * @param secure whether TLS was asked for
+ * @param secure true if TLS is enabled
  */
 export function cannotStart(address: string, cause: unknown, secure = false): BackendError {
   const detail = messageOf(cause);
@@ -190,8 +182,11 @@ export function cannotStart(address: string, cause: unknown, secure = false): Ba
   const message = remedy
     ? `Redis at ${address} cannot be used: ${remedy} (${detail}).`
     : `Redis at ${address} cannot be reached (${detail}${tlsHint}): start it, or correct ${addressOption('redis')}.`;
-  const mayPass = remedy === undefined || PASSING.has(codeOf(detail) ?? '');
-  return new BackendError(message, mayPass ? 'unknown' : 'denied', { code, said: saidBy(detail) });
+  const isRetryable = remedy === undefined || RETRYABLE_CODES.has(codeOf(detail) ?? '');
+  return new BackendError(message, isRetryable ? 'unknown' : 'denied', {
+    code,
+    said: serverMessageOf(detail),
+  });
 }
 
 function diagnose(detail: string, secure: boolean): { remedy?: string; code: string | undefined } {
@@ -199,8 +194,8 @@ function diagnose(detail: string, secure: boolean): { remedy?: string; code: str
   if (refusal !== undefined) return { remedy: refusal, code: ERROR_CODES.get(codeOf(detail)) };
   const certificate = certificateProblemOf(detail);
   if (certificate) return { remedy: certificate, code: undefined };
-  const mistake = MISTAKES.find(([pattern]) => pattern.test(detail));
+  const mistake = MISCONFIGURATIONS.find(([pattern]) => pattern.test(detail));
   if (mistake) return { remedy: mistake[1], code: mistake[2] };
-  if (secure && SILENT.test(detail)) return { remedy: NO_TLS, code: 'REDIS_TLS_UNSUPPORTED' };
+  if (secure && HANDSHAKE_TIMEOUT.test(detail)) return { remedy: NO_TLS, code: 'REDIS_TLS_UNSUPPORTED' };
   return { code: 'BACKEND_UNREACHABLE' };
 }

@@ -6,12 +6,12 @@ import type { Replication } from './servers/replication.js';
 import { scanNames } from './steps/lock-scan.js';
 import { StepKeys } from './steps/step-keys.js';
 
-/** Steps that follow each other sooner go by the shortest way: who waits has enough to do then. */
+/** Requests that follow each other faster skip the reply reordering: their waiters are busy anyway. */
 const SILENCE_MS = 1;
 
-/** How features beside the locks use the connection of the locks. */
-export function linkBy(connection: RedisConnection, replication?: Replication): RedisLink {
-  const { hints, servers } = connection;
+/** Lets queues, signals, latches and jobs run scripts over the lock backend's connection. */
+export function createLink(connection: RedisConnection, replication?: Replication): RedisLink {
+  const { notifications, servers } = connection;
   const scripts = new Map<string, RedisScript>();
   let toldAtMs = -Infinity;
   let latest = new StepKeys([]);
@@ -30,18 +30,18 @@ export function linkBy(connection: RedisConnection, replication?: Replication): 
     kind: 'redis',
     isDivided: servers.isDivided,
     names: (beginning, ending) => scanNames(connection, beginning, ending),
-    listen: (mail) => hints.openSubscription(hints.channel, mail),
+    listen: (mail) => notifications.openSubscription(notifications.channel, mail),
     run: async ({ what, script, keys, given, replicated = false, tells = false }) => {
       connection.assertOpen();
-      const confirm = replicated ? replication?.ofStep(what, keys) : undefined;
+      const confirm = replicated ? replication?.prepareScript(what, keys) : undefined;
       const answer = await connection.run({
         verb: what,
         key: '',
         script: scriptOf(script),
         keys: (latest = latest.names === keys ? latest : new StepKeys(keys)),
-        given,
+        args: given,
         othersFirst: tells && breaksSilence(),
-        read: (reply, repeated) => {
+        parse: (reply, repeated) => {
           if (!repeated()) return reply;
           throw new BackendError(
             `Redis may have executed the request twice (${what}): the first response was lost and the client resent it`,

@@ -22,11 +22,11 @@ export interface ResolvedLockSettings {
   readonly replicaTimeoutMs: number;
 }
 
-const OURS: ReadonlySet<string> = new Set(['lockDelay', 'replicas', 'replicaTimeout']);
+const LOCK_SETTINGS: ReadonlySet<string> = new Set(['lockDelay', 'replicas', 'replicaTimeout']);
 const REPLICA_TIMEOUT = { minMs: 10, maxMs: 60_000 };
-const MOST_REPLICAS = 100;
+const MAX_REPLICAS = 100;
 
-/** @throws LockConfigurationError that says which setting is wrong, and how */
+/** @throws LockConfigurationError if a setting is invalid */
 export function lockSettingsOf(given: RedisLockSettings = {}): ResolvedLockSettings {
   return {
     lockDelayMs: lockDelayMsOf(given),
@@ -35,18 +35,13 @@ export function lockSettingsOf(given: RedisLockSettings = {}): ResolvedLockSetti
   };
 }
 
-/** What is left of the options for the client. */
+/** Returns the options that belong to the driver. */
 export function withoutLockSettings(given?: object): Record<string, unknown> {
-  return without(OURS, given);
+  return without(LOCK_SETTINGS, given);
 }
 
 function replicasOf(replicas: unknown): number {
-  if (
-    typeof replicas === 'number' &&
-    Number.isInteger(replicas) &&
-    replicas >= 0 &&
-    replicas <= MOST_REPLICAS
-  )
+  if (typeof replicas === 'number' && Number.isInteger(replicas) && replicas >= 0 && replicas <= MAX_REPLICAS)
     return replicas;
   throw new LockConfigurationError(
     `replicas is ${show(replicas)}; use an integer: the number of replicas that must acknowledge a grant, or 0.`,

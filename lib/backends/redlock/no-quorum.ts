@@ -1,27 +1,30 @@
 import { BackendError } from '../../spi/backend-error.js';
-import type { Poll } from './poll.js';
+import type { QuorumRequest } from './quorum-request.js';
 
 /**
- * Too few nodes took part: says what became of each.
+ * Builds the error for a missed quorum, with each node's result.
  *
- * @param what that could not be done, as in "claim lock:a"
- * @param say what an answer was, in a few words
+ * @param what the operation, such as "acquire lock:a"
  */
-export function noQuorum<T>(what: string, poll: Poll<T>, say: (answer: T) => string): BackendError {
-  const { panel, clock, nodeTimeoutMs } = poll.assembly;
-  const tookMs = Math.round(clock.now() - poll.sentAtMs);
-  let mayBeDone = false;
-  const silence =
+export function noQuorum<T>(
+  what: string,
+  request: QuorumRequest<T>,
+  summarize: (response: T) => string,
+): BackendError {
+  const { quorum, clock, nodeTimeoutMs } = request.context;
+  const tookMs = Math.round(clock.now() - request.sentAtMs);
+  let mayHaveExecuted = false;
+  const timeoutReason =
     tookMs < nodeTimeoutMs ? 'it has been unresponsive' : `it did not respond within ${tookMs} ms`;
-  const nodes = panel.voters.map(({ name }, nth) => {
-    const answer = poll.answers[nth];
-    if (answer !== undefined) return `${name}: ${say(answer)}`;
-    const failure = poll.failures[nth];
-    // what it may do yet is taken back behind it
-    if (!failure && !poll.isOver) return `${name}: response not awaited`;
-    if (!(failure instanceof BackendError && failure.certainty === 'denied')) mayBeDone = true;
-    return `${name}: ${failure ? failure.message.replace(/\.$/, '') : silence}`;
+  const nodes = quorum.voters.map(({ name }, index) => {
+    const response = request.responses[index];
+    if (response !== undefined) return `${name}: ${summarize(response)}`;
+    const failure = request.failures[index];
+    // A late vote is withdrawn when it arrives.
+    if (!failure && !request.isOver) return `${name}: response not awaited`;
+    if (!(failure instanceof BackendError && failure.certainty === 'denied')) mayHaveExecuted = true;
+    return `${name}: ${failure ? failure.message.replace(/\.$/, '') : timeoutReason}`;
   });
-  const message = `Could not ${what}: ${panel.majority} of ${panel.voters.length} nodes are needed. ${nodes.join('; ')}.`;
-  return new BackendError(message, mayBeDone ? 'unknown' : 'denied', { code: 'BACKEND_NO_QUORUM' });
+  const message = `Could not ${what}: ${quorum.majority} of ${quorum.voters.length} nodes are needed. ${nodes.join('; ')}.`;
+  return new BackendError(message, mayHaveExecuted ? 'unknown' : 'denied', { code: 'BACKEND_NO_QUORUM' });
 }

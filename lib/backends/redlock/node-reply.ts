@@ -1,13 +1,14 @@
-import type { Sight, Vote } from './voter.js';
+/** Parses the replies of the Redlock scripts. */
+import type { NodeView, Vote } from './voter.js';
 
-type Fact = string | number;
+type Field = string | number;
 
 const GONE: Vote = { kind: 'gone' };
 
-/** What `vote.lua` answers to a try that wanted that fence. */
+/** @param wanted the proposed fencing token */
 export function readVote(reply: unknown, wanted = 0): Vote {
   if (Array.isArray(reply)) {
-    const [holder, leftMs, ticket, atUs] = reply as Fact[];
+    const [holder, leftMs, ticket, atUs] = reply as Field[];
     return {
       kind: 'no',
       holder: String(holder),
@@ -25,14 +26,12 @@ export function readVote(reply: unknown, wanted = 0): Vote {
   return { kind: 'yes', floor: fence, fence };
 }
 
-/** What `pass.lua` answers: whether there was something to give back, and what `vote.lua` would answer. */
-export function readPassing(reply: unknown): readonly [isHis: boolean, vote: unknown] {
+export function readReleaseAndVote(reply: unknown): readonly [isHis: boolean, vote: unknown] {
   return Array.isArray(reply) && reply.length === 2 ? [false, reply[1]] : [true, reply];
 }
 
-/** What `inspect.lua` answers. */
-export function readSight(reply: unknown): Sight {
-  const [holder = '', leftMs, waiting, fence] = reply as Fact[];
+export function readNodeView(reply: unknown): NodeView {
+  const [holder = '', leftMs, waiting, fence] = reply as Field[];
   return {
     holder: holder === '' ? undefined : String(holder),
     leftMs: Math.max(0, Number(leftMs)),

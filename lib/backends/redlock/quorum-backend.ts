@@ -1,3 +1,4 @@
+/** The Redlock backend: a majority of independent nodes grants each lock. */
 import { BackendError } from '../../spi/backend-error.js';
 import type {
   BackendContext,
@@ -12,47 +13,43 @@ import type {
 } from '../../spi/lock-backend.js';
 import { BackendUsers } from '../shared/backend-users.js';
 import { PendingReleases } from '../shared/pending-releases.js';
-import { Claims } from './claims.js';
-import { Endings } from './endings.js';
-import type { Assembly } from './poll.js';
-import { Renewals } from './renewals.js';
-import { Survey } from './survey.js';
-import { TimeLimits } from './time-limits.js';
-import type { Panel } from './voter.js';
+import { QuorumAcquirer } from './quorum-acquirer.js';
+import { QuorumReleaser } from './quorum-releaser.js';
+import type { QuorumContext } from './quorum-request.js';
+import { QuorumRenewer } from './quorum-renewer.js';
+import { QuorumInspector } from './quorum-inspector.js';
+import { TimeoutQueue } from './timeout-queue.js';
+import type { Quorum } from './voter.js';
 
-/** Between questions of who waits; hints come sooner. */
+/** Fallback for lost notifications. */
 const POLL_MS = 400;
 
-/** Where the nodes come from. */
-export interface Nodes {
+export interface NodeProvider {
   readonly isFenced: boolean;
   readonly nodeTimeoutMs: number;
-  /** No renewed lock may be longer. */
-  longestTtlMs(context: BackendContext): number;
-  /** Resolves when a majority can be asked. */
-  open(context: BackendContext): Promise<OpenNodes>;
+  /** Maximum TTL of a renewed lock. */
+  maxTtlMs(context: BackendContext): number;
+  /** Resolves when a majority is connected. */
+  open(context: BackendContext): Promise<ConnectedNodes>;
 }
 
-export interface OpenNodes {
-  readonly panel: Panel;
+export interface ConnectedNodes {
+  readonly quorum: Quorum;
   close(): Promise<void>;
 }
 
-/** What there is between the start and the stop. */
+/** State between `start()` and `stop()`. */
 interface Running {
-  readonly nodes: OpenNodes;
-  readonly limits: TimeLimits;
-  readonly longestTtlMs: number;
-  readonly claims: Claims;
-  readonly renewals: Renewals;
-  readonly endings: Endings;
-  readonly survey: Survey;
+  readonly nodes: ConnectedNodes;
+  readonly timeouts: TimeoutQueue;
+  readonly maxTtlMs: number;
+  readonly acquirer: QuorumAcquirer;
+  readonly renewer: QuorumRenewer;
+  readonly releaser: QuorumReleaser;
+  readonly inspector: QuorumInspector;
 }
 
-/**
- * Locks that a majority of independent nodes grants. A step of the seam is one or two questions to all nodes side by side,
- * each with a time limit of its own; waiting, repeating and cleaning up are left to the core, as with one server.
- */
+/** Each operation is one or two quorum requests, each with a timeout. Waiting, retry and cleanup stay in the core. */
 export class QuorumBackend implements LockBackend {
   readonly traits: BackendTraits;
   private readonly users = new BackendUsers('redlock');
@@ -60,13 +57,13 @@ export class QuorumBackend implements LockBackend {
   private opening: Promise<Running> | undefined;
   private running: Running | undefined;
 
-  constructor(private readonly plan: Nodes) {
+  constructor(private readonly provider: NodeProvider) {
     this.traits = {
       name: 'redlock',
       modes: ['exclusive'],
       whyNoOthers:
         'Independent nodes can establish a majority for one holder, but cannot count several holders.',
-      fence: plan.isFenced ? 'clocked' : 'none',
+      fence: provider.isFenced ? 'clocked' : 'none',
       wakeUp: 'notify',
       pollMs: POLL_MS,
       remote: true,
@@ -86,71 +83,76 @@ export class QuorumBackend implements LockBackend {
   }
 
   private async open(context: BackendContext): Promise<Running> {
-    const nodes = await this.plan.open(context);
-    const { nodeTimeoutMs, isFenced } = this.plan;
-    const limits = new TimeLimits(context.clock, nodeTimeoutMs);
-    const assembly: Assembly = { panel: nodes.panel, clock: context.clock, nodeTimeoutMs, limits };
-    const endings = new Endings(assembly);
+    const nodes = await this.provider.open(context);
+    const { nodeTimeoutMs, isFenced } = this.provider;
+    const timeouts = new TimeoutQueue(context.clock, nodeTimeoutMs);
+    const quorumContext: QuorumContext = {
+      quorum: nodes.quorum,
+      clock: context.clock,
+      nodeTimeoutMs,
+      timeouts,
+    };
+    const releaser = new QuorumReleaser(quorumContext);
     return {
       nodes,
-      limits,
-      longestTtlMs: this.plan.longestTtlMs(context),
-      claims: new Claims(assembly, isFenced, endings, this.releases),
-      renewals: new Renewals(assembly),
-      endings,
-      survey: new Survey(assembly),
+      timeouts,
+      maxTtlMs: this.provider.maxTtlMs(context),
+      acquirer: new QuorumAcquirer(quorumContext, isFenced, releaser, this.releases),
+      renewer: new QuorumRenewer(quorumContext),
+      releaser,
+      inspector: new QuorumInspector(quorumContext),
     };
   }
 
   async claim(claim: Claim): Promise<Grant | Place> {
-    const { claims, longestTtlMs } = this.opened;
-    this.assertPossible(claim, longestTtlMs);
-    return claims.claim(claim);
+    const { acquirer, maxTtlMs } = this.opened;
+    this.assertPossible(claim, maxTtlMs);
+    return acquirer.claim(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
     this.releases.flush();
-    const { endings, nodes, renewals } = this.opened;
-    renewals.end(claim.owner);
-    for (const voter of nodes.panel.voters) voter.forget(claim.owner);
-    await endings.abandon(claim);
+    const { releaser, nodes, renewer } = this.opened;
+    renewer.end(claim.owner);
+    for (const voter of nodes.quorum.voters) voter.forget(claim.owner);
+    await releaser.abandon(claim);
   }
 
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
-    const { renewals, longestTtlMs } = this.opened;
+    const { renewer, maxTtlMs } = this.opened;
     this.releases.flush();
     for (const { claim, ticket } of grants)
-      this.assertPossible(claim, Math.max(longestTtlMs, Number(ticket ?? 0)));
-    return renewals.renew(grants);
+      this.assertPossible(claim, Math.max(maxTtlMs, Number(ticket ?? 0)));
+    return renewer.renew(grants);
   }
 
   async release(grant: Grant, lingerMs = 0, followed = false): Promise<'released' | 'gone'> {
     const { claim } = grant;
-    const { claims, endings, renewals } = this.opened;
-    renewals.end(claim.owner);
-    const nextFence = claims.fenceAfter(grant);
+    const { acquirer, releaser, renewer } = this.opened;
+    renewer.end(claim.owner);
+    const nextFence = acquirer.fenceAfter(grant);
     const send = (): Promise<'released' | 'gone'> =>
-      endings.release(claim, (voter) => voter.release(claim, lingerMs, nextFence));
+      releaser.release(claim, (voter) => voter.release(claim, lingerMs, nextFence));
     return followed && lingerMs === 0 ? this.releases.defer(claim, send) : send();
   }
 
   async inspect(key: string): Promise<LockSnapshot | null> {
     this.releases.flush();
-    return this.opened.survey.inspect(key);
+    return this.opened.inspector.inspect(key);
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
     this.releases.flush();
-    yield* this.opened.survey.list(prefix);
+    yield* this.opened.inspector.list(prefix);
   }
 
   async evict(key: string): Promise<boolean> {
     this.releases.flush();
-    return this.opened.endings.evict(key);
+    return this.opened.releaser.evict(key);
   }
 
   async nodes(limitMs?: number): Promise<readonly NodeHealth[]> {
-    const voters = this.running?.nodes.panel.voters;
+    const voters = this.running?.nodes.quorum.voters;
     if (voters) return Promise.all(voters.map((voter) => voter.health(limitMs)));
     return [
       { node: 'redlock', role: 'unknown', state: 'down', error: 'The redlock backend is not running.' },
@@ -164,18 +166,18 @@ export class QuorumBackend implements LockBackend {
     this.opening = undefined;
     this.running = undefined;
     await running?.nodes.close();
-    running?.limits.close();
+    running?.timeouts.close();
   }
 
-  /** A node that was restarted waits for the longest lock; one that nobody renews tells how long that is itself. */
-  private assertPossible({ key, mode, ttlMs, firm }: Claim, longestTtlMs: number): void {
+  /** The restart quarantine only covers `maxTtl`. Unrenewed locks may be longer: their own TTL sets the quarantine. */
+  private assertPossible({ key, mode, ttlMs, firm }: Claim, maxTtlMs: number): void {
     const refuse = (why: string): never => {
       throw new BackendError(`Cannot lock "${key}": ${why}`, 'denied', { isFinal: true });
     };
     if (mode !== 'exclusive') refuse(`redlock() does not support ${mode} locks. ${this.traits.whyNoOthers}`);
-    if (ttlMs <= longestTtlMs || firm) return;
+    if (ttlMs <= maxTtlMs || firm) return;
     refuse(
-      `its ttl of ${ttlMs} ms is longer than ${longestTtlMs} ms, the time for which a restarted node does not vote; raise maxTtl of redlock() to the same value in all processes.`,
+      `its ttl of ${ttlMs} ms is longer than ${maxTtlMs} ms, the time for which a restarted node does not vote; raise maxTtl of redlock() to the same value in all processes.`,
     );
   }
 

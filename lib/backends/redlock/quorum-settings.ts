@@ -1,3 +1,4 @@
+/** Defines and validates the options of `redlock()`. */
 import { durationMs, type Duration } from '../../common/duration.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import { coerceBoolean } from '../shared/connection/connection-options.js';
@@ -34,44 +35,43 @@ export interface RedlockOptions {
   readonly nodeTimeout?: Duration;
 }
 
-/** A node to be. */
-export interface NodePlan {
+export interface NodeConfig {
   readonly target: RedisTarget;
   readonly settings: ResolvedLockSettings;
 }
 
 export interface ResolvedRedlock {
-  readonly nodes: readonly NodePlan[];
-  /** Undefined: that of the module. */
+  readonly nodes: readonly NodeConfig[];
+  /** Undefined selects the module's `ttl`. */
   readonly maxTtlMs: number | undefined;
   readonly isDurable: boolean;
   readonly isFenced: boolean;
   readonly nodeTimeoutMs: number;
 }
 
-const NAMES: ReadonlySet<string> = new Set(['nodes', 'maxTtl', 'durable', 'fenced', 'nodeTimeout']);
+const OPTION_NAMES: ReadonlySet<string> = new Set(['nodes', 'maxTtl', 'durable', 'fenced', 'nodeTimeout']);
 const MAX_TTL = { minMs: 100, maxMs: 86_400_000 };
 const NODE_TIMEOUT = { minMs: 5, maxMs: 10_000 };
-const FEWEST = 3;
+const MIN_NODES = 3;
 
 /** @throws LockConfigurationError if an option is invalid */
-export function redlockOf(given: RedlockOptions): ResolvedRedlock {
+export function resolveRedlock(given: RedlockOptions): ResolvedRedlock {
   if (typeof given !== 'object' || given === null || !Array.isArray(given.nodes))
     throw new LockConfigurationError(
       `redlock() received ${show(given)}; pass its nodes: redlock({ nodes: [url, url, url] }).`,
     );
-  const unknown = Object.keys(given).find((name) => !NAMES.has(name));
+  const unknown = Object.keys(given).find((name) => !OPTION_NAMES.has(name));
   if (unknown !== undefined)
     throw new LockConfigurationError(
-      `redlock() has no option ${unknown}; valid options: ${[...NAMES].join(', ')}.`,
+      `redlock() has no option ${unknown}; valid options: ${[...OPTION_NAMES].join(', ')}.`,
     );
   const { nodes, maxTtl, durable = false, fenced = true, nodeTimeout = 250 } = given;
-  if (nodes.length < FEWEST)
+  if (nodes.length < MIN_NODES)
     throw new LockConfigurationError(
       `redlock() received ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}, too few to tolerate a failure; pass three or more, or use redis() with one.`,
     );
   return {
-    nodes: nodes.map(planOf),
+    nodes: nodes.map(resolveNode),
     maxTtlMs: maxTtl === undefined ? undefined : durationMs('maxTtl', maxTtl, MAX_TTL),
     isDurable: flag('durable', durable),
     isFenced: flag('fenced', fenced),
@@ -79,13 +79,13 @@ export function redlockOf(given: RedlockOptions): ResolvedRedlock {
   };
 }
 
-function planOf(node: RedlockNode, nth: number): NodePlan {
+function resolveNode(node: RedlockNode, index: number): NodeConfig {
   if (isRedisClient(node)) return { target: { client: node }, settings: lockSettingsOf() };
   assertNoClient(node);
   const isText = typeof node === 'string' && node.trim() !== '';
   if (!isText && (typeof node !== 'object' || node === null))
     throw new LockConfigurationError(
-      `Node ${nth + 1} of redlock() is ${show(node)}; check that the setting is defined, and pass a URL, options or a client.`,
+      `Node ${index + 1} of redlock() is ${show(node)}; check that the setting is defined, and pass a URL, options or a client.`,
     );
   const { options, ...config } = redisConfig(node);
   const settings = lockSettingsOf(options);

@@ -1,6 +1,6 @@
 import type { LockBackend } from '../../spi/lock-backend.js';
 import { QuorumBackend } from './quorum-backend.js';
-import { redlockOf, type RedlockOptions } from './quorum-settings.js';
+import { resolveRedlock, type RedlockOptions } from './quorum-settings.js';
 import { RedisNodes } from './redis-nodes.js';
 
 /**
@@ -13,5 +13,5 @@ import { RedisNodes } from './redis-nodes.js';
  * LockModule.forRoot({ backend: redlock({ nodes: ['redis://a', 'redis://b', 'redis://c'] }) })
  */
 export function redlock(options: RedlockOptions): LockBackend {
-  return new QuorumBackend(new RedisNodes(redlockOf(options)));
+  return new QuorumBackend(new RedisNodes(resolveRedlock(options)));
 }

@@ -4,7 +4,7 @@ import type { ResolvedLockSettings } from '../redis/redis-settings.js';
 import { ReplicaAcks } from '../redis/servers/replica-acks.js';
 import { voteName } from './vote-names.js';
 
-/** Sees to it that a vote is on enough replicas of its node before it counts, so that a fail-over does not lose it. */
+/** Confirms that a vote has reached enough of its node's replicas to survive a failover. */
 export class VoteAcks {
   private readonly acks: ReplicaAcks;
 
@@ -15,12 +15,8 @@ export class VoteAcks {
     this.acks = new ReplicaAcks(settings.replicas);
   }
 
-  /**
-   * To be called right before the vote is asked for.
-   *
-   * @returns rejects with a `BackendError`, `unknown`, when too few replicas have it
-   */
-  of(what: string, key: string, owner: string): () => Promise<void> {
+  /** Call immediately before requesting the vote. The result rejects with `unknown` if the vote is unconfirmed. */
+  prepare(what: string, key: string, owner: string): () => Promise<void> {
     const { servers, client } = this.connection;
     const node = servers.nodeOf(key);
     const stream = node?.stream;
@@ -28,8 +24,8 @@ export class VoteAcks {
     return async () => {
       if (!node) return;
       const name = (keyPrefixOf(node) ? '' : keyPrefixOf(client)) + voteName(key);
-      const isHere = (): Promise<boolean> => isHolder(node, name, owner);
-      await this.acks.confirm({ what, node, stream, limitMs, ...(servers.redirects && { isHere }) });
+      const isOnNode = (): Promise<boolean> => isHolder(node, name, owner);
+      await this.acks.confirm({ what, node, stream, limitMs, ...(servers.redirects && { isOnNode }) });
     };
   }
 }

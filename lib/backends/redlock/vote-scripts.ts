@@ -1,19 +1,19 @@
+/** Assembles the Redlock Lua scripts from their fragments. */
 import { RedisScript } from '../redis/scripts/redis-script.js';
 import { scripts } from './scripts/scripts.generated.js';
 
-/** For the steps after which somebody else comes next. */
-const withNext = (script: string): RedisScript =>
+const withHandoff = (script: string): RedisScript =>
   new RedisScript(script.replace("include('pass-on')", () => scripts.passOn));
 
 export const voteScript = new RedisScript(scripts.vote);
 export const fenceScript = new RedisScript(scripts.fence);
 export const renewScript = new RedisScript(scripts.renew);
 export const restoreScript = new RedisScript(scripts.restore);
-export const withdrawScript = withNext(scripts.withdraw);
-export const releaseScript = withNext(scripts.release);
-export const passScript = withNext(scripts.pass.replace("include('vote')", () => scripts.vote));
-export const abandonScript = withNext(scripts.abandon);
-export const evictScript = withNext(scripts.evict);
+export const withdrawScript = withHandoff(scripts.withdraw);
+export const releaseScript = withHandoff(scripts.release);
+export const releaseAndVoteScript = withHandoff(scripts.pass.replace("include('vote')", () => scripts.vote));
+export const abandonScript = withHandoff(scripts.abandon);
+export const evictScript = withHandoff(scripts.evict);
 export const inspectScript = new RedisScript(scripts.inspect);
 
 export const voteScripts: readonly RedisScript[] = [
@@ -23,7 +23,7 @@ export const voteScripts: readonly RedisScript[] = [
   restoreScript,
   withdrawScript,
   releaseScript,
-  passScript,
+  releaseAndVoteScript,
   abandonScript,
   evictScript,
   inspectScript,

@@ -1,90 +1,87 @@
+/** The contract between the Redlock algorithm and one node. */
 import type { WakeupListener } from '../shared/notification-router.js';
 import type { Claim, Grant, NodeHealth } from '../../spi/lock-backend.js';
 
-/** One of several tries of a claim. */
-export interface Try {
+export interface VoteAttempt {
   readonly claim: Claim;
-  /** No later try of that claim has the same. */
+  /** Unique among the attempts of a claim. */
   readonly round: string;
-  /** The fence that it is to have where nobody has written as high a one; 0 to be told how high it has to be; absent for none. */
+  /** Proposed fencing token; 0 to query the lower bound; absent without fencing. */
   readonly fence?: number | undefined;
 }
 
-/** Whose vote a node has given: an owner; `?owner`, kept for that one for a moment; or `|owner`, which lingers. */
+/** An owner, `?owner` for a brief reservation, or `|owner` for a lingering vote. */
 export type Holder = string;
 
-/** Somebody else has the vote. */
+/** Another owner holds the vote. */
 export interface Refusal {
   readonly kind: 'no';
   readonly holder: Holder;
   readonly leftMs: number;
-  /** Of its place in the line; '' without one. */
+  /** Queue ticket; '' if not queued. */
   readonly ticket: string;
-  /** When that was, by the node's clock in µs; 0 without a place. */
+  /** Node time of the refusal in µs; 0 if not queued. */
   readonly atUs: number;
 }
 
-/** What a node answers to a claim. */
 export type Vote =
-  /** It has voted for it; a new fence has to be above `floor`, 0 when not asked. `fence`: what is written here for this claim. */
+  /** A new token must exceed `floor` (0 if not queried). `fence` is the token stored for this claim. */
   | { readonly kind: 'yes'; readonly floor: number; readonly fence?: number }
   | Refusal
   /** The owner has been abandoned. */
   | { readonly kind: 'gone' };
 
-/** What a node says of a key. */
-export interface Sight {
+/** One node's view of a lock. */
+export interface NodeView {
   readonly holder: Holder | undefined;
   readonly leftMs: number;
   readonly waiting: number;
   readonly fence: number;
 }
 
-/** What becomes of a release and of the claim behind it. */
-export interface Passing {
-  /** Whether it was his who gave it back. */
+export interface ReleaseAndVote {
+  /** True if the releasing owner held the vote. */
   readonly released: Promise<boolean>;
   readonly vote: Promise<Vote>;
 }
 
-/**
- * One node of a quorum. Each method is one atomic step there; it rejects with a `BackendError` alone, and keeps the order in
- * which it was called.
- */
+/** One node of a quorum. Operations are atomic, run in call order and reject only with `BackendError`. */
 export interface Voter {
-  /** Where it is, for people; never with credentials. */
+  /** The address for messages, without credentials. */
   readonly name: string;
-  /** It left a question unanswered, and has said nothing since: nobody waits for it, as long as the others will do. */
-  isSilent: boolean;
-  /** @param ticket that of its place in the line; '' to take one, undefined to leave no trace */
-  vote(attempt: Try, ticket: string | undefined): Promise<Vote>;
-  /** The fence itself when it was written, a higher one as a negative number, or 0 when it has no vote here. */
+  /** Set from a timeout until the next response. Such a node is awaited only if a majority needs it. */
+  isUnresponsive: boolean;
+  /** @param ticket the existing queue ticket, '' to get one, or undefined not to queue */
+  vote(attempt: VoteAttempt, ticket: string | undefined): Promise<Vote>;
+  /** Returns the token if stored, the negated conflicting token, or 0 if the claim does not hold the vote. */
   writeFence(claim: Claim, fence: number): Promise<number>;
   /**
-   * Takes the vote of a try back; with a ticket, the place stays.
+   * Withdraws an attempt's vote. With a ticket, the claim stays queued.
    *
-   * @param isSplit nobody had a majority: the key is kept for whoever has waited longest, and he is told
+   * @param isSplit true to reserve the key for the first waiter and notify it
    */
-  withdraw(attempt: Try, ticket: string | undefined, isSplit?: boolean): void;
-  /** For each whether the vote is his; none is given. */
+  withdraw(attempt: VoteAttempt, ticket: string | undefined, isSplit?: boolean): void;
+  /** Returns for each grant whether it holds the vote. Never grants one. */
   renew(grants: readonly Grant[]): Promise<readonly boolean[]>;
-  /** Gives a vote to a holder who has a majority without it. */
+  /** Grants the vote to a holder that has a majority without it. */
   restore(grant: Grant): void;
   /**
-   * Whether it was his. Whoever waits here longest may get the vote at once, and is told so.
+   * Returns whether the claim held the vote, which may be handed off to the first waiter.
    *
-   * @param nextFence that of the next owner: the same at all nodes
+   * @param nextFence the next owner's token, the same on all nodes
    */
   release(claim: Claim, lingerMs: number, nextFence: number): Promise<boolean>;
-  /**
-   * A release, and a vote on the next claim of this process behind it, in one step: whoever came clearly earlier still comes
-   * first.
-   */
-  pass(released: Claim, nextFence: number, attempt: Try, ticket: string | undefined): Passing;
+  /** Atomically releases and votes on this process's next claim. A clearly earlier waiter still goes first. */
+  releaseAndVote(
+    released: Claim,
+    nextFence: number,
+    attempt: VoteAttempt,
+    ticket: string | undefined,
+  ): ReleaseAndVote;
   abandon(claim: Claim): Promise<boolean>;
   evict(key: string): Promise<boolean>;
-  inspect(key: string): Promise<Sight>;
-  /** The keys of votes that begin with the prefix, page by page. */
+  inspect(key: string): Promise<NodeView>;
+  /** Yields pages of the lock keys that have a vote. */
   list(prefix: string): AsyncIterable<readonly string[]>;
   health(limitMs?: number): Promise<NodeHealth>;
 
@@ -92,9 +89,7 @@ export interface Voter {
   forget(owner: string): void;
 }
 
-/** The nodes that decide together. */
-export class Panel {
-  /** So many are more than half. */
+export class Quorum {
   readonly majority: number;
 
   constructor(readonly voters: readonly Voter[]) {

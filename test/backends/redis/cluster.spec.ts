@@ -5,7 +5,7 @@ import type { Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
-import { resendsOf } from '../../../lib/backends/redis/client/resends.js';
+import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
 import { messagesShareAConnection } from '../../support/backends/ioredis-line.js';
 import { listed } from '../../support/backends/listed.js';
@@ -282,7 +282,7 @@ describe('locks on a Redis cluster', () => {
       await backend.release(grant);
       expect(await backend.release(grant)).toBe('gone');
 
-      const repeated = resendsOf(mine, trial.clock)();
+      const repeated = resendTracker(mine, trial.clock)();
       expect(repeated()).toBe(false);
       const [primary] = await world.primaries();
       for (const type of ['normal', 'pubsub']) await primary?.call('CLIENT', 'KILL', 'TYPE', type);

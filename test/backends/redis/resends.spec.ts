@@ -4,10 +4,10 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import {
   claimScript,
   evictScript,
-  passScript,
+  releaseAndClaimScript,
   releaseScript,
 } from '../../../lib/backends/redis/scripts/redis-script.js';
-import { resendsOf } from '../../../lib/backends/redis/client/resends.js';
+import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { failureOf, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
@@ -82,7 +82,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     const lease = await self.acquire('key');
     const next = self.acquire('key', { wait: '5s' });
     await until(async () => (await self.inspect('key'))?.waiting === 1, 'a place in the line');
-    const lost = wire.loseReply(runs(passScript));
+    const lost = wire.loseReply(runs(releaseAndClaimScript));
     const released = lease.release();
     await lost.arrived;
     expect(await released).toBe(true);
@@ -156,17 +156,17 @@ describe('whether an answer may be the second one', () => {
   const cluster = (options: object): Cluster => new Cluster([{ port: 1 }], { lazyConnect: true, ...options });
 
   it('goes by the pause that a cluster makes before it sends anything again', async () => {
-    const repeated = resendsOf(cluster({ retryDelayOnFailover: 100 }), clock)();
+    const repeated = resendTracker(cluster({ retryDelayOnFailover: 100 }), clock)();
     expect(repeated()).toBe(false);
     await clock.advance(99);
     expect(repeated()).toBe(true);
   });
 
   it('is no where nothing is sent again', async () => {
-    const patient = resendsOf(cluster({ retryDelayOnFailover: 0 }), clock)();
+    const patient = resendTracker(cluster({ retryDelayOnFailover: 0 }), clock)();
     await clock.advance(60_000);
     expect(patient()).toBe(false);
     const careful = new Redis({ lazyConnect: true, autoResendUnfulfilledCommands: false });
-    expect(resendsOf(careful, clock)()()).toBe(false);
+    expect(resendTracker(careful, clock)()()).toBe(false);
   });
 });

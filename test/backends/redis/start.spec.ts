@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { allowedScript, allScripts } from '../../../lib/backends/redis/scripts/redis-script.js';
+import { checkAclScript, allScripts } from '../../../lib/backends/redis/scripts/redis-script.js';
 import { assertUsable, parseInfo } from '../../../lib/backends/redis/servers/redis-server-info.js';
 import { listed } from '../../support/backends/listed.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
@@ -114,7 +114,7 @@ describe('starting on a Redis server', () => {
 
   it('tries every command that a script uses', () => {
     const used = allScripts.flatMap(({ source }) => [...source.matchAll(/\b(?:call|pcall)\('(\w+)'/g)]);
-    const tried = [...allowedScript.source.matchAll(/\{ '(\w+)'/g)].map(([, command]) => command);
+    const tried = [...checkAclScript.source.matchAll(/\{ '(\w+)'/g)].map(([, command]) => command);
     expect(new Set(tried)).toEqual(new Set(used.map(([, command]) => command)));
   });
 

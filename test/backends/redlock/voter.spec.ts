@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Handoff } from '../../../lib/backends/shared/notification-router.js';
 import { SystemClock } from '../../../lib/common/clock.js';
 import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
-import { redlockOf } from '../../../lib/backends/redlock/quorum-settings.js';
+import { resolveRedlock } from '../../../lib/backends/redlock/quorum-settings.js';
 import { RedisNodes } from '../../../lib/backends/redlock/redis-nodes.js';
-import type { Try, Voter } from '../../../lib/backends/redlock/voter.js';
+import type { VoteAttempt, Voter } from '../../../lib/backends/redlock/voter.js';
 import { RedisQuorum } from '../../support/servers/redis-quorum.js';
 import { SimulatedNode, SimulatedVoter } from '../../support/backends/simulated-node.js';
 import { until } from '../../support/until.js';
@@ -32,10 +32,10 @@ function real(): World {
     open: async () => {
       const quorum = await RedisQuorum.start(3);
       const connect = async (): Promise<Voter> => {
-        const nodes = new RedisNodes(redlockOf({ nodes: quorum.urls, durable: true }));
+        const nodes = new RedisNodes(resolveRedlock({ nodes: quorum.urls, durable: true }));
         const context = { clock, identity: 'x', doubt: () => undefined, report: () => undefined };
         const { panel, close } = await nodes.open(context).then((open) => ({
-          panel: open.panel,
+          panel: open.quorum,
           close: () => open.close(),
         }));
         closing.push(close);
@@ -67,7 +67,7 @@ describe.each([
   });
   afterAll(() => world.close());
 
-  const tryOf = (given: Partial<Claim> = {}, round = '1'): Try => {
+  const tryOf = (given: Partial<Claim> = {}, round = '1'): VoteAttempt => {
     const owner = `owner-${++count}`;
     const claim = {
       key: `app:${count}`,
@@ -81,7 +81,7 @@ describe.each([
     return { claim: { ...claim, ...given }, round };
   };
   const grantOf = (claim: Claim, fence: number): Grant => ({ claim, fence: BigInt(fence), sentAtMs: 0 });
-  const floorOf = async (voter: Voter, attempt: Try): Promise<number> => {
+  const floorOf = async (voter: Voter, attempt: VoteAttempt): Promise<number> => {
     const vote = await voter.vote({ ...attempt, fence: 0 }, undefined);
     assert(vote.kind === 'yes');
     return vote.floor;
@@ -209,12 +209,12 @@ describe.each([
     const { key } = first.claim;
     const fence = (await floorOf(one, first)) + 1_000_000;
     const next = { ...tryOf({ key }), fence };
-    const { released, vote } = one.pass(first.claim, fence + 1, next, '');
+    const { released, vote } = one.releaseAndVote(first.claim, fence + 1, next, '');
     expect(await released).toBe(true);
     expect(await vote).toEqual({ kind: 'yes', floor: fence, fence });
     expect(await two.inspect(key)).toMatchObject({ holder: next.claim.owner, waiting: 0, fence });
     // there is nothing to give back, and somebody else has it
-    const late = one.pass(first.claim, fence + 2, tryOf({ key }), undefined);
+    const late = one.releaseAndVote(first.claim, fence + 2, tryOf({ key }), undefined);
     expect(await late.released).toBe(false);
     expect(await late.vote).toMatchObject({ kind: 'no', holder: next.claim.owner, ticket: '' });
     expect(await two.release(next.claim, 0, 0)).toBe(true);
@@ -228,20 +228,24 @@ describe.each([
     const refusal = await two.vote(waiter, String(fence));
     expect(refusal).toMatchObject({ kind: 'no', ticket: String(fence) });
     const second = { ...tryOf({ key }), fence };
-    expect(await one.pass(first.claim, fence + 1, second, String(fence + 900)).vote).toMatchObject({ fence });
+    expect(await one.releaseAndVote(first.claim, fence + 1, second, String(fence + 900)).vote).toMatchObject({
+      fence,
+    });
     expect(await one.inspect(key)).toMatchObject({ holder: second.claim.owner, waiting: 1 });
     const heard: (Handoff | undefined)[] = [];
     const hint = (handedOver?: Handoff): void => void heard.push(handedOver);
     two.listen(waiter.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     const third = { ...tryOf({ key }), fence: fence + 2 };
-    const { released, vote } = one.pass(second.claim, fence + 3, third, String(fence + 1_100));
+    const { released, vote } = one.releaseAndVote(second.claim, fence + 3, third, String(fence + 1_100));
     expect(await released).toBe(true);
     expect(await vote).toMatchObject({ kind: 'no', holder: waiter.claim.owner });
     await until(() => heard.length > 0, 'the hint');
     expect(heard).toEqual([{ fence: BigInt(fence + 3), aliveUntil: expect.any(Number) }]);
     // nor does one without a place in the line
     const brief = tryOf({ key });
-    expect(await two.pass(waiter.claim, fence + 4, brief, undefined).vote).toMatchObject({ kind: 'no' });
+    expect(await two.releaseAndVote(waiter.claim, fence + 4, brief, undefined).vote).toMatchObject({
+      kind: 'no',
+    });
     await one.abandon(third.claim);
   });
 

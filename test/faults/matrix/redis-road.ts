@@ -1,6 +1,6 @@
 import {
   claimScript,
-  passScript,
+  releaseAndClaimScript,
   releaseScript,
   renewScript,
 } from '../../../lib/backends/redis/scripts/redis-script.js';
@@ -12,7 +12,12 @@ import type { Road, Verb } from './road.js';
 const SCRIPTS: Readonly<Record<Verb, readonly string[]>> = {
   claim: [claimScript.sha, votes.voteScript.sha],
   renew: [renewScript.sha, votes.renewScript.sha],
-  release: [releaseScript.sha, passScript.sha, votes.releaseScript.sha, votes.passScript.sha],
+  release: [
+    releaseScript.sha,
+    releaseAndClaimScript.sha,
+    votes.releaseScript.sha,
+    votes.releaseAndVoteScript.sha,
+  ],
 };
 
 /** A wire to each of the servers. */

@@ -3,7 +3,13 @@ import type { Clock } from '../../../lib/common/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
 import { acceptsHandoff } from '../../../lib/backends/shared/handoff.js';
 import type { Handoff, WakeupListener } from '../../../lib/backends/shared/notification-router.js';
-import type { Passing, Sight, Try, Vote, Voter } from '../../../lib/backends/redlock/voter.js';
+import type {
+  ReleaseAndVote,
+  NodeView,
+  VoteAttempt,
+  Vote,
+  Voter,
+} from '../../../lib/backends/redlock/voter.js';
 
 interface Given {
   readonly owner: string;
@@ -60,7 +66,7 @@ export class SimulatedNode {
     return given && given.mark + given.owner;
   }
 
-  vote({ claim, round, fence }: Try, ticket: string | undefined, voter: SimulatedVoter): Vote {
+  vote({ claim, round, fence }: VoteAttempt, ticket: string | undefined, voter: SimulatedVoter): Vote {
     const { key, owner, ttlMs } = claim;
     this.assertRemembers();
     if (this.gone.has(`${key} ${owner}`) || this.gone.has(`${key} ${owner} ${round}`))
@@ -99,7 +105,12 @@ export class SimulatedNode {
     return fence;
   }
 
-  withdraw({ claim, round }: Try, ticket: string | undefined, isSplit: boolean, voter: SimulatedVoter): void {
+  withdraw(
+    { claim, round }: VoteAttempt,
+    ticket: string | undefined,
+    isSplit: boolean,
+    voter: SimulatedVoter,
+  ): void {
     const { key, owner } = claim;
     const given = this.at(key);
     const isHis = given?.owner === owner && given.mark === '' && given.round === round;
@@ -145,7 +156,7 @@ export class SimulatedNode {
   pass(
     { key, owner }: Claim,
     nextFence: number,
-    attempt: Try,
+    attempt: VoteAttempt,
     ticket: string | undefined,
     voter: SimulatedVoter,
   ): readonly [boolean, Vote] {
@@ -177,7 +188,7 @@ export class SimulatedNode {
     return true;
   }
 
-  inspect(key: string): Sight {
+  inspect(key: string): NodeView {
     const given = this.at(key);
     return {
       holder: this.holderOf(key),
@@ -247,7 +258,7 @@ export class SimulatedNode {
 
 /** A client's connection to such a node. What it does to steps is what a network can do: late, or never, but in order. */
 export class SimulatedVoter implements Voter {
-  isSilent = false;
+  isUnresponsive = false;
   /** There is no connection: refused at once. */
   isDown = false;
   /** Steps wait in the node's socket. */
@@ -308,7 +319,7 @@ export class SimulatedVoter implements Voter {
     for (const message of messages) message();
   }
 
-  vote(attempt: Try, ticket: string | undefined): Promise<Vote> {
+  vote(attempt: VoteAttempt, ticket: string | undefined): Promise<Vote> {
     return this.call(() => this.node.vote(attempt, ticket, this));
   }
 
@@ -316,7 +327,7 @@ export class SimulatedVoter implements Voter {
     return this.call(() => this.node.writeFence(claim, fence));
   }
 
-  withdraw(attempt: Try, ticket: string | undefined, isSplit = false): void {
+  withdraw(attempt: VoteAttempt, ticket: string | undefined, isSplit = false): void {
     this.call(() => this.node.withdraw(attempt, ticket, isSplit, this)).catch(() => undefined);
   }
 
@@ -332,7 +343,12 @@ export class SimulatedVoter implements Voter {
     return this.call(() => this.node.release(claim, lingerMs, nextFence));
   }
 
-  pass(released: Claim, nextFence: number, attempt: Try, ticket: string | undefined): Passing {
+  releaseAndVote(
+    released: Claim,
+    nextFence: number,
+    attempt: VoteAttempt,
+    ticket: string | undefined,
+  ): ReleaseAndVote {
     const both = this.call(() => this.node.pass(released, nextFence, attempt, ticket, this));
     return { released: both.then(([isHis]) => isHis), vote: both.then(([, vote]) => vote) };
   }
@@ -345,7 +361,7 @@ export class SimulatedVoter implements Voter {
     return this.call(() => this.node.evict(key));
   }
 
-  inspect(key: string): Promise<Sight> {
+  inspect(key: string): Promise<NodeView> {
     return this.call(() => this.node.inspect(key));
   }
 

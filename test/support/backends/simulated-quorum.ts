@@ -1,7 +1,7 @@
 import type { Clock } from '../../../lib/common/clock.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { QuorumBackend } from '../../../lib/backends/redlock/quorum-backend.js';
-import { Panel } from '../../../lib/backends/redlock/voter.js';
+import { Quorum } from '../../../lib/backends/redlock/voter.js';
 import { SimulatedNode, SimulatedVoter } from './simulated-node.js';
 
 export const NODE_TIMEOUT_MS = 250;
@@ -28,8 +28,8 @@ export class SimulatedQuorum {
     const backend = new QuorumBackend({
       isFenced,
       nodeTimeoutMs: NODE_TIMEOUT_MS,
-      longestTtlMs: () => 30_000,
-      open: async () => ({ panel: new Panel(roads), close: async () => undefined }),
+      maxTtlMs: () => 30_000,
+      open: async () => ({ quorum: new Quorum(roads), close: async () => undefined }),
     });
     await backend.start({
       clock: this.clock,

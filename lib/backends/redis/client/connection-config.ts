@@ -1,3 +1,4 @@
+/** Normalizes and validates the URL and options passed to `redis()`. */
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { ConnectionDiagnostics } from '../../shared/connection/connection-diagnostics.js';
 import {
@@ -15,7 +16,7 @@ import {
   splitUrl,
   withoutParameters,
 } from '../../shared/connection/connection-string.js';
-import { wholeOptions, wholeUrl } from './given-address.js';
+import { normalizeOptions, normalizeUrl } from './normalize-address.js';
 import { nodeUrlsOf, sentinelOptionsOf, topologyOf } from './topology-url.js';
 
 const SYNTAX: AddressSyntax = {
@@ -43,7 +44,7 @@ export interface RedisConfig extends ConnectionConfig {
 export function redisConfig(target: unknown, more?: object): RedisConfig {
   const config = expandTopology(resolveConnection(SYNTAX, target, more));
   const { diagnostics } = config;
-  const options: DriverOptions = wholeOptions(checkNodes(config.options, diagnostics));
+  const options: DriverOptions = normalizeOptions(checkNodes(config.options, diagnostics));
   const { hosts, userInfo } = splitUrl(config.url ?? '');
   const hasEndpoint = ['host', 'path', 'sentinels', 'cluster', 'Connector'].some((name) => options[name]);
   if (!hasEndpoint && /^:?\d*$/.test(hosts) && !/^(?:\/|unix:)|[?&](?:path|host)=/.test(config.url ?? ''))
@@ -51,7 +52,7 @@ export function redisConfig(target: unknown, more?: object): RedisConfig {
   if (config.url === undefined) return { url: undefined, options, diagnostics };
 
   const url = withoutParameters(
-    wholeUrl(config.url),
+    normalizeUrl(config.url),
     (name) => isSet(options[name]) && ![...LOCATION, ...CREDENTIALS].includes(name),
   );
   warnOfIgnored(url, options, diagnostics);

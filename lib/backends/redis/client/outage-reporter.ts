@@ -2,10 +2,7 @@ import type { BackendContext } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisClient } from './redis-client.js';
 
-/**
- * Passes on why a connection was lost: once per outage, though the client complains at every attempt. Without
- * a listener it would complain to the console.
- */
+/** Reports a lost connection once per outage. Without a listener, ioredis would print every failed attempt. */
 export class OutageReporter {
   constructor(
     private readonly context: BackendContext,

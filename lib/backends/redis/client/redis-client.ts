@@ -143,7 +143,7 @@ export function isRedisClient(target: unknown): target is RedisClient {
   return typeof target === 'object' && target !== null && 'evalsha' in target && 'duplicate' in target;
 }
 
-/** @throws LockConfigurationError for a client of another package, which would pass for options that name no server */
+/** @throws LockConfigurationError for an unsupported client, which would be mistaken for options without a host */
 export function assertNoClient(target: unknown): void {
   if (typeof target !== 'object' || target === null) return;
   if (!('connect' in target && typeof target.connect === 'function')) return;
@@ -171,12 +171,11 @@ export function isSentinelClient(client: RedisClient): boolean {
   return Boolean(knownOptions(client).sentinels);
 }
 
-/** Whether another server may take the place of the one behind it. */
 export function canFailOver(client: RedisClient): boolean {
   return isCluster(client) || isSentinelClient(client);
 }
 
-/** True also in the handshake, which a server that is frozen leaves unanswered. */
+/** Includes the handshake, which a paused server never completes. */
 export function isConnected({ status }: RedisNode): boolean {
   return status === 'ready' || status === 'connect';
 }
@@ -186,37 +185,35 @@ export function usesTls(client: RedisClient): boolean {
   return Boolean(tls ?? redisOptions?.tls);
 }
 
-/** True when messages can come over the connection that commands go through. */
-export function speaksResp3({ condition }: RedisNode): boolean {
+export function usesResp3({ condition }: RedisNode): boolean {
   return typeof condition === 'object' && condition !== null && 'protocol' in condition
     ? condition.protocol === 3
     : false;
 }
 
-/** The database that the client means to be in, whether the server has it or not. */
 export function databaseOf({ condition }: RedisNode): number {
   const { select } = (condition ?? {}) as { readonly select?: number };
   return select ?? 0;
 }
 
-/** What the client puts before every key, though not before the pattern of a scan. */
+/** The client applies this prefix to keys, but not to SCAN patterns. */
 export function keyPrefixOf(client: RedisClient): string {
   return String(knownOptions(client).keyPrefix ?? '');
 }
 
-/** Where the client connects to, for people; never with credentials. */
+/** Returns the address for messages, without credentials. */
 export function addressOf(client: RedisClient): string {
   if (isCluster(client)) {
     const { startupNodes } = client as { startupNodes?: readonly unknown[] };
-    return (startupNodes ?? []).map(placeOf).join(', ') || 'cluster';
+    return (startupNodes ?? []).map(formatAddress).join(', ') || 'cluster';
   }
   const { host, port, path, sentinels, name } = knownOptions(client);
-  if (sentinels) return `${name ?? ''} (by the Sentinels ${sentinels.map(placeOf).join(', ')})`;
+  if (sentinels) return `${name ?? ''} (by the Sentinels ${sentinels.map(formatAddress).join(', ')})`;
   return path || `${host ?? 'localhost'}:${port ?? 6379}`;
 }
 
-/** An address in whatever form ioredis takes it: a port, `host:port`, a URL or options. */
-function placeOf(address: unknown): string {
+/** Accepts a port, `host:port`, a URL or options. */
+function formatAddress(address: unknown): string {
   if (typeof address === 'object' && address !== null) {
     const { host, port } = address as { host?: string; port?: number | string };
     return `${host ?? 'localhost'}:${port ?? ''}`;

@@ -1,10 +1,11 @@
+/** Runs scripts over one ioredis or node-redis client, in any topology. */
 import type { Clock } from '../../../common/clock.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterServers } from '../servers/cluster-servers.js';
-import { OneServer } from '../servers/one-server.js';
-import { closeClient, createClient } from './own-client.js';
-import { clientOf, letGo, type GivenClient } from './given-client.js';
+import { SinglePrimary } from '../servers/single-primary.js';
+import { closeClient, createClient } from './create-client.js';
+import { adaptClient, detach, type SuppliedClient } from './supplied-client.js';
 import {
   isCluster,
   isIoredis4,
@@ -14,70 +15,68 @@ import {
   type RedisNode,
 } from './redis-client.js';
 import { cannotStart, isDemoted, isMissingScript, notRunning, NotSent, redisError } from '../redis-error.js';
-import { FenceTime } from '../servers/fence-time.js';
-import { RedisHints } from '../wake-ups/redis-hints.js';
+import { FenceClock } from '../servers/fence-clock.js';
+import { RedisNotifications } from '../wake-ups/redis-notifications.js';
 import { assertReplicated } from '../servers/replica-acks.js';
 import type { RedisServers } from '../servers/redis-servers.js';
 import { sendAnsweredLast } from '../wake-ups/answered-last.js';
-import { resendsNothing, resendsOf, type Repeated } from './resends.js';
+import { neverResent, resendTracker, type WasResent } from './resends.js';
 import { ScriptCall, takesScriptCalls } from '../steps/script-call.js';
-import type { Step } from '../steps/step.js';
+import type { ScriptRequest } from '../steps/script-request.js';
 import { settingsWarnings } from './risky-settings.js';
-import { SilenceWatch } from './silence-watch.js';
+import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
 import { within } from '../../shared/time-limit.js';
 import { reportWarning } from '../../shared/connection/connection-diagnostics.js';
 import { untestedDriver } from '../../shared/connection/driver-version.js';
 import type { RedisConfig } from './connection-config.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
-/** A server that has not answered by then is said to be down. */
-const START_LIMIT_MS = 5000;
-/** How often an address that led to a replica is tried anew. */
-const LOOK_AGAIN_MS = 5_000;
-/** So many commands go out together. */
-const GROUP = 16;
+const START_TIMEOUT_MS = 5000;
+/** Minimum interval between reconnects to an address that led to a replica. */
+const DEMOTED_RECONNECT_MS = 5_000;
+const WRITE_BATCH_SIZE = 16;
 
 type Stream = NonNullable<RedisNode['stream']>;
 
-/** What `redis()` was given. */
-export type RedisTarget = { readonly client: GivenClient } | RedisConfig;
+/** The argument of `redis()`. */
+export type RedisTarget = { readonly client: SuppliedClient } | RedisConfig;
 
-/** What commands go through, whoever made the client, and however many servers are behind it. */
+/** Owns startup checks, the subscription and error translation. Never leaves a command in an offline queue. */
 export class RedisConnection {
-  readonly hints: RedisHints;
+  readonly notifications: RedisNotifications;
   readonly servers: RedisServers;
-  /** The client, when it can be given our own form of a command. */
+  /** The client, if it accepts a {@link ScriptCall}. */
   private readonly direct: RedisNode | undefined;
-  private readonly resends: () => Repeated;
-  /** Not where a claim may reach another server than the one before it without our knowing. */
-  private readonly fenceTime: FenceTime | undefined;
-  private silence: SilenceWatch | undefined;
-  private gathered = 0;
-  private movedOnAtMs = -Infinity;
+  private readonly trackResend: () => WasResent;
+  /** Undefined if consecutive claims could reach different servers unnoticed. */
+  private readonly fenceClock: FenceClock | undefined;
+  private stallMonitor: StalledConnectionMonitor | undefined;
+  private writesThisTick = 0;
+  private reconnectedAtMs = -Infinity;
   private isClosed = false;
 
   private constructor(
     readonly client: RedisClient,
     private readonly context: BackendContext,
-    private readonly own: boolean,
+    private readonly ownsClient: boolean,
   ) {
     this.servers = isCluster(client)
-      ? new ClusterServers(client, context, own)
-      : new OneServer(client, context, own);
-    this.hints = new RedisHints(context);
+      ? new ClusterServers(client, context, ownsClient)
+      : new SinglePrimary(client, context, ownsClient);
+    this.notifications = new RedisNotifications(context);
     this.direct = takesScriptCalls(client) ? client : undefined;
-    this.resends = own ? resendsNothing : resendsOf(client, context.clock);
-    this.fenceTime = own && this.direct ? new FenceTime() : undefined;
+    this.trackResend = ownsClient ? neverResent : resendTracker(client, context.clock);
+    this.fenceClock = ownsClient && this.direct ? new FenceClock() : undefined;
   }
 
-  /** Connects, checks the servers, and teaches them the scripts. Leaves nothing open when it fails. */
+  /** Connects, checks the servers and loads the scripts. Leaves nothing open on failure. */
   static async open(
     target: RedisTarget,
     context: BackendContext,
     replicas: number,
   ): Promise<RedisConnection> {
     if ('client' in target)
-      return RedisConnection.start(new RedisConnection(clientOf(target.client), context, false), replicas);
+      return RedisConnection.start(new RedisConnection(adaptClient(target.client), context, false), replicas);
     const { url, options, login, diagnostics } = target;
     const start = async (credentials?: object): Promise<RedisConnection> =>
       RedisConnection.start(
@@ -101,7 +100,7 @@ export class RedisConnection {
 
   private static async start(connection: RedisConnection, replicas: number): Promise<RedisConnection> {
     try {
-      await connection.begin(replicas);
+      await connection.initialize(replicas);
     } catch (error) {
       const { client, servers } = connection;
       const cause = error instanceof BackendError ? error : await (servers.causeOf?.(error) ?? error);
@@ -115,95 +114,98 @@ export class RedisConnection {
     return this.context.clock;
   }
 
-  /** Whether the next number will do for a fence of that lock. */
-  countsOn(key: string, nowMs: number): boolean {
-    return this.fenceTime?.isFresh(this.servers.fenceName(key), streamOf(this.client), nowMs) === true;
+  /** True if the server may increment the last fencing token without reading its clock. */
+  canIncrementFence(key: string, nowMs: number): boolean {
+    return this.fenceClock?.isFresh(this.servers.fenceName(key), streamOf(this.client), nowMs) === true;
   }
 
-  /** The answer to a claim that was sent at `sentAtMs` brought a fence by the server's time. */
-  noteFenceTime(key: string, sentAtMs: number): void {
-    this.fenceTime?.given(this.servers.fenceName(key), streamOf(this.client), sentAtMs);
+  /** Records that a claim sent at `sentAtMs` received a clock-based fencing token. */
+  recordClockFence(key: string, sentAtMs: number): void {
+    this.fenceClock?.record(this.servers.fenceName(key), streamOf(this.client), sentAtMs);
   }
 
-  /** Carries a script out, and says what its reply means. */
-  run<T>(step: Step<T>): Promise<T> {
+  /** Runs a script and parses its reply. */
+  run<T>(request: ScriptRequest<T>): Promise<T> {
     const { client, direct } = this;
     const stream = streamOf(client);
-    const obstacle = obstacleOf(client, stream);
-    if (obstacle) return this.repair(step, obstacle, this.resends());
-    const isFirst = stream !== undefined && this.gatherWrites(stream);
+    const notSent = notWritableError(client, stream);
+    if (notSent) return this.recover(request, notSent, this.trackResend());
+    const isFirst = stream !== undefined && this.batchWrites(stream);
     try {
-      return direct ? this.callDirectly(direct, step) : this.callByName(client, step);
+      return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
     } finally {
-      if (isFirst) nextTick(this.endGathering, stream);
+      if (isFirst) nextTick(this.flushWrites, stream);
     }
   }
 
-  private callDirectly<T>(direct: RedisNode, step: Step<T>): Promise<T> {
-    const call = new ScriptCall(step, this.repair, this.resends());
-    if (step.othersFirst && direct.stream) sendAnsweredLast(direct, direct.stream, call);
+  private callDirectly<T>(direct: RedisNode, request: ScriptRequest<T>): Promise<T> {
+    const call = new ScriptCall(request, this.recover, this.trackResend());
+    if (request.othersFirst && direct.stream) sendAnsweredLast(direct, direct.stream, call);
     else direct.sendCommand(call as never);
     return call.promise;
   }
 
-  private callByName<T>(client: RedisClient, step: Step<T>): Promise<T> {
-    const { script, keys, given, read } = step;
-    const repeated = this.resends();
-    const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...given);
+  private callByName<T>(client: RedisClient, request: ScriptRequest<T>): Promise<T> {
+    const { script, keys, args, parse } = request;
+    const repeated = this.trackResend();
+    const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...args);
     return reply.then(
-      (answer) => read(answer, repeated),
-      (error: unknown) => this.repair(step, error, repeated),
+      (answer) => parse(answer, repeated),
+      (error: unknown) => this.recover(request, error, repeated),
     );
   }
 
   /**
-   * The client would hand each command to the system by itself, which costs more than all the rest of it. The
-   * first one of a turn of the event loop goes at once; what follows in the same turn goes in groups, small
-   * enough that the server works on one while the next is written.
+   * Saves system calls, which dominate the cost of a command. The first command of a tick is written immediately; the
+   * rest go in batches small enough that the server executes one while the next is written.
    *
-   * @returns whether it is the first one, behind which the end of the turn has to be waited for
+   * @returns true for the first command, whose sender must schedule the flush
    */
-  private gatherWrites(stream: Stream): boolean {
-    if (++this.gathered === 1) return true;
-    if (this.gathered % GROUP === 0) stream.uncork();
-    if (this.gathered === 2 || this.gathered % GROUP === 0) stream.cork();
+  private batchWrites(stream: Stream): boolean {
+    if (++this.writesThisTick === 1) return true;
+    if (this.writesThisTick % WRITE_BATCH_SIZE === 0) stream.uncork();
+    if (this.writesThisTick === 2 || this.writesThisTick % WRITE_BATCH_SIZE === 0) stream.cork();
     return false;
   }
 
-  private readonly endGathering = (stream: Stream): void => {
-    if (this.gathered > 1) stream.uncork();
-    this.gathered = 0;
+  private readonly flushWrites = (stream: Stream): void => {
+    if (this.writesThisTick > 1) stream.uncork();
+    this.writesThisTick = 0;
   };
 
   /**
-   * A server that does not know the script (it was restarted, it became the primary, SCRIPT FLUSH) did nothing, so it
-   * is asked again with the whole text, which it keeps. That reaches the right node of a cluster by itself.
+   * Translates a failure. After NOSCRIPT (restart, failover, SCRIPT FLUSH) nothing ran, so it retries with EVAL, which
+   * caches the script on the right cluster node.
    */
-  private readonly repair = async <T>(step: Step<T>, failure: unknown, repeated: Repeated): Promise<T> => {
-    const what = `${step.verb} ${step.key}`.trimEnd();
+  private readonly recover = async <T>(
+    request: ScriptRequest<T>,
+    failure: unknown,
+    repeated: WasResent,
+  ): Promise<T> => {
+    const what = `${request.verb} ${request.key}`.trimEnd();
     const { client, servers } = this;
-    if (isDemoted(failure)) this.moveOn();
+    if (isDemoted(failure)) this.leaveDemotedServer();
     const wasRepeated = repeated();
     if (!isMissingScript(failure)) throw redisError(what, servers.address, failure, wasRepeated);
-    // the server that did it may have been another one, which knew the script
-    const again = this.resends();
+    // Before a resend, another server that had the script may have executed it.
+    const again = this.trackResend();
     const repeatedNow = (): boolean => wasRepeated || again();
     let reply: unknown;
     try {
-      const obstacle = obstacleOf(client);
-      if (obstacle) throw obstacle;
-      const { script, keys, given } = step;
-      reply = await client.eval(script.source, keys.names.length, ...keys.names, ...given);
+      const notSent = notWritableError(client);
+      if (notSent) throw notSent;
+      const { script, keys, args } = request;
+      reply = await client.eval(script.source, keys.names.length, ...keys.names, ...args);
     } catch (error) {
       throw redisError(what, servers.address, error, repeatedNow());
     }
-    return step.read(reply, repeatedNow);
+    return request.parse(reply, repeatedNow);
   };
 
   async scan(node: RedisNode, cursor: string, pattern: string, size: string): Promise<[string, string[]]> {
     try {
-      const obstacle = obstacleOf(this.client);
-      if (obstacle) throw obstacle;
+      const notSent = notWritableError(this.client);
+      if (notSent) throw notSent;
       return await node.scan(cursor, 'MATCH', pattern, 'COUNT', size);
     } catch (error) {
       throw redisError('list the locks', this.servers.address, error);
@@ -214,45 +216,50 @@ export class RedisConnection {
     return this.servers.health(limitMs);
   }
 
-  /** @throws BackendError when it was closed, though a client that was handed in goes on */
+  /** @throws BackendError after `close()`, even though a user-supplied client still works */
   assertOpen(): void {
     if (this.isClosed) throw notRunning();
   }
 
   async close(): Promise<void> {
     this.isClosed = true;
-    this.silence?.stop();
+    this.stallMonitor?.stop();
     await Promise.all([
       this.servers.unwatch(),
-      this.hints.close(),
-      this.own ? closeClient(this.client) : undefined,
+      this.notifications.close(),
+      this.ownsClient ? closeClient(this.client) : undefined,
     ]);
-    letGo(this.client);
+    detach(this.client);
   }
 
-  private async begin(replicas: number): Promise<void> {
-    const { client, context, own, servers } = this;
+  private async initialize(replicas: number): Promise<void> {
+    const { client, context, ownsClient, servers } = this;
     await this.connect();
     if (isIoredis4(client)) reportWarning(context, untestedDriver('ioredis', '5'));
-    const warnings = await this.inTime(servers.check());
+    const warnings = await this.withStartTimeout(servers.check());
     if (replicas > 0)
-      await this.inTime(Promise.all(servers.primaries().map((node) => assertReplicated(node, replicas))));
-    for (const warning of [...warnings, ...(own ? [] : settingsWarnings(client))]) context.report(warning);
-    await this.inTime(this.hints.open(servers.subscription(this.hints)));
+      await this.withStartTimeout(
+        Promise.all(servers.primaries().map((node) => assertReplicated(node, replicas))),
+      );
+    for (const warning of [...warnings, ...(ownsClient ? [] : settingsWarnings(client))])
+      context.report(warning);
+    await this.withStartTimeout(this.notifications.open(servers.subscription(this.notifications)));
     servers.watch(() => {
       context.doubt();
-      this.hints.refresh();
+      this.notifications.refresh();
     });
-    if (own) this.silence = new SilenceWatch(() => servers.primaries(), context.clock);
+    if (ownsClient)
+      this.stallMonitor = new StalledConnectionMonitor(() => servers.primaries(), context.clock);
   }
 
-  /** A better server than one that has become a replica is known to the Sentinels, or may be at its address by now. */
-  private moveOn(): void {
-    const { client, own } = this;
+  /** Reconnects, because the Sentinels or the same address may lead to the new primary by now. */
+  private leaveDemotedServer(): void {
+    const { client, ownsClient } = this;
     if (client.status !== 'ready' || isCluster(client)) return;
     const nowMs = this.clock.now();
-    if (!isSentinelClient(client) && (!own || nowMs < this.movedOnAtMs + LOOK_AGAIN_MS)) return;
-    this.movedOnAtMs = nowMs;
+    if (!isSentinelClient(client) && (!ownsClient || nowMs < this.reconnectedAtMs + DEMOTED_RECONNECT_MS))
+      return;
+    this.reconnectedAtMs = nowMs;
     client.disconnect(true);
   }
 
@@ -260,49 +267,51 @@ export class RedisConnection {
     const { client } = this;
     if (client.status === 'ready') return;
     if (client.status === 'end') throw new Error('the supplied client is closed');
-    let why: unknown;
-    // what a Sentinel says comes first, and tells more than that none of them was of any help
-    const note = (error: unknown): void => {
-      why ??= error;
+    let firstError: unknown;
+    // A Sentinel's own error comes first and is more specific than "all sentinels are unreachable".
+    const onError = (error: unknown): void => {
+      firstError ??= error;
     };
     const listen = (toggle: 'on' | 'off'): void => {
-      client[toggle]('error', note);
-      if (!isCluster(client)) client[toggle]('sentinelError', note);
+      client[toggle]('error', onError);
+      if (!isCluster(client)) client[toggle]('sentinelError', onError);
     };
-    const giveUp = new AbortController();
+    const abort = new AbortController();
     listen('on');
     try {
-      await this.inTime(client.status === 'wait' ? client.connect() : becomesReady(client, giveUp.signal));
+      await this.withStartTimeout(
+        client.status === 'wait' ? client.connect() : becomesReady(client, abort.signal),
+      );
     } catch (error) {
-      throw why ?? error;
+      throw firstError ?? error;
     } finally {
-      giveUp.abort();
-      // a client of our own that is about to be closed would complain to the console without it
-      if (!this.own) listen('off');
+      abort.abort();
+      // An owned client keeps the listener, or it would print errors while closing.
+      if (!this.ownsClient) listen('off');
     }
   }
 
-  private inTime<T>(work: Promise<T>): Promise<T> {
-    return within(this.context.clock, START_LIMIT_MS, work);
+  private withStartTimeout<T>(work: Promise<T>): Promise<T> {
+    return within(this.context.clock, START_TIMEOUT_MS, work);
   }
 }
 
 /**
- * Why nothing can be sent: the client would keep it for later, and carry it out behind our back. So it would while a
- * connection is being closed, though it calls itself ready then.
+ * Returns an error if the client would queue a command and send it later. That includes a closing socket, although the
+ * status is still 'ready'.
  */
-function obstacleOf(client: RedisClient, stream = streamOf(client)): NotSent | undefined {
+function notWritableError(client: RedisClient, stream = streamOf(client)): NotSent | undefined {
   if (client.status !== 'ready') return new NotSent(client.status);
   return stream?.writable === false ? new NotSent('closing') : undefined;
 }
 
-/** A cluster has several. */
+/** Undefined for a cluster. */
 function streamOf(client: RedisClient): Stream | undefined {
   return 'stream' in client ? client.stream : undefined;
 }
 
-/** Until it is given up: somebody else's client may be connecting for as long as it likes. */
-function becomesReady(client: RedisClient, givenUp: AbortSignal): Promise<void> {
+/** Abortable, because a user-supplied client may keep connecting indefinitely. */
+function becomesReady(client: RedisClient, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const onReady = (): void => settle(resolve);
     const onClose = (): void => settle(() => reject(new Error('the connection was closed')));
@@ -313,6 +322,6 @@ function becomesReady(client: RedisClient, givenUp: AbortSignal): Promise<void> 
     };
     client.on('ready', onReady);
     client.on('close', onClose);
-    givenUp.addEventListener('abort', () => settle(() => undefined), { once: true });
+    signal.addEventListener('abort', () => settle(() => undefined), { once: true });
   });
 }

@@ -1,18 +1,18 @@
 import type { Clock } from '../../../common/clock.js';
 import { isCluster, knownOptions, type RedisClient, type RedisCluster } from './redis-client.js';
 
-/** Whether a step may have been sent again, so that its answer is the second one; asked when the answer is there. */
-export type Repeated = () => boolean;
+/** Detects whether the client may have resent a request. Call it when the response arrives. */
+export type WasResent = () => boolean;
 
-const NEVER: Repeated = () => false;
+const NEVER: WasResent = () => false;
 
 /**
- * For a client that was handed in: it may send again, by itself, what was in flight when a connection broke. Then a refusal
- * does not say that nothing was done, nor "not yours" that it was not yours the first time.
+ * A user-supplied client may resend in-flight commands after a reconnect. An error or a "not the holder" reply then
+ * says nothing about the first execution.
  *
- * @returns to be called when a step is sent
+ * @returns a function to call when a request is sent
  */
-export function resendsOf(client: RedisClient, clock: Clock): () => Repeated {
+export function resendTracker(client: RedisClient, clock: Clock): () => WasResent {
   const { autoResendUnfulfilledCommands, retryDelayOnFailover, clusterNodeRetryStrategy } =
     knownOptions(client);
   if (!isCluster(client)) {
@@ -23,13 +23,13 @@ export function resendsOf(client: RedisClient, clock: Clock): () => Repeated {
     };
   }
   const pauseMs = retryDelayOnFailover ?? 0;
-  const afterPause = (): Repeated => {
+  const afterPause = (): WasResent => {
     const sentAtMs = clock.now();
-    // it pauses before it sends anything again, by a timer that may be a little early
+    // The client waits before resending, on a timer that may fire early.
     return () => pauseMs > 0 && clock.now() - sentAtMs >= pauseMs / 2;
   };
   if (typeof clusterNodeRetryStrategy !== 'function') return pauseMs > 0 ? afterPause : () => NEVER;
-  // its nodes send again by themselves, each when it is connected anew
+  // Each node also resends when it reconnects.
   return () => {
     const isAfterPause = afterPause();
     const streams = streamsOf(client);
@@ -41,7 +41,7 @@ function streamsOf(cluster: RedisCluster): readonly unknown[] {
   return cluster.nodes('master').map(({ stream }) => stream);
 }
 
-/** What we make ourselves forgets what was in flight. */
-export function resendsNothing(): Repeated {
+/** For owned clients, which have resending disabled. */
+export function neverResent(): WasResent {
   return NEVER;
 }

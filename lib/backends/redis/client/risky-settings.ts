@@ -1,13 +1,10 @@
 import { isCluster, knownOptions, type KnownOptions, type RedisClient } from './redis-client.js';
 
 /**
- * Warnings of settings of a client that was handed in by which a claim may be carried out long after its caller gave it
- * up: then a lock is held by nobody until its ttl is over.
+ * Warns of client settings that can execute a claim long after it was abandoned, orphaning a lock for its TTL.
  *
- * Most of what a client does late is harmless here. Nothing of ours goes into its offline queue, because nothing is sent
- * while it is not connected. A claim that arrives within a minute of its abandonment is refused. And a step is tied to
- * its owner, so one that is repeated changes nothing. What remains are commands that were in flight when the connection
- * broke, and are sent again after a time without limit, or without anybody who hears the answer.
+ * Most late commands are harmless: the offline queue is never used, an abandoned owner is refused for a minute, and
+ * requests are idempotent per owner. The remaining risk is a resend after an unbounded delay or a timeout.
  */
 export function settingsWarnings(client: RedisClient): Error[] {
   const options = connectionOptions(client);
@@ -24,11 +21,11 @@ export function settingsWarnings(client: RedisClient): Error[] {
   return warnings;
 }
 
-/** The options of what reconnects; undefined when nothing does. */
+/** Returns the options of the connections that reconnect, if any do. */
 function connectionOptions(client: RedisClient): KnownOptions | undefined {
   const options = knownOptions(client);
   if (!isCluster(client)) return options;
-  // a cluster's nodes are connected anew instead, unless it is told otherwise
+  // By default a cluster replaces its node clients instead.
   if (typeof options.clusterNodeRetryStrategy !== 'function') return undefined;
   return { maxRetriesPerRequest: 20, ...options.redisOptions };
 }

@@ -1,3 +1,4 @@
+/** Parses `redis+cluster://` and `redis+sentinel://` URLs. */
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { DriverOptions } from '../../shared/connection/connection-options.js';
 import { credentialsOf, parametersOf, splitUrl } from '../../shared/connection/connection-string.js';

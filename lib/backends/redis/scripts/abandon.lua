@@ -1,11 +1,11 @@
--- Gives up the place of an owner and whatever was granted to it, refuses it from now on, and wakes who comes next.
+-- Removes an owner's queue entry and lease, refuses its later claims and wakes the next waiters.
 --
--- KEYS[1]  the lock
+-- KEYS[1]  lock
 -- ARGV[1]  owner
--- ARGV[2]  kind|channel|owner: its place in the line
--- ARGV[3]  for how long a late claim is refused, in ms
+-- ARGV[2]  queue entry: kind|channel|owner
+-- ARGV[3]  tombstone TTL in ms
 --
--- Answers 1.
+-- Returns 1.
 local call = redis.call
 local key, owner, place = KEYS[1], ARGV[1], ARGV[2]
 local value = call('GET', key)
@@ -20,8 +20,7 @@ if holds(owner) then
   leave(owner)
 end
 if call('ZREM', line, place) == 0 then
-  -- Another client of the same owner may have taken the place. Further behind it is left to fall silent, because
-  -- that owner's claims are refused from now on.
+  -- Another client may have queued this owner. An entry further back simply expires, since its claims are refused.
   for _, other in ipairs(call('ZRANGE', line, '0', 2 * WINDOW)) do
     if string.match(other, '[^|]*$') == owner then
       place = other
@@ -30,7 +29,7 @@ if call('ZREM', line, place) == 0 then
   end
 end
 call('ZREM', beat, place)
--- When the server is too short of memory for the mark, it is so for the late claim as well.
+-- A server that has no memory for the tombstone also rejects the late claim.
 redis.pcall('SET', key .. ':gone:' .. owner, '', 'PX', ARGV[3])
 wake()
 return 1

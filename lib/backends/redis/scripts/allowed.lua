@@ -1,11 +1,8 @@
--- Finds out which of the commands that the other scripts need this user may not run. Each is called with arguments
--- that it refuses, or that do nothing, and permissions are looked at before. The name is no lock's, and declared
--- nowhere, because a user may be allowed the locks alone.
+-- Returns the required commands that the user's ACL denies. Each probe is invalid or a no-op; permissions are checked
+-- first. The probe key is undeclared, because the ACL may only cover lock keys.
 --
--- KEYS[1]  absent, or a lock, where no script is run without a key
--- ARGV[1]  a channel
---
--- Answers the names of the commands that are not allowed.
+-- KEYS[1]  optional: a lock, for servers that require a key
+-- ARGV[1]  channel
 local name = (KEYS[1] or '{#}') .. ':allowed'
 local tries = {
   { 'DEL', name },

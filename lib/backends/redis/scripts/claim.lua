@@ -1,23 +1,21 @@
--- Grants the lock, or says who is in the way; with a queue, takes or keeps a place in the line.
+-- Grants the lock, or reports the holder and optionally joins the wait queue.
 --
--- KEYS[1]  the lock
--- KEYS[2]  the last fence given out, for all locks of one prefix
+-- KEYS[1]  lock
+-- KEYS[2]  last fencing token of the prefix
 -- ARGV[1]  owner
--- ARGV[2]  ttl in ms
--- ARGV[3]  kind|channel: 'e' exclusive, 's' shared, 'p,take,of' permits, and the channel that this process listens to
--- ARGV[4]  absent or '', to leave no trace when busy; 'q' to queue; 'n' when the next number will do for a fence (see
---          fence); 'qn' for both
--- ARGV[5]  only with a lockDelay, which is written behind the kind then, as in 'e+5000': ttl and lockDelay together
+-- ARGV[2]  TTL in ms
+-- ARGV[3]  kind|channel; kind is 'e' (exclusive), 's' (shared) or 'p,take,of' (permits)
+-- ARGV[4]  optional flags: 'q' to queue, 'n' to increment the token without the clock (see fence.lua), or 'qn'
+-- ARGV[5]  only with a lockDelay (kind 'e+5000'): TTL plus lockDelay
 --
--- They are few because each one costs the client about what a command in here costs the server.
+-- Arguments are packed, because each costs the client about as much as a command here costs the server.
 --
--- Answers the fence when granted (with a leading 't' when it is new and by the server's time), 0 when the owner has been abandoned, else
--- { owner of a holder or '', when it is worth asking again in ms, how many are ahead, and until when its place counts as
--- alive, by the server's clock; without the last when it has none }.
+-- Returns the fencing token (prefixed with 't' if new and clock-based), 0 if the owner was abandoned, or { holder or
+-- '', retry delay in ms, waiters ahead, server time at which the queue entry expires, if any }.
 local call = redis.call
 local key, owner, ttl, wish = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 
--- The usual case first, and without a function being made: exclusive (101 is 'e'), free, and nobody waits for it.
+-- Fast path without closures: exclusive (101 is 'e'), free and no waiters.
 local free = string.byte(wish) == 101
   and call('EXISTS', key, key .. ':held', key .. ':line', key .. ':gone:' .. owner) == 0
 local joinGroup
@@ -30,7 +28,7 @@ if not free then
 
   include('state')
 
-  -- A lease has at most its own ttl to run. More than that means that the server's clock was set back.
+  -- More remaining time than the lease's TTL means that the server clock was set back.
   local holder, left, kindAt = '', 0, nil
   local value = call('GET', key)
   if value then
@@ -62,11 +60,11 @@ if not free then
     call('HSET', group, '#seen', now)
     return tonumber(string.match(call('HGET', group, owner), '^%d+|%d+|(%d+)'))
   end
-  -- Its own lease ran out: the lockDelay is for it as well.
+  -- The lockDelay also applies to the owner whose lease expired.
   local closed = delays and call('ZSCORE', held, owner)
 
-  -- A claim is granted when it fits together with who is inside and with everybody ahead in the line: so nobody
-  -- is ever delayed by somebody who came later, and readers do not wait for each other.
+  -- Grant if compatible with the holders and all earlier waiters. A later claim thus never delays an earlier one, and
+  -- readers do not wait for each other.
   local kind = string.match(wish, '^[^|+]*')
   local place = wish .. '|' .. owner
   local rank, ahead = false, 0
@@ -130,12 +128,12 @@ if not free then
     if closed then
       return { '', closed - now, ahead, aliveUntil }
     end
-    -- Held back by the line alone: until its head has been silent for too long.
+    -- Blocked only by the queue: retry when its head expires.
     if admit(inside(), kind) then
       local head = call('ZRANGE', line, '0', '0')[1]
       local silentFrom = head and call('ZSCORE', beat, head)
       if head and not silentFrom then
-        -- its sign of life was evicted, and nothing else would ever drop it
+        -- Its heartbeat was evicted, so nothing else would ever remove the entry.
         silentFrom = now + SILENCE_MS
         redis.pcall('ZADD', beat, silentFrom, head)
         call('PEXPIRE', beat, LINE_MS)
@@ -143,7 +141,7 @@ if not free then
       return { '', (silentFrom or now) - now, ahead, aliveUntil }
     end
     if not value then
-      -- Permits may be enough when the first comes back; anything else waits for the last.
+      -- The first expiry may free enough permits; other modes wait for the last.
       local at = mode == string.sub(kind, 1, 1) and 0 or -1
       local next = call('ZRANGE', held, at, at, 'WITHSCORES')
       holder, left = string.gsub(next[1], '^|', ''), next[2] - now

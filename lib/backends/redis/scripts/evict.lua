@@ -1,10 +1,10 @@
--- Takes the lock from all who hold it, tells them, and wakes who comes next.
+-- Removes and notifies all holders, then wakes the next waiters.
 --
--- KEYS[1]  the lock
--- ARGV[1]  a name for this one eviction: a client may send it twice, and somebody else may have the lock by then
--- ARGV[2]  for how long that is remembered, in ms
+-- KEYS[1]  lock
+-- ARGV[1]  idempotency key, so that a resend cannot evict the next holder
+-- ARGV[2]  its TTL in ms
 --
--- Answers 1, or 0 when nobody held it.
+-- Returns 1, or 0 if the lock was free.
 local call = redis.call
 local key = KEYS[1]
 local mark = key .. ':gone:' .. ARGV[1]

@@ -1,22 +1,22 @@
--- The next fence, and KEYS[2] remembers it: a piece, not a script. It expects `call` and `time`: that of the server; or
--- false, when a fence by it was given out a moment ago over this connection, and the next number will do. It
--- defines `fence`, a string, and `told`, the same as it is answered: with a leading 't' when it is by the server's time.
--- max(last + 1, server time in µs): it rises when the clock is set back as well as when everything was wiped.
--- Only both together would break it.
+-- Fragment: issues the next fencing token and stores it in KEYS[2]. The token is max(last + 1, server time in µs), so
+-- it survives a clock step back or data loss, but not both at once.
+--
+-- Expects `call` and `time` (false to increment, if this connection just received a clock-based token).
+-- Defines the string `fence`, and `fenceReply`, which has the prefix 't' if clock-based.
 local told, fence = not time and call('INCRBY', KEYS[2], '1'), nil
--- less than that was counted from nothing: the last one is forgotten
+-- A smaller value means that the last token was lost.
 if told and told > 1e15 then
-  -- to write the number out here costs a server that has just been woken more than a command does (ADR 15)
+  -- On a server that was idle, GET is cheaper than formatting the number (ADR 15).
   fence = call('GET', KEYS[2])
 else
   time = time or call('TIME')
   fence = time[1] .. string.sub('00000' .. time[2], -6)
   local last = call('SET', KEYS[2], fence, 'KEEPTTL', 'GET')
   if not last or string.sub(last, 1, 8) ~= string.sub(fence, 1, 8) then
-    -- once in 100 s; the expiry costs as much again
+    -- Only every 100 s, because setting the expiry doubles the cost.
     call('PEXPIRE', KEYS[2], '604800000')
   end
-  -- of the same length for some centuries, so texts compare as numbers do
+  -- Tokens have equal length for centuries, so strings compare like numbers.
   if last and (#last ~= #fence or last >= fence) and tonumber(last) >= tonumber(fence) then
     fence = string.format('%.0f', last + 1)
     call('SET', KEYS[2], fence, 'KEEPTTL')

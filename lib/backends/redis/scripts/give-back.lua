@@ -1,9 +1,8 @@
--- Gives a lock back: a piece, not a script. It expects `call`, `key`, `owner`, `lingerMs` (or nil), the `value` of the
--- key, whether it is `mine` and `crowded`, and `alive` (or nil): of those in the line the two whose signs of life are the
--- oldest. It answers for the script: 1 when released, 0 when there was nothing to release.
--- Nothing is written before the delete: a server that is out of memory would refuse it, and then the release.
+-- Fragment: releases a lock and returns from the script, with 1 if released and otherwise 0.
+-- Expects `call`, `key`, `owner`, `lingerMs` (or nil), the results of check-owner.lua, and `alive` (or nil; see
+-- handoff.lua). The first write is a delete, which a server that is out of memory still accepts.
 if mine and lingerMs then
-  -- The expiry first: a script that has written may go on when the server is out of memory.
+  -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
   call('PEXPIRE', key, lingerMs)
   local rest = string.gsub(string.match(value, '^[^|]+|%d+(|.*)$'), '%+%d+', '')
   call('SET', key, '|' .. owner .. '|' .. lingerMs .. rest, 'PX', lingerMs)
@@ -23,7 +22,7 @@ end
 
 include('hand-over')
 
--- Whoever held it exclusively leaves nobody inside: a head that is alive gets it, whatever else there is.
+-- An exclusive release leaves no holders, so a live queue head can take over immediately.
 if mine then
   if handOver(alive) then
     return 1

@@ -1,12 +1,11 @@
--- Hands the lock, which nobody else holds, to the head of the line by a message, so that it need not ask: a piece, not a
--- script. It expects `call`, `key`, and that KEYS[2] remembers the last fence.
+-- Fragment: grants a free lock to the queue head by message, which saves it a round trip. Expects `call`, `key` and the
+-- last fencing token in KEYS[2].
 --
--- Only to an exclusive one whose place says that it takes it so, and for which ttl: 'e|=30000=channel'. The message says
--- until when the place counted as alive, by which the waiter knows which of its signs of life came before the lease.
+-- Only for exclusive entries that opted in with their TTL: 'e|=30000=channel'. The message carries the entry's expiry,
+-- which tells the waiter which of its heartbeats preceded the lease.
 --
--- `alive` is the places whose sign of life is the oldest, two of them if there are, each with its end: one that is alone
--- is the head. Answers true when the lock was handed over; then somebody heard it. Nothing is written before a delete: a
--- server that is out of memory would refuse it.
+-- `alive` holds up to two entries with the oldest heartbeats, with scores; a sole entry is the head. Returns true if a
+-- subscriber received the lock. The first write is a delete, which is accepted even when out of memory.
 local function handOver(alive)
   local line, beat = key .. ':line', key .. ':beat'
   local head, aliveUntil, ticket = alive[1], alive[2], 1

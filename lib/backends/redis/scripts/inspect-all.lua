@@ -1,9 +1,9 @@
--- Tells the states of several locks, and who waits for them.
+-- Reads the state and waiters of several locks.
 --
--- KEYS[1…ARGV[1]]  the locks
--- ARGV[2]          how many of a line are named
+-- KEYS[1…ARGV[1]]  locks
+-- ARGV[2]          maximum number of waiters to list
 --
--- Answers for each lock: what `look` does, or '' when it is none; and the owners of the first in its line, in order.
+-- Returns for each lock its snapshot ('' if the key is not a lock), then the waiting owners in order.
 include('look')
 local answer = {}
 for nth = 1, tonumber(ARGV[1]) do

@@ -1,5 +1,3 @@
--- Tells the state of a lock, as `look` does.
---
--- KEYS[1]  the lock
+-- Returns the snapshot of the lock KEYS[1].
 include('look')
 return look(KEYS[1])

@@ -1,12 +1,11 @@
--- What there is to see of a lock: a piece. It defines `look(key, most)`, which changes nothing.
+-- Fragment: defines the read-only `snapshot(key)`.
 --
--- Answers { how many wait, kind of the first of them or '', mode of the holders or '' }, followed for each holder by
--- owner, take, of, fence, what is left in ms, and of what: 'h' the lease, 'l' a linger, 'd' a lockDelay.
+-- It returns { waiter count, kind of the first waiter or '', mode or '' }, followed for each holder by owner, take, of,
+-- fence, remaining ms and state: 'h' held, 'l' lingering, 'd' in its lockDelay.
 local call = redis.call
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
--- The facts of a holder whose name, life left and lockDelay are given, at the end of `answer`.
 local function tell(answer, holder, take, of, fence, left, delay)
   local what = 'h'
   if string.sub(holder, 1, 1) == '|' then

@@ -1,26 +1,24 @@
--- Gives the lock back and, when nobody else waits for it, to the next one of the same process: one step for what a
--- release and a claim right behind it would come to.
+-- Releases an exclusive lock and grants it to the next owner of the same process, unless another waiter is first.
 --
--- KEYS[1]  the lock
--- KEYS[2]  the last fence given out, for all locks of one prefix
+-- KEYS[1]  lock
+-- KEYS[2]  last fencing token of the prefix
 -- ARGV[1]  owner
--- ARGV[2]  the next owner
--- ARGV[3]  its ttl in ms
--- ARGV[4]  e|channel: its wish, and exclusive as the lock it follows
--- ARGV[5]  absent or '', or 'n' when the next number will do for a fence (see fence)
--- ARGV[6]  only with a lockDelay, as in e+5000|channel: ttl and lockDelay together
+-- ARGV[2]  next owner
+-- ARGV[3]  its TTL in ms
+-- ARGV[4]  its request: e|channel
+-- ARGV[5]  optional: 'n' to increment the token without the clock (see fence.lua)
+-- ARGV[6]  only with a lockDelay (e+5000|channel): TTL plus lockDelay
 --
--- Answers the fence of the next owner, as `claim` does; or that it did not get the lock, by what a release answers: 1 when released, 0
--- when the owner has nothing (left) to release.
+-- Returns the next owner's token like claim.lua or, if not granted, 1 or 0 like release.lua.
 local call = redis.call
 local key, owner, lingerMs, alive = KEYS[1], ARGV[1], nil, nil
 
 include('mine')
 
--- The next one may stand in the line, at its head, or nobody does. Whoever was abandoned here has no place there.
+-- The next owner must be the queue head, or the queue empty. An abandoned owner has no entry.
 local place, head, others = ARGV[4] .. '|' .. ARGV[2], nil, nil
 if mine and crowded then
-  -- without their ends: to write a score out costs more than all else here
+  -- Without scores: formatting one costs more than the rest of the script.
   local places = call('ZRANGE', key .. ':beat', '0', '1')
   others = places[2]
   head = others and call('ZRANGE', key .. ':line', '0', '0')[1] or places[1]

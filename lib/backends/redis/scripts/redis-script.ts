@@ -1,8 +1,9 @@
+/** Assembles the Lua lock scripts from their fragments. */
 import { createHash } from 'node:crypto';
 import type { RedisNode } from '../client/redis-client.js';
 import { scripts } from './scripts.generated.js';
 
-const pieces = new Map<string, string>([
+const fragments = new Map<string, string>([
   ['state', scripts.state],
   ['fence', scripts.fence],
   ['mine', scripts.mine],
@@ -11,32 +12,32 @@ const pieces = new Map<string, string>([
   ['look', scripts.look],
 ]);
 
-/** Lua has no include; a line `include('state')` stands for the text of that piece. */
+/** Replaces each line such as `include('state')` with that fragment. */
 function assemble(source: string): string {
   return source.replace(/^include\('([a-z-]+)'\)$/gm, (_line, name: string) => {
-    const piece = pieces.get(name);
-    if (piece === undefined) throw new Error(`unknown script fragment "${name}"`);
-    return assemble(piece);
+    const fragment = fragments.get(name);
+    if (fragment === undefined) throw new Error(`unknown script fragment "${name}"`);
+    return assemble(fragment);
   });
 }
 
-/** A verb, carried out by the server in one atomic step. Nothing of it is worked out before it is needed. */
+/** A Lua script whose source and hash are computed on first use. */
 export class RedisScript {
-  private whole: string | undefined;
+  private assembled: string | undefined;
   private hash: string | undefined;
   private beginning: string | undefined;
 
   constructor(private readonly text: string) {}
 
   get source(): string {
-    return (this.whole ??= assemble(this.text));
+    return (this.assembled ??= assemble(this.text));
   }
 
   get sha(): string {
     return (this.hash ??= createHash('sha1').update(this.source).digest('hex'));
   }
 
-  /** How a call of it begins, behind the number of its parts. */
+  /** The RESP encoding of `EVALSHA <sha>`. */
   get head(): string {
     return (this.beginning ??= `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`);
   }
@@ -48,7 +49,7 @@ export class RedisScript {
 
 export const claimScript = new RedisScript(scripts.claim);
 export const releaseScript = new RedisScript(scripts.release);
-export const passScript = new RedisScript(scripts.pass);
+export const releaseAndClaimScript = new RedisScript(scripts.pass);
 export const reserveScript = new RedisScript(scripts.reserve);
 export const renewScript = new RedisScript(scripts.renew);
 export const stayScript = new RedisScript(scripts.stay);
@@ -57,14 +58,14 @@ export const evictScript = new RedisScript(scripts.evict);
 export const inspectScript = new RedisScript(scripts.inspect);
 export const inspectAllScript = new RedisScript(scripts.inspectAll);
 
-/** Run once, at the start. */
-export const allowedScript = new RedisScript(scripts.allowed);
+/** Runs once, at startup. */
+export const checkAclScript = new RedisScript(scripts.allowed);
 
-/** Those that are run by their hash. */
+/** Preloaded at startup. */
 export const allScripts: readonly RedisScript[] = [
   claimScript,
   releaseScript,
-  passScript,
+  releaseAndClaimScript,
   reserveScript,
   renewScript,
   stayScript,

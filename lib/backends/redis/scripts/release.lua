@@ -1,11 +1,11 @@
--- Gives the lock back, if the owner still has it, and wakes who comes next.
+-- Releases the lock if the owner still holds it, and wakes the next waiters.
 --
--- KEYS[1]  the lock
--- KEYS[2]  the last fence given out; in a cluster, where nothing is handed over, something else or nothing
+-- KEYS[1]  lock
+-- KEYS[2]  last fencing token; unused in a cluster, which has no direct handoff
 -- ARGV[1]  owner
--- ARGV[2]  absent, or for how many ms the lock stays busy still; then the next ones come when that is over
+-- ARGV[2]  optional: ms for which the lock stays unavailable (lingers)
 --
--- Answers 1 when released, 0 when the owner has nothing (left) to release.
+-- Returns 1 if released, otherwise 0.
 local call = redis.call
 local key, owner, lingerMs, alive = KEYS[1], ARGV[1], ARGV[2], nil
 

@@ -1,10 +1,10 @@
--- Sets what is left of many leases to their ttl. A lease that is over is never revived.
+-- Resets the TTL of several leases. Never revives an expired lease.
 --
--- KEYS[i]         a lock; further keys, without arguments, are there for the cluster to see
--- ARGV[2 * i - 1] its owner
--- ARGV[2 * i]     ttl in ms
+-- KEYS[i]         lock; extra keys only let a cluster detect slot migration
+-- ARGV[2 * i - 1] owner
+-- ARGV[2 * i]     TTL in ms
 --
--- Answers a string with one digit per lock: 1 renewed, 0 gone.
+-- Returns one digit per lock: 1 renewed, 0 gone.
 local call = redis.call
 local answers = {}
 for i, key in ipairs(KEYS) do
@@ -13,7 +13,7 @@ for i, key in ipairs(KEYS) do
     break
   end
   answers[i] = '0'
-  -- Something foreign in the place of one lock must not cost the others their renewal.
+  -- One key of the wrong type must not fail the batch.
   local value = redis.pcall('GET', key)
   if type(value) ~= 'string' then
     value = nil
@@ -25,7 +25,7 @@ for i, key in ipairs(KEYS) do
       whole = ttl + delay
     end
     if delay == 0 or call('PTTL', key) > delay then
-      -- The expiry first: a script that has written may go on when the server is out of memory.
+      -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
       call('PEXPIRE', key, whole)
       local prefix = owner .. '|' .. ttl .. '|'
       if string.sub(value, 1, #prefix) ~= prefix then

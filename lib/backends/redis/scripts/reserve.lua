@@ -1,11 +1,11 @@
--- Keeps fences for the holder of an exclusive lock, who passes it on among callers of its own process.
+-- Reserves a range of fencing tokens for local handoffs of an exclusive lock.
 --
--- KEYS[1]  the lock
--- KEYS[2]  the last fence given out, for all locks of one prefix
+-- KEYS[1]  lock
+-- KEYS[2]  last fencing token of the prefix
 -- ARGV[1]  owner
--- ARGV[2]  how many fences
+-- ARGV[2]  number of tokens
 --
--- Answers the first of them; 0 when the lock is that owner's no more.
+-- Returns the first token, or 0 if the owner no longer holds the lock.
 local call = redis.call
 local key, owner = KEYS[1], ARGV[1]
 

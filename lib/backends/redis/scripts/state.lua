@@ -1,55 +1,49 @@
--- What the verbs share: a piece, not a script. It expects `call` and `key`, and defines the rest.
+-- Fragment: the data model of a lock, and shared helpers. Expects `call` and `key`.
 --
--- One lock is these keys, all in one slot because `key` is a hash tag. Each has an expiry, always.
---   key        string   the exclusive holder: owner|ttlMs|fence|kind|channel. Its own expiry is the lease. With
---                       a leading '|' it lingers: released by that owner, and kept busy until it expires. The kind
---                       is 'e', or 'E' when there may be somebody in the line: with 'e' a release need not look.
---   key:held   zset     holders of a shared or permits lock → expiry in ms; '|' marks a lingering one
---   key:group  hash     what is known of them: holder → take|of|fence|kind|channel,
---                       and #mode ('s' or 'p'), #used (permits taken), #seen (server ms of the last lease given),
---                       #delay (some of them have one)
---   key:of     zset     holder → `of`, so that the smallest is known; permits only
---   key:line   zset     who waits → ticket; kind|channel|owner, where kind is 'e', 's' or 'p,take,of'
---   key:beat   zset     the same places → until when they count as alive, in ms
---   key:gone:OWNER      abandoned: a claim of OWNER that arrives late is refused
+-- All keys of a lock expire, and share a slot because `key` is a hash tag.
+--   key        string   exclusive holder: owner|ttlMs|fence|kind|channel; expires with the lease. A leading '|'
+--                       means released but lingering. Kind 'E' instead of 'e' means that there may be waiters.
+--   key:held   zset     shared or permit holder → expiry in ms; a leading '|' means lingering
+--   key:group  hash     holder → take|of|fence|kind|channel; #mode ('s' or 'p'), #used (permits taken),
+--                       #seen (server ms of the last grant), #delay (set if any holder has a lockDelay)
+--   key:of     zset     permit holder → its limit `of`; the smallest applies
+--   key:line   zset     wait queue: kind|channel|owner → ticket; kind is 'e', 's' or 'p,take,of'
+--   key:beat   zset     queue entry → heartbeat expiry in ms
+--   key:gone:OWNER      tombstone that refuses late claims of an abandoned owner
 --
--- A '=30000=' before the channel says that its owner takes the lock over by a message, for that ttl (see hand-over).
+-- '=30000=' before the channel opts in to direct handoff with that TTL (see handoff.lua).
 --
--- A lockDelay is written behind the kind of its holder, as in 'e+5000'. The expiry is the end of the delay then: in
--- its last 5000 ms the lease is over, and the key is kept closed. It is there from the beginning, because nobody could
--- write it at the moment of a death. A release and an eviction take all of it away.
+-- A lockDelay follows the kind, as in 'e+5000': during the key's last 5000 ms the lease has expired but the lock is
+-- unavailable. It is stored up front, because a crashed holder cannot add it. Release and eviction remove it.
 --
--- Numbers that are handed to a command are written as texts: to become one costs a number a microsecond.
---
--- No name but `key` itself is passed in: they would cost 7 % of the throughput, and a client's key prefix
--- comes with `key` anyway.
+-- Numeric arguments are written as strings, since each conversion costs a microsecond. The other key names are derived
+-- from `key`, which includes any client prefix; passing them would cost 7% of the throughput.
 local held, group, ofs, line, beat = key .. ':held', key .. ':group', key .. ':of', key .. ':line', key .. ':beat'
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
--- A place that was silent for longer is skipped. Clients ask every 300 ms.
+-- A queue entry expires without a heartbeat for this long. Clients send one every 300 ms.
 local SILENCE_MS = 1000
--- Those who wait for thousands of keys ask less often, and say so: no place may be silent for longer than this.
+-- Clients that wait for thousands of keys may request a longer timeout, up to this one.
 local LONGEST_SILENCE_MS = 3000
--- The line outlives the last sign of life in it.
+-- The queue outlives its last heartbeat.
 local LINE_MS = '2000'
 
--- Only so many at the front of the line are let in at a time; who goes in or leaves lets the next one come. So no
--- step costs more for ten thousand places than for a hundred.
+-- Only this many entries are considered at a time, so the cost is independent of the queue length. An entry that leaves
+-- the window wakes the next one.
 local WINDOW = 64
--- Places that fell silent are dropped by so many a step.
+-- Maximum number of expired entries that one call removes.
 local DROPPED_AT_ONCE = '256'
 
--- When the last lease of the group was given, or nil, and whether some holders have a lockDelay; known after `purge`.
+-- The group's #seen and #delay; set by `purge`.
 local seen, delays
 
--- How long the key stays closed after the end of the lease that is described.
+-- Returns the lockDelay in a holder record.
 local function delayOf(holder)
   return tonumber(string.match(holder or '', '%+(%d+)') or 0)
 end
 
--- True when the owner has a lease in the group that is not over. A server that evicts keys may have left the ends of
--- leases alone; then nobody knows what they were.
+-- True if the owner has a live lease in the group. Expiries do not count if the group hash was evicted.
 local function holds(owner)
   local ends = seen and call('ZSCORE', held, owner)
   if ends and delays then
@@ -58,8 +52,8 @@ local function holds(owner)
   return ends
 end
 
--- Gives the keys of the group at least `ttl` ms to live. First in every change of a lease: it is allowed when
--- the server is out of memory, and whatever follows a first write in a script is allowed too.
+-- Extends the group's keys to at least `ttl` ms. Call it before changing a lease: PEXPIRE is accepted when the server
+-- is out of memory, and so is every write after a script's first.
 local function keep(ttl)
   local longest = math.max(call('PTTL', held), ttl)
   call('PEXPIRE', held, longest)
@@ -67,7 +61,7 @@ local function keep(ttl)
   call('PEXPIRE', ofs, longest)
 end
 
--- Takes a holder out of the group. The last one leaves nothing behind.
+-- Removes a holder, and the group with its last holder.
 local function leave(holder)
   local take = string.match(call('HGET', group, holder) or '', '^%d+')
   call('ZREM', held, holder)
@@ -80,8 +74,8 @@ local function leave(holder)
   end
 end
 
--- The server's clock was set back: what was left of every lease when the last one was given is left now.
--- Otherwise a group would stay for as long as the clock had jumped.
+-- After the server clock was set back, restores each lease's remaining time as of the last grant. Otherwise leases
+-- would be extended by the size of the step.
 local function setBack()
   call('PERSIST', held)
   local leases = call('ZRANGE', held, '0', '-1', 'WITHSCORES')
@@ -99,7 +93,7 @@ local function setBack()
   call('PEXPIRE', ofs, longest)
 end
 
--- Forgets holders whose lease is over and places that fell silent. True when there were any.
+-- Removes expired holders and queue entries. Returns true if there were any.
 local function purge()
   local found = false
   local facts = call('HMGET', group, '#seen', '#delay')
@@ -110,7 +104,7 @@ local function purge()
     end
     local first = call('ZRANGE', held, '0', '0', 'WITHSCORES')
     if not first[1] then
-      -- evicted, or gone a moment before the others
+      -- Evicted, or expired just before the other keys.
       call('DEL', group, ofs)
       found = true
     elseif tonumber(first[2]) <= now then
@@ -128,7 +122,7 @@ local function purge()
     call('ZREM', beat, place)
     found = true
   end
-  -- Nobody lives longer than that; more means that the clock was set back.
+  -- A later expiry means that the clock was set back.
   local ahead = call('ZRANGEBYSCORE', beat, now + LONGEST_SILENCE_MS + 1, '+inf', 'LIMIT', '0', DROPPED_AT_ONCE)
   for _, place in ipairs(ahead) do
     call('ZADD', beat, now + LONGEST_SILENCE_MS, place)
@@ -136,7 +130,7 @@ local function purge()
   return found
 end
 
--- Who is inside: mode (nil when free), permits used, and their smallest `of`.
+-- Returns the holders' mode (nil if free), permits used and smallest `of`.
 local function inside()
   if call('EXISTS', key) == 1 then
     return { mode = 'e', used = 1 }
@@ -149,7 +143,7 @@ local function inside()
   return room
 end
 
--- Lets one of `kind` in if it fits, and says whether it did.
+-- Adds a claim of `kind` to `usage` if it is compatible. Returns true if so.
 local function admit(room, kind)
   local mode, take, of = string.match(kind, '^(%a),?(%d*),?(%d*)')
   if room.mode and (mode == 'e' or mode ~= room.mode) then
@@ -166,7 +160,7 @@ local function admit(room, kind)
   return true
 end
 
--- Lets the first `count` places of the line in, as far as they fit; `welcome` is told of each. True when all do.
+-- Admits the first `count` entries until one conflicts, calling `onAdmit` for each. Returns true if all fit.
 local function admitLine(room, count, welcome)
   if count == 0 then
     return true
@@ -183,16 +177,15 @@ local function admitLine(room, count, welcome)
   return true
 end
 
--- A hint is worth less than the step that it belongs to, so a failure to publish is passed over. What a '=' encloses
--- before the channel is of the place (see hand-over). The time behind the message tells its copies, which come by several
--- nodes of a cluster, from the next message. Answers how many heard it.
+-- Sends a best-effort notification and returns the subscriber count. Strips the '=ttl=' handoff marker from the
+-- channel. The timestamp lets clients drop the copies that arrive through other cluster nodes.
 local function publish(channel, message)
   local copies = '#' .. time[1] .. '.' .. time[2]
   local heard = redis.pcall('PUBLISH', string.match(channel, '[^=]*$'), message .. copies)
   return type(heard) == 'number' and heard or 0
 end
 
--- Tells those at the front of the line who fit in by now.
+-- Notifies the waiters that could acquire the lock now.
 local function wake()
   admitLine(inside(), WINDOW, publish)
 end

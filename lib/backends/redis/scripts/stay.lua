@@ -1,11 +1,10 @@
--- Shows life for many places in the line, and says who of them should ask again.
+-- Records heartbeats for several queue entries and reports which waiters should retry.
 --
--- KEYS[i]  a lock; further keys, without arguments, are there for the cluster to see
--- ARGV[1]  for how long each place counts as alive by that, in ms
--- ARGV[i + 1]  kind|channel|owner: a place in its line
+-- KEYS[i]      lock; extra keys only let a cluster detect slot migration
+-- ARGV[1]      heartbeat TTL in ms
+-- ARGV[i + 1]  queue entry: kind|channel|owner
 --
--- Answers { a string with one digit per place: 1 when the lock may be free for it, or the place is gone; else 0; until
--- when those that are not gone count as alive, by the server's clock }.
+-- Returns { one digit per entry (1 if it is gone or the lock may be available), new expiry in server time }.
 local call = redis.call
 local time = call('TIME')
 local aliveUntil = time[1] * 1000 + math.floor(time[2] / 1000) + ARGV[1]
@@ -17,11 +16,10 @@ for i, key in ipairs(KEYS) do
     break
   end
   answers[i] = '1'
-  -- Nothing changes for a place that is gone, nor within one millisecond. Something foreign in the place of one lock
-  -- must not cost the others theirs.
+  -- ZADD reports no change for a missing entry or within one millisecond. A wrong type must not fail the batch.
   local changed = redis.pcall('ZADD', key .. ':beat', 'XX', 'CH', aliveUntil, place)
   local isKept = changed == 1 or changed == 0 and call('ZSCORE', key .. ':beat', place)
-  -- A server that evicts keys may have kept the sign of life alone, and then nobody is told when the lock is free.
+  -- If the queue was evicted but the heartbeat was not, the waiter would never be notified.
   if isKept and call('PEXPIRE', key .. ':line', lineMs) == 1 then
     call('PEXPIRE', key .. ':beat', lineMs)
     if call('EXISTS', key) == 1 then

@@ -1,17 +1,17 @@
-/** A node of a cluster, as another one sees it. */
+/** A cluster node as reported by `CLUSTER NODES`. */
 export interface ClusterMember {
   readonly ip: string;
-  /** Of the host, when it announces one; clients may be told either. */
+  /** Announced host name, if any. Clients may know a node by name or by IP address. */
   readonly name: string;
   readonly port: number;
   /** `primary` or `replica`; `spare` when it is a primary without slots, like one that failed and was replaced. */
   readonly role: string;
-  /** Most primaries cannot reach it. */
+  /** A majority of the primaries cannot reach it. */
   readonly failed: boolean;
 }
 
 /** Reads `CLUSTER NODES`: lines of id, ip:port@busPort[,name[,more]], flags, and more. */
-export function membersIn(reply: unknown): ClusterMember[] {
+export function parseClusterNodes(reply: unknown): ClusterMember[] {
   return String(reply)
     .split('\n')
     .flatMap((line) => {
@@ -24,7 +24,6 @@ export function membersIn(reply: unknown): ClusterMember[] {
     });
 }
 
-/** Whether a client that was told either its name or its address means this one. */
-export function isAt({ ip, name, port }: ClusterMember, address: string): boolean {
+export function hasAddress({ ip, name, port }: ClusterMember, address: string): boolean {
   return address === `${ip}:${port}` || address === `${name}:${port}`;
 }

@@ -1,13 +1,21 @@
+/** The Redis Cluster topology: slot routing, failover detection and node health. */
 import type { Timer } from '../../../common/clock.js';
 import type { BackendContext, LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { ClusterSubscription } from '../wake-ups/cluster-subscription.js';
 import { holdersName, lockName } from '../steps/key-names.js';
-import { SAMPLE, takesTogether } from './key-rules.js';
-import { isAt, membersIn, type ClusterMember } from './cluster-members.js';
-import { complaintOf, HEALTH_LIMIT_MS, healthByVisit, healthOf, isDown, VISIT } from './node-health.js';
-import { missesFailovers } from '../client/given-client.js';
-import { ASKS_NOTHING } from '../client/own-client.js';
+import { PROBE_KEY, canAccessTogether } from './key-access-probe.js';
+import { hasAddress, parseClusterNodes, type ClusterMember } from './cluster-members.js';
+import {
+  connectErrorOf,
+  HEALTH_TIMEOUT_MS,
+  probeHealth,
+  healthOf,
+  downStatus,
+  PROBE_OPTIONS,
+} from './node-health.js';
+import { missesFailovers } from '../client/supplied-client.js';
+import { MINIMAL_HANDSHAKE } from '../client/create-client.js';
 import { OutageReporter } from '../client/outage-reporter.js';
 import {
   addressOf,
@@ -25,7 +33,7 @@ import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
 import { within } from '../../shared/time-limit.js';
 
-/** A slot that was moved is found by its first redirection; a primary that nobody asks for is found by this. */
+/** Redirections reveal moved slots, but only polling reveals the failover of an idle primary. */
 const REFRESH_MS = 2_000;
 
 interface Members {
@@ -33,42 +41,40 @@ interface Members {
   readonly replicas: ReadonlySet<RedisNode>;
 }
 
-const NOBODY: Members = { nodes: [], replicas: new Set() };
+const NO_MEMBERS: Members = { nodes: [], replicas: new Set() };
 
-/** The servers of a cluster. */
 export class ClusterServers implements RedisServers {
   readonly address: string;
   readonly redirects = true;
   readonly isDivided = true;
   private readonly clientPrefix: string;
   private readonly fences: SlotFences;
-  private changed: (() => void) | undefined;
+  private onChange: (() => void) | undefined;
   private refreshTimer: Timer | undefined;
   private known = '';
-  private latest: Members = NOBODY;
+  private latest: Members = NO_MEMBERS;
   private readonly onRefresh = (): void => {
     this.latest = this.members();
-    const known = this.whoIsPrimary();
+    const known = this.primaryAddresses();
     if (known === this.known) return;
     this.known = known;
-    this.changed?.();
+    this.onChange?.();
   };
-  private looks = 0;
-  /** The first one that the client tried. */
-  private tried: RedisNode | undefined;
+  private refreshCount = 0;
+  /** The first node that the client tried, for diagnosing a failed startup. */
+  private firstNode: RedisNode | undefined;
   private readonly onNode = (node: RedisNode): void => {
-    this.tried ??= node;
-    // one that is out of reach is tried, and comes and goes, several times a second
+    this.firstNode ??= node;
+    // Wait for 'ready': an unreachable node is added and removed several times a second.
     node.on('ready', () => {
-      // replicas are of no use to us
-      if (this.client.nodes('master').includes(node)) this.changed?.();
+      if (this.client.nodes('master').includes(node)) this.onChange?.();
     });
   };
 
   constructor(
     private readonly client: RedisCluster,
     private readonly context: BackendContext,
-    private readonly own: boolean,
+    private readonly ownsClient: boolean,
   ) {
     this.address = addressOf(client);
     this.clientPrefix = keyPrefixOf(client);
@@ -78,9 +84,13 @@ export class ClusterServers implements RedisServers {
 
   async causeOf(failure: unknown): Promise<unknown> {
     if (!/Connection is closed|no node is known/.test(messageOf(failure))) return failure;
-    const complaint =
-      this.tried && complaintOf(this.tried.duplicate({ ...VISIT, ...ASKS_NOTHING }), this.context.clock);
-    return (await complaint) ?? failure;
+    const probeError =
+      this.firstNode &&
+      connectErrorOf(
+        this.firstNode.duplicate({ ...PROBE_OPTIONS, ...MINIMAL_HANDSHAKE }),
+        this.context.clock,
+      );
+    return (await probeError) ?? failure;
   }
 
   primaries(): readonly RedisNode[] {
@@ -96,7 +106,7 @@ export class ClusterServers implements RedisServers {
       this.primaries().map((node) => checkServer(node, addressOf(node), 'cluster')),
     );
     const { client, address } = this;
-    await takesTogether(client, address, this.fenceName(SAMPLE));
+    await canAccessTogether(client, address, this.fenceName(PROBE_KEY));
     return warnings.flat();
   }
 
@@ -104,7 +114,7 @@ export class ClusterServers implements RedisServers {
     return this.fences.nameFor(key);
   }
 
-  witnesses(key: string, mode?: LockMode): readonly string[] {
+  migrationKeys(key: string, mode?: LockMode): readonly string[] {
     // an exclusive lock is one key
     return mode === 'exclusive' ? [] : [holdersName(key)];
   }
@@ -122,17 +132,17 @@ export class ClusterServers implements RedisServers {
     return slotOf(this.clientPrefix + lockName(key));
   }
 
-  watch(changed: () => void): void {
-    this.changed = changed;
-    this.known = this.whoIsPrimary();
+  watch(onChange: () => void): void {
+    this.onChange = onChange;
+    this.known = this.primaryAddresses();
     this.latest = this.members();
-    if (this.own) new OutageReporter(this.context, this.address).watch(this.client, 'The connection');
+    if (this.ownsClient) new OutageReporter(this.context, this.address).watch(this.client, 'The connection');
     this.client.on('refresh', this.onRefresh);
-    if (this.own || missesFailovers(this.client)) this.refreshLater();
+    if (this.ownsClient || missesFailovers(this.client)) this.scheduleRefresh();
   }
 
   async unwatch(): Promise<void> {
-    this.changed = undefined;
+    this.onChange = undefined;
     this.client.off('refresh', this.onRefresh);
     this.client.off('+node', this.onNode);
     this.refreshTimer?.clear();
@@ -142,7 +152,7 @@ export class ClusterServers implements RedisServers {
     return new ClusterSubscription(this.client, listener, this.context.clock);
   }
 
-  async health(limitMs = HEALTH_LIMIT_MS): Promise<readonly NodeHealth[]> {
+  async health(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
     const current = this.members();
     const untilMs = this.context.clock.now() + limitMs;
     const [connected, others] = await Promise.all([
@@ -171,34 +181,34 @@ export class ClusterServers implements RedisServers {
     return { nodes: this.client.nodes('all'), replicas: new Set(this.client.nodes('slave')) };
   }
 
-  /** Not by the client's own interval: one that is closed while it refreshes goes on for ever, and so does the process. */
-  private refreshLater(): void {
+  /** Avoids the driver's own interval, which keeps the process alive if the client is closed during a refresh. */
+  private scheduleRefresh(): void {
     const refresh = async (): Promise<void> => {
       if (this.client.status === 'ready') {
         if (await this.isCurrent()) this.onRefresh();
-        // the client makes a connection for it
+        // Opens an extra connection, so only when needed.
         else this.client.refreshSlotsCache();
       }
-      if (this.changed) this.refreshLater();
+      if (this.onChange) this.scheduleRefresh();
     };
     this.refreshTimer = this.context.clock.setTimer(() => void refresh(), REFRESH_MS, true);
   }
 
-  /** Whether the client knows the same nodes, in the same roles, as one of them does: another one each time. */
+  /** Compares the client's nodes and roles with the view of one primary, chosen round-robin. */
   private async isCurrent(): Promise<boolean> {
     const ready = this.primaries().filter(({ status }) => status === 'ready');
-    const asked = ready.slice(this.looks++ % Math.max(1, ready.length)).slice(0, 1);
-    const members = await this.membersToldBy(asked, this.context.clock.now() + HEALTH_LIMIT_MS);
+    const asked = ready.slice(this.refreshCount++ % Math.max(1, ready.length)).slice(0, 1);
+    const members = await this.fetchMembers(asked, this.context.clock.now() + HEALTH_TIMEOUT_MS);
     const { nodes, replicas } = this.members();
     const withReplicas = replicas.size > 0 || !missesFailovers(this.client);
-    const told = members?.filter(
+    const reported = members?.filter(
       ({ role, failed }) => role === 'primary' || (role === 'replica' && !failed && withReplicas),
     );
     return (
-      told?.length === nodes.length &&
+      reported?.length === nodes.length &&
       nodes.every((node) => {
         const role = replicas.has(node) ? 'replica' : 'primary';
-        return told.some((member) => member.role === role && isAt(member, addressOf(node)));
+        return reported.some((member) => member.role === role && hasAddress(member, addressOf(node)));
       })
     );
   }
@@ -206,49 +216,49 @@ export class ClusterServers implements RedisServers {
   private healthOf(node: RedisNode, address: string, limitMs: number, where?: object): Promise<NodeHealth> {
     const { clock } = this.context;
     if (!where && node.status === 'ready') return healthOf(node, address, clock, limitMs);
-    return healthByVisit(node.duplicate({ ...VISIT, ...where }), address, clock, limitMs);
+    return probeHealth(node.duplicate({ ...PROBE_OPTIONS, ...where }), address, clock, limitMs);
   }
 
-  /** Those that the cluster knows and the client has no connection for: they failed, or are on their way. */
+  /** Covers the failed or joining nodes to which the client has no connection. */
   private async healthOfOthers(nodes: readonly RedisNode[], untilMs: number): Promise<readonly NodeHealth[]> {
     const { clock } = this.context;
     const known = new Set(nodes.map(addressOf));
     const ready = nodes.filter(({ status }) => status === 'ready');
-    const members = await this.membersToldBy(ready, untilMs);
+    const members = await this.fetchMembers(ready, untilMs);
     const [any] = ready;
     if (!any || !members) {
-      // a client that loses its nodes forgets them, one after another; those of before can be asked why
+      // The client forgets unreachable nodes, so probe the last known ones.
       const forgotten = this.latest.nodes.filter((node) => !known.has(addressOf(node)));
       return this.healthOfAll(forgotten, this.latest, Math.max(1, untilMs - clock.now()));
     }
     const byName = members.some(({ name, port }) => known.has(`${name}:${port}`));
-    const others = members.filter((member) => ![...known].some((address) => isAt(member, address)));
+    const others = members.filter((member) => ![...known].some((address) => hasAddress(member, address)));
     return Promise.all(
       others.map(async ({ ip, name, port, role, failed }) => {
         const host = (byName && name) || ip;
         const address = `${host}:${port}`;
         const error = new Error('the cluster reports a failed state');
-        if (failed) return asMember(isDown(address, error), role);
+        if (failed) return asMember(downStatus(address, error), role);
         const leftMs = Math.max(1, untilMs - clock.now());
         return asMember(await this.healthOf(any, address, leftMs, { host, port }), role);
       }),
     );
   }
 
-  /** Undefined when nobody tells; or when addresses are translated, and nobody here knows which are the same. */
-  private membersToldBy(
+  /** Undefined if no node responds, or if `natMap` makes addresses incomparable. */
+  private fetchMembers(
     nodes: readonly RedisNode[],
     untilMs: number,
   ): Promise<ClusterMember[] | undefined> | undefined {
     const { clock } = this.context;
     if (knownOptions(this.client).natMap) return undefined;
-    // the first who answers will do: another one may be silent until the end
+    // Use the first response, since other nodes may be unresponsive.
     return Promise.any(
       nodes.map((node) => within(clock, untilMs - clock.now(), node.call('CLUSTER', 'NODES'))),
-    ).then(membersIn, () => undefined);
+    ).then(parseClusterNodes, () => undefined);
   }
 
-  /** A prefix with braces of its own may tear the keys of a lock apart. */
+  /** Braces in the client prefix can spread a lock's keys over several slots. */
   private assertPrefix(): void {
     const name = this.clientPrefix + lockName('any');
     if (slotOf(name) === slotOf(`${name}:held`)) return;
@@ -258,12 +268,12 @@ export class ClusterServers implements RedisServers {
     );
   }
 
-  private whoIsPrimary(): string {
+  private primaryAddresses(): string {
     return this.primaries().map(addressOf).sort().join(' ');
   }
 }
 
-/** What the cluster takes it for decides when it does not say so itself. */
+/** Uses the cluster's view of the role if the node is down or has no slots. */
 function asMember(health: NodeHealth, known: string): NodeHealth {
   const role = health.state === 'down' || known === 'spare' ? known : health.role;
   return role === 'primary' ? { ...health, role } : { ...health, role, spare: true };

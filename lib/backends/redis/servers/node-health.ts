@@ -5,71 +5,70 @@ import { NotSent, reasonOf } from '../redis-error.js';
 import { parseInfo } from './redis-server-info.js';
 import { within } from '../../shared/time-limit.js';
 
-export const HEALTH_LIMIT_MS = 1000;
+export const HEALTH_TIMEOUT_MS = 1000;
 
-/** How one server is, by one question over this connection. Never rejects. */
+/** Checks one server's health with INFO. Never rejects. */
 export async function healthOf(
   client: RedisNode,
   node: string,
   clock: Clock,
-  limitMs = HEALTH_LIMIT_MS,
+  limitMs = HEALTH_TIMEOUT_MS,
 ): Promise<NodeHealth> {
   const startedAtMs = clock.now();
   try {
     if (client.status !== 'ready') throw new NotSent(client.status);
     const { role, version, loading } = parseInfo(await within(clock, limitMs, client.info()));
-    if (loading) return { ...isDown(node, new Error('it is still loading its data'), role), version };
+    if (loading) return { ...downStatus(node, new Error('it is still loading its data'), role), version };
     return { node, role, state: 'up', latencyMs: clock.now() - startedAtMs, version };
   } catch (error) {
-    return isDown(node, error);
+    return downStatus(node, error);
   }
 }
 
-/** The same over a connection that is made for the question, and closed after it. */
-export async function healthByVisit(
-  visitor: RedisNode,
+/** Checks health over a temporary connection, and closes it. */
+export async function probeHealth(
+  probe: RedisNode,
   node: string,
   clock: Clock,
-  limitMs = HEALTH_LIMIT_MS,
+  limitMs = HEALTH_TIMEOUT_MS,
 ): Promise<NodeHealth> {
   const untilMs = clock.now() + limitMs;
-  let complaint: unknown;
-  visitor.on('error', (error: unknown) => (complaint ??= error));
+  let firstError: unknown;
+  probe.on('error', (error: unknown) => (firstError ??= error));
   try {
-    await within(clock, limitMs, visitor.connect());
-    const health = await healthOf(visitor, node, clock, Math.max(1, untilMs - clock.now()));
-    // ioredis 5 calls itself ready also when the password was refused
-    return health.state === 'down' && complaint !== undefined ? isDown(node, complaint) : health;
+    await within(clock, limitMs, probe.connect());
+    const health = await healthOf(probe, node, clock, Math.max(1, untilMs - clock.now()));
+    // ioredis 5 reports ready even if the password was rejected.
+    return health.state === 'down' && firstError !== undefined ? downStatus(node, firstError) : health;
   } catch (error) {
-    // what the client complained of comes first, and tells more than that the connection was closed
-    return isDown(node, complaint ?? error);
+    // The emitted error is more specific than "Connection is closed".
+    return downStatus(node, firstError ?? error);
   } finally {
-    visitor.disconnect();
+    probe.disconnect();
   }
 }
 
-/** What a connection that is made for the question fails with; undefined when it does not. Never rejects. */
-export async function complaintOf(visitor: RedisNode, clock: Clock): Promise<unknown> {
-  let complaint: unknown;
-  const note = (error: unknown): void => void (complaint ??= error);
-  visitor.on('error', note);
-  await within(clock, HEALTH_LIMIT_MS, visitor.connect()).catch(note);
-  visitor.disconnect();
-  return complaint;
+/** Returns the error of a temporary connection attempt, if any. Never rejects. */
+export async function connectErrorOf(probe: RedisNode, clock: Clock): Promise<unknown> {
+  let firstError: unknown;
+  const onError = (error: unknown): void => void (firstError ??= error);
+  probe.on('error', onError);
+  await within(clock, HEALTH_TIMEOUT_MS, probe.connect()).catch(onError);
+  probe.disconnect();
+  return firstError;
 }
 
-/** For a connection that is used once. */
-export const VISIT = {
+export const PROBE_OPTIONS = {
   lazyConnect: true,
   enableOfflineQueue: false,
   enableReadyCheck: false,
   autoResubscribe: false,
   retryStrategy: null,
   sentinelRetryStrategy: null,
-  connectTimeout: HEALTH_LIMIT_MS,
-  disconnectTimeout: HEALTH_LIMIT_MS,
+  connectTimeout: HEALTH_TIMEOUT_MS,
+  disconnectTimeout: HEALTH_TIMEOUT_MS,
 } as const;
 
-export function isDown(node: string, error: unknown, role = 'unknown'): NodeHealth {
+export function downStatus(node: string, error: unknown, role = 'unknown'): NodeHealth {
   return { node, role, state: 'down', error: reasonOf(error) };
 }

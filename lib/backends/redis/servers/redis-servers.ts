@@ -4,36 +4,35 @@ import type { Subscription, Listener } from '../wake-ups/subscription.js';
 
 /** The servers behind a client, in whatever topology. */
 export interface RedisServers {
-  /** For people; never with credentials. */
+  /** For messages; contains no credentials. */
   readonly address: string;
-  /** The connections to those that take writes, as far as they are known. */
+  /** Connections to the known primaries. */
   primaries(): readonly RedisNode[];
-  /** Rejects, in a sentence, servers that cannot keep locks; resolves with what had better be known of them. */
+  /** Rejects if the servers are unsuitable for locks; otherwise resolves with warnings. */
   check(): Promise<readonly Error[]>;
-  /** What is behind a failure to connect, where the client does not tell. Never rejects. */
+  /** Diagnoses a connection failure that the client does not explain. Never rejects. */
   causeOf?(failure: unknown): Promise<unknown>;
-  /** Where the last fence of this lock is remembered. */
+  /** The key that stores this lock's last fencing token. */
   fenceName(key: string): string;
   /**
-   * What a step names besides the lock, whose mode is that, or not known. A cluster that is moving the keys of a lock
-   * one by one then sees that some are elsewhere and refuses the step; else it would look for all of them where the
-   * first one is missed, and find nothing: a lease that is alive would be said to be gone.
+   * Extra keys to declare, so that a cluster refuses the script while the lock is partly migrated. Otherwise it would
+   * run on the target node and report a live lease as gone.
    */
-  witnesses(key: string, mode?: LockMode): readonly string[];
-  /** The connection over which a step on this lock goes; undefined when it is not known. */
+  migrationKeys(key: string, mode?: LockMode): readonly string[];
+  /** The connection that serves this lock, if known. */
   nodeOf(key: string): RedisNode | undefined;
-  /** The same for all keys of a server; cheap, and undefined where none is known. */
+  /** A cheap identifier of this lock's server, if known. */
   serverOf(key: string): string | undefined;
-  /** Whether a server may pass a step on to another one. */
+  /** True if a server may redirect a request. */
   readonly redirects: boolean;
-  /** Whether its keys are in slots, each of which may be on another server; known after `check`. */
+  /** True if keys are sharded by slot. Valid after `check`. */
   readonly isDivided: boolean;
-  /** Steps on locks of different slots cannot be one script. */
+  /** One script can only cover locks of one slot. */
   slotOf(key: string): number;
-  /** Calls `changed` when a connection to a primary was lost and found again, or another server is primary. */
-  watch(changed: () => void): void;
+  /** Calls `onChange` after a reconnect to a primary, or a failover. */
+  watch(onChange: () => void): void;
   unwatch(): Promise<void>;
   subscription(listener: Listener): Subscription;
-  /** All at once, each within `limitMs`. Never rejects. */
+  /** Checks all nodes concurrently, each within `limitMs`. Never rejects. */
   health(limitMs?: number): Promise<readonly NodeHealth[]>;
 }

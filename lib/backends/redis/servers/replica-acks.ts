@@ -2,33 +2,29 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { addressOf, type RedisNode } from '../client/redis-client.js';
 import { messageOf, redisError } from '../redis-error.js';
 
-/** What stands between what a step wrote and its being safe on replicas. */
+/** A write that replicas must acknowledge. */
 export interface Confirmation {
-  /** What the step did, as in "granted lock:a". */
+  /** For messages, such as "granted lock:a". */
   readonly what: string;
-  /** The connection that it was sent over, and the socket that this had then. */
+  /** The connection and socket that carried the write. */
   readonly node: RedisNode;
   readonly stream: unknown;
-  /** How long the replicas may take. */
   readonly limitMs: number;
-  /**
-   * Where a server may have passed the step on to another: says, over that same connection, whether what the step
-   * wrote is here. Sent in the same turn as the wait for the replicas.
-   */
-  readonly isHere?: () => Promise<boolean>;
+  /** Checks that the write was not redirected to another node. Sent in the same tick as WAIT. */
+  readonly isOnNode?: () => Promise<boolean>;
 }
 
 /**
- * Waits until replicas have what was written. WAIT counts those that have all that this connection wrote before it,
- * and holds up whatever is sent over it meanwhile; so there is one at a time, and it does for all who ask.
+ * Waits for replica acknowledgements. WAIT covers all earlier writes of a connection and blocks later commands, so
+ * callers share one WAIT at a time.
  */
 export class ReplicaAcks {
   private readonly waits = new WeakMap<RedisNode, SharedWait>();
 
   constructor(private readonly needed: number) {}
 
-  /** @throws BackendError `unknown` when too few acknowledged it, or it cannot be said of what they did */
-  async confirm({ what, node, stream, limitMs, isHere }: Confirmation): Promise<void> {
+  /** @throws BackendError `unknown` if the write is unconfirmed */
+  async confirm({ what, node, stream, limitMs, isOnNode }: Confirmation): Promise<void> {
     const address = addressOf(node);
     const fail = (why: string): never => {
       throw new BackendError(
@@ -36,7 +32,7 @@ export class ReplicaAcks {
         'unknown',
       );
     };
-    // over another connection it may be another server that we ask, one that never heard of it
+    // A new socket may lead to a server that never saw the write.
     if (node.status !== 'ready' || node.stream !== stream)
       fail('the connection broke before a replica acknowledged it');
     let wait = this.waits.get(node);
@@ -45,7 +41,7 @@ export class ReplicaAcks {
       wait.join(limitMs).catch((error: unknown) => {
         throw redisError(`wait for replicas to acknowledge that it ${what}`, address, error);
       }),
-      isHere?.().catch((error: unknown) => fail(`it could not be looked up (${messageOf(error)})`)) ?? true,
+      isOnNode?.().catch((error: unknown) => fail(`it could not be looked up (${messageOf(error)})`)) ?? true,
     ]);
     if (node.stream !== stream) fail('the connection broke before a replica acknowledged it');
     if (!here) fail('the key has moved to another server');
@@ -54,7 +50,7 @@ export class ReplicaAcks {
   }
 }
 
-/** At most one WAIT under way, and one that comes after it, for all who could not be on the first. */
+/** At most one WAIT in flight, and one queued for the callers that arrived after it was sent. */
 class SharedWait {
   private current: Promise<unknown> = Promise.resolve();
   private next: Promise<number> | undefined;
@@ -65,7 +61,7 @@ class SharedWait {
     private readonly needed: number,
   ) {}
 
-  /** How many replicas have all that was written before this call. */
+  /** Resolves with the number of replicas that have all earlier writes. */
   join(limitMs: number): Promise<number> {
     this.limitMs = Math.max(this.limitMs, limitMs);
     this.next ??= this.current.then(
@@ -84,10 +80,10 @@ class SharedWait {
   }
 }
 
-/** Rejects, in a sentence, a server on which no lock could ever be granted. */
+/** @throws BackendError if too few replicas are connected to ever grant a lock */
 export async function assertReplicated(node: RedisNode, needed: number): Promise<void> {
   const address = addressOf(node);
-  // none is asked for, so it answers at once, if the user may ask at all
+  // Returns immediately; verifies that the ACL allows WAIT.
   await node.call('WAIT', '0', '1');
   const connected = [...(await node.info()).matchAll(/^slave\d+:.*\bstate=online\b/gm)].length;
   if (connected >= needed) return;

@@ -6,10 +6,7 @@ import type { RedisConnection } from '../client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis-settings.js';
 import { ReplicaAcks, type Confirmation } from './replica-acks.js';
 
-/**
- * Sees to it that what a step wrote is on enough replicas before it counts. Releases need none: a fail-over that forgets one
- * leaves the lock to its ttl.
- */
+/** Confirms that writes reached enough replicas. Releases are exempt: a lost one only leaves the lock to expire. */
 export class Replication {
   private readonly acks: ReplicaAcks;
 
@@ -20,25 +17,25 @@ export class Replication {
     this.acks = new ReplicaAcks(settings.replicas);
   }
 
-  /** To be asked right before a step on this lock is sent. */
-  of(key: string): ReplicatedStep {
-    return new ReplicatedStep(this.connection, this.acks, this.settings.replicaTimeoutMs, key);
+  /** Call immediately before sending a request for this lock. */
+  prepare(key: string): ReplicatedWrite {
+    return new ReplicatedWrite(this.connection, this.acks, this.settings.replicaTimeoutMs, key);
   }
 
   /**
-   * The same for a step of a feature beside the locks, whose first key is there afterwards.
+   * Like {@link prepare}, for a feature's script. Its first key must exist afterwards.
    *
-   * @returns resolves when the replicas have it, and rejects with a BackendError `unknown` when it does not count
+   * @returns a function that rejects with an `unknown` BackendError if the write is unconfirmed
    */
-  ofStep(what: string, [name = '']: readonly string[]): () => Promise<void> {
+  prepareScript(what: string, [name = '']: readonly string[]): () => Promise<void> {
     const tag = name.slice(name.indexOf('{') + 1, name.indexOf('}'));
-    const step = this.of(tag);
-    return () => step.confirmStep(what, name);
+    const write = this.prepare(tag);
+    return () => write.confirmScript(what, name);
   }
 }
 
-/** One step, the connection that it goes over, and the socket that this has now. */
-export class ReplicatedStep {
+/** Captures the connection and socket that will carry one write. */
+export class ReplicatedWrite {
   private readonly node: RedisNode | undefined;
   private readonly stream: unknown;
 
@@ -58,9 +55,9 @@ export class ReplicatedStep {
   }
 
   /**
-   * What is certain of a renewal. One that too few replicas have is not: a fail-over would shorten the lease again.
+   * Downgrades unconfirmed renewals to 'unknown', because a failover would undo them.
    *
-   * @param what "lock:a", or "7 locks"
+   * @param what "lock:a" or "7 locks"
    */
   async confirmRenewal(
     what: string,
@@ -77,11 +74,11 @@ export class ReplicatedStep {
     }
   }
 
-  /** @throws BackendError `unknown` when too few replicas have what it wrote */
-  async confirmStep(what: string, name: string): Promise<void> {
-    const isThere = async (node: RedisNode, full: string): Promise<boolean> =>
+  /** @throws BackendError `unknown` if too few replicas have the write */
+  async confirmScript(what: string, name: string): Promise<void> {
+    const hasWrite = async (node: RedisNode, full: string): Promise<boolean> =>
       Number(await node.call('EXISTS', full)) === 1;
-    await this.acks.confirm(this.written(`executed the request (${what})`, name, this.timeoutMs, isThere));
+    await this.acks.confirm(this.written(`executed the request (${what})`, name, this.timeoutMs, hasWrite));
   }
 
   private confirmation(what: string, claim: Claim): Confirmation {
@@ -89,12 +86,11 @@ export class ReplicatedStep {
     return this.written(what, lockName(claim.key), limitMs, (node, name) => isHolder(node, name, claim));
   }
 
-  /** @param isThere whether that server has what was written under that name */
   private written(
     what: string,
     ownName: string,
     limitMs: number,
-    isThere: (node: RedisNode, name: string) => Promise<boolean>,
+    hasWrite: (node: RedisNode, name: string) => Promise<boolean>,
   ): Confirmation {
     const { node, stream } = this;
     const { client, servers } = this.connection;
@@ -105,13 +101,12 @@ export class ReplicatedStep {
       );
     }
     if (!servers.redirects) return { what, node, stream, limitMs };
-    // a node that was given the prefix itself puts it before the name
+    // A node client with its own `keyPrefix` applies it itself.
     const name = (keyPrefixOf(node) ? '' : keyPrefixOf(client)) + ownName;
-    return { what, node, stream, limitMs, isHere: () => isThere(node, name) };
+    return { what, node, stream, limitMs, isOnNode: () => hasWrite(node, name) };
   }
 }
 
-/** Whether that server has the lock of this owner. */
 async function isHolder(node: RedisNode, name: string, { mode, owner }: Claim): Promise<boolean> {
   if (mode === 'exclusive') return String(await node.call('GET', name)).startsWith(`${owner}|`);
   return Number(await node.call('HEXISTS', `${name}:group`, owner)) === 1;

@@ -1,59 +1,58 @@
 import type { Clock } from '../../../common/clock.js';
 import type { NodeHealth } from '../../../spi/lock-backend.js';
-import { HEALTH_LIMIT_MS, healthByVisit, healthOf, isDown } from './node-health.js';
+import { HEALTH_TIMEOUT_MS, probeHealth, healthOf, downStatus } from './node-health.js';
 import { knownOptions, type RedisNode } from '../client/redis-client.js';
-import { lineTo, lineToSentinel, sentinelsOf, type Address } from './sentinels.js';
+import { directConnection, sentinelConnection, sentinelsOf, type Address } from './sentinels.js';
 import { within } from '../../shared/time-limit.js';
 
-/** How the Sentinels are, and the replicas that they know of; all within `limitMs`. Never rejects. */
+/** Checks the health of the Sentinels and their replicas within `limitMs`. Never rejects. */
 export async function sentinelHealth(
   client: RedisNode,
   clock: Clock,
-  limitMs = HEALTH_LIMIT_MS,
+  limitMs = HEALTH_TIMEOUT_MS,
 ): Promise<readonly NodeHealth[]> {
   const untilMs = clock.now() + limitMs;
-  const visits = sentinelsOf(client).map((address) => new SentinelVisit(client, address, clock, untilMs));
-  // the first who knows will do: another one may be silent until the end
-  const replicas = await Promise.any(visits.map((visit) => visit.replicas)).catch(() => []);
+  const probes = sentinelsOf(client).map((address) => new SentinelProbe(client, address, clock, untilMs));
+  // Use the first response, since other Sentinels may be unresponsive.
+  const replicas = await Promise.any(probes.map((probe) => probe.replicas)).catch(() => []);
   const [seen, sentinels] = await Promise.all([
-    Promise.all(replicas.map((address) => visitReplica(client, address, clock, untilMs))),
-    Promise.all(visits.map((visit) => visit.health)),
+    Promise.all(replicas.map((address) => probeReplica(client, address, clock, untilMs))),
+    Promise.all(probes.map((probe) => probe.health)),
   ]);
   return [...seen, ...sentinels].map((node) => ({ ...node, spare: true }));
 }
 
-/** A connection to one Sentinel, for two questions. */
-class SentinelVisit {
-  /** Rejects when it does not say. */
+/** A temporary connection that reads one Sentinel's health and replica list. */
+class SentinelProbe {
   readonly replicas: Promise<readonly Address[]>;
   readonly health: Promise<NodeHealth>;
 
   constructor(client: RedisNode, address: Address, clock: Clock, untilMs: number) {
     const node = `${address.host}:${address.port}`;
     const { name } = knownOptions(client);
-    const visitor = lineToSentinel(client, address, {});
+    const connection = sentinelConnection(client, address, {});
     const leftMs = (): number => Math.max(1, untilMs - clock.now());
-    const connected = within(clock, leftMs(), visitor.connect());
+    const connected = within(clock, leftMs(), connection.connect());
     this.replicas = connected
-      .then(() => within(clock, leftMs(), visitor.call('SENTINEL', 'REPLICAS', name ?? '')))
+      .then(() => within(clock, leftMs(), connection.call('SENTINEL', 'REPLICAS', name ?? '')))
       .then(addressesIn);
     const health = connected
-      .then(() => healthOf(visitor, node, clock, leftMs()))
-      .catch((error: unknown) => isDown(node, error));
+      .then(() => healthOf(connection, node, clock, leftMs()))
+      .catch((error: unknown) => downStatus(node, error));
     this.health = health.then((found) => ({ ...found, role: 'sentinel' }));
-    void Promise.allSettled([this.replicas, this.health]).then(() => visitor.disconnect());
+    void Promise.allSettled([this.replicas, this.health]).then(() => connection.disconnect());
   }
 }
 
-async function visitReplica(
+async function probeReplica(
   client: RedisNode,
   address: Address,
   clock: Clock,
   untilMs: number,
 ): Promise<NodeHealth> {
-  const visitor = lineTo(client, address, {});
+  const connection = directConnection(client, address, {});
   const leftMs = Math.max(1, untilMs - clock.now());
-  const health = await healthByVisit(visitor, `${address.host}:${address.port}`, clock, leftMs);
+  const health = await probeHealth(connection, `${address.host}:${address.port}`, clock, leftMs);
   return health.state === 'down' ? { ...health, role: 'replica' } : health;
 }
 
@@ -61,13 +60,13 @@ async function visitReplica(
 function addressesIn(reply: unknown): Address[] {
   if (!Array.isArray(reply)) return [];
   return reply.flatMap((entry: unknown) => {
-    const facts = factsOf(entry);
-    const host = facts.get('ip');
-    return host ? [{ host, port: Number(facts.get('port')) }] : [];
+    const fields = fieldsOf(entry);
+    const host = fields.get('ip');
+    return host ? [{ host, port: Number(fields.get('port')) }] : [];
   });
 }
 
-function factsOf(entry: unknown): ReadonlyMap<string, string> {
+function fieldsOf(entry: unknown): ReadonlyMap<string, string> {
   if (Array.isArray(entry)) {
     const pairs = entry.flatMap((name: unknown, at) =>
       at % 2 === 0 ? [[String(name), String(entry[at + 1])] as const] : [],

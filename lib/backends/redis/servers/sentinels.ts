@@ -1,5 +1,6 @@
-import { VISIT } from './node-health.js';
-import { DISCONNECT_LIMIT_MS } from '../client/own-client.js';
+/** Creates direct connections to Sentinels and the servers they monitor, with a Sentinel client's settings. */
+import { PROBE_OPTIONS } from './node-health.js';
+import { DISCONNECT_TIMEOUT_MS } from '../client/create-client.js';
 import { knownOptions, type RedisNode } from '../client/redis-client.js';
 
 export interface Address {
@@ -7,16 +8,14 @@ export interface Address {
   readonly port: number;
 }
 
-/** The Sentinels that a client was told of. */
 export function sentinelsOf(client: RedisNode): Address[] {
   const { sentinels } = knownOptions(client);
   return (sentinels ?? []).map(({ host, port }) => ({ host: host ?? 'localhost', port: port ?? 26_379 }));
 }
 
-/** A further connection, made like the client's own one, to a Sentinel. */
-export function lineToSentinel(client: RedisNode, address: Address, settings: object): RedisNode {
+export function sentinelConnection(client: RedisNode, address: Address, settings: object): RedisNode {
   const { sentinelUsername, sentinelPassword, sentinelTLS } = knownOptions(client);
-  return lineTo(client, address, {
+  return directConnection(client, address, {
     username: sentinelUsername ?? null,
     password: sentinelPassword ?? null,
     tls: sentinelTLS,
@@ -25,11 +24,10 @@ export function lineToSentinel(client: RedisNode, address: Address, settings: ob
   });
 }
 
-/** The same to a server that the Sentinels know. */
-export function lineTo(client: RedisNode, address: Address, settings: object): RedisNode {
-  const line = client.duplicate({
-    ...VISIT,
-    disconnectTimeout: DISCONNECT_LIMIT_MS,
+export function directConnection(client: RedisNode, address: Address, settings: object): RedisNode {
+  const connection = client.duplicate({
+    ...PROBE_OPTIONS,
+    disconnectTimeout: DISCONNECT_TIMEOUT_MS,
     ...address,
     sentinels: null,
     name: null,
@@ -38,7 +36,7 @@ export function lineTo(client: RedisNode, address: Address, settings: object): R
     keyPrefix: '',
     ...settings,
   });
-  // who uses it tells of its trouble, or has none; the client would tell the console
-  line.on('error', () => undefined);
-  return line;
+  // Callers report their own errors; without a listener the driver would print them.
+  connection.on('error', () => undefined);
+  return connection;
 }

@@ -2,15 +2,13 @@ import { lockName, prefixOf } from '../steps/key-names.js';
 import { slotOf, slotsOfNumbered } from './slots.js';
 
 /**
- * Where a cluster remembers the last fence of a lock: in the lock's own slot, because a script reaches no other. One
- * name for all locks of a prefix that share a slot, so that it costs no memory per lock: `{prefix#n}:fence`, with the
- * first number n whose slot is the one wanted. A `#` is in no lock's name. It begins like
- * one, so that the rights to the locks are enough.
+ * Names the fencing token key in a lock's own cluster slot, the only slot its script can reach. Locks with the same
+ * prefix and slot share `{prefix#n}:fence`, with the first n that hashes to that slot, so there is no memory cost per
+ * lock. `#` rules out collisions with locks, and the prefix keeps the key within the locks' ACL pattern.
  */
 export class SlotFences {
   private readonly byPrefix = new Map<string, SlotTags>();
 
-  /** @param clientPrefix what the client puts before every key */
   constructor(private readonly clientPrefix: string) {}
 
   nameFor(key: string): string {
@@ -21,7 +19,7 @@ export class SlotFences {
   }
 }
 
-/** The names of one prefix, found in the order of their numbers, each slot's once; all of them in some milliseconds. */
+/** Searches and caches one prefix's tag for each slot. Finding all of them takes a few milliseconds. */
 class SlotTags {
   private readonly numbers = new Map<number, number>();
   private next = 0;
@@ -31,7 +29,7 @@ class SlotTags {
     clientPrefix: string,
     private readonly prefix: string,
   ) {
-    // with a brace of its own the client decides on the slot
+    // A brace in the client prefix determines the hash tag.
     this.slotOfNumber = clientPrefix.includes('{')
       ? (number) => slotOf(clientPrefix + this.nameOf(number))
       : slotsOfNumbered(`${prefix}#`);
@@ -41,8 +39,8 @@ class SlotTags {
     for (;;) {
       const found = this.numbers.get(slot);
       if (found !== undefined) return this.nameOf(found);
-      const its = this.slotOfNumber(this.next);
-      if (!this.numbers.has(its)) this.numbers.set(its, this.next);
+      const candidateSlot = this.slotOfNumber(this.next);
+      if (!this.numbers.has(candidateSlot)) this.numbers.set(candidateSlot, this.next);
       this.next++;
     }
   }

@@ -9,12 +9,12 @@ test.each([
   ['a{foo}b{bar}', 12_182],
   ['foo{}{bar}', 8_363],
   ['foo{{bar}}zap', 4_015],
-])('the slot of %s is that of the specification', (name, slot) => {
+])('hashes %s as specified', (name, slot) => {
   expect(slotOf(name)).toBe(slot);
 });
 
 test.each(['', 'app:', '{app}:'])(
-  'with the client prefix "%s", a fence is in the slot of its lock',
+  'keeps the fencing token in the lock\'s slot with client prefix "%s"',
   (clientPrefix) => {
     const fences = new SlotFences(clientPrefix);
     const names = new Set<string>();
@@ -31,7 +31,7 @@ test.each(['', 'app:', '{app}:'])(
   },
 );
 
-test('prefixes have fences of their own', () => {
+test('uses separate fencing token keys per prefix', () => {
   const fences = new SlotFences('');
   expect(fences.nameFor('shop:a')).toMatch(/^\{shop#\d+\}:fence$/);
   expect(fences.nameFor('bank:a')).toMatch(/^\{bank#\d+\}:fence$/);

@@ -1,18 +1,16 @@
+/** Checks a server's version, role, database, ACL and clock at startup. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { databaseOf, type RedisNode } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
-import { allowedScript, allScripts } from '../scripts/redis-script.js';
+import { checkAclScript, allScripts } from '../scripts/redis-script.js';
 import { lockName } from '../steps/key-names.js';
-import { SAMPLE } from './key-rules.js';
+import { PROBE_KEY } from './key-access-probe.js';
 import { assertUsable, warningsOf, parseInfo, type RedisMode } from './redis-server-info.js';
 
-/** Clocks that differ by less are taken to agree: an answer may have been under way for long. */
-const CLOCK_GRAIN_MS = 10_000;
+/** Generous, because the response may be delayed. */
+const CLOCK_TOLERANCE_MS = 10_000;
 
-/**
- * Teaches a server the scripts. Rejects, in a sentence, one that cannot keep locks; resolves with what had better be
- * known of it.
- */
+/** Also loads the scripts. Rejects if the server is unsuitable; otherwise resolves with warnings. */
 export async function checkServer(
   node: RedisNode,
   address: string,
@@ -28,7 +26,7 @@ export async function checkServer(
   return [...warningsOf(info, address), ...permissions, ...clock];
 }
 
-/** The client goes on in database 0 when it may not have the one that it asked for. */
+/** The client silently stays in database 0 if SELECT fails. */
 async function checkDatabase(node: RedisNode, address: string): Promise<void> {
   const database = databaseOf(node);
   if (database === 0) return;
@@ -40,14 +38,14 @@ async function checkDatabase(node: RedisNode, address: string): Promise<void> {
   });
 }
 
-/** A user may be allowed some commands and not others; better to know now than with the first waiter. */
+/** Finds missing ACL permissions at startup instead of at the first contention. */
 async function checkPermissions(node: RedisNode, address: string): Promise<readonly Error[]> {
-  const { source } = allowedScript;
+  const { source } = checkAclScript;
   const channel = 'interlock:allowed';
   const reply = await node.eval(source, 0, channel).catch((error: unknown) => {
-    // some clusters behind one address run no script without a key
+    // Some clusters behind a single address require a key.
     if (codeOf(messageOf(error)) !== 'ERR') throw error;
-    return node.eval(source, 1, lockName(SAMPLE), channel);
+    return node.eval(source, 1, lockName(PROBE_KEY), channel);
   });
   const refused = reply as string[];
   const needed = refused.filter((command) => command !== 'PUBLISH');
@@ -62,11 +60,11 @@ async function checkPermissions(node: RedisNode, address: string): Promise<reado
   return [new BackendError(message, 'denied')];
 }
 
-/** For information: locks go by the server's clock alone, but whoever compares logs would like to know. */
+/** Informational: locks only use the server clock, but skew makes logs hard to compare. */
 async function checkClock(node: RedisNode, address: string): Promise<readonly Error[]> {
   const [seconds, micros] = (await node.call('TIME')) as [string, string];
   const aheadMs = Number(seconds) * 1000 + Number(micros) / 1000 - Date.now();
-  if (Math.abs(aheadMs) < CLOCK_GRAIN_MS) return [];
+  if (Math.abs(aheadMs) < CLOCK_TOLERANCE_MS) return [];
   const difference = `${Math.round(Math.abs(aheadMs) / 1000)} s ${aheadMs > 0 ? 'ahead of' : 'behind'} the local clock`;
   return [
     new Error(

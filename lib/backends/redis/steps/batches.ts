@@ -1,14 +1,15 @@
-/** So many leases or places are kept in one step; nobody else is served meanwhile, for about half a millisecond. */
-const BATCH = 250;
+/** Splits renewals and heartbeats into bounded batches of one slot each. */
 
-/** What one step can do: of one slot, and not too much. */
+/** A full batch blocks the server for about half a millisecond. */
+const MAX_BATCH_SIZE = 250;
+
 export function batchesOf<T>(items: readonly T[], slotOf: (item: T) => number): T[][] {
   const batches: T[][] = [];
   const open = new Map<number, T[]>();
   for (const item of items) {
     const slot = slotOf(item);
     let batch = open.get(slot);
-    if (!batch || batch.length === BATCH) {
+    if (!batch || batch.length === MAX_BATCH_SIZE) {
       batch = [];
       batches.push(batch);
       open.set(slot, batch);

@@ -1,3 +1,4 @@
+/** Renews leases and sends wait queue heartbeats, in batches. */
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import type { Heartbeat } from '../../shared/notification-router.js';
 import type { RedisConnection } from '../client/redis-connection.js';
@@ -13,15 +14,13 @@ const RENEW_OUTCOMES = new Map<string, RenewOutcome>([
   ['0', 'gone'],
 ]);
 
-/** How often a waiting place shows life, and how seldom it may where there are thousands of them. */
+/** Heartbeat interval of a waiter, and its maximum when there are thousands. */
 export const POLL_MS = 300;
-export const LONGEST_POLL_MS = 900;
-/** Of three, two may be late or lost. */
-const SIGNS_A_LIFE = 10 / 3;
+export const MAX_POLL_MS = 900;
+/** Tolerates two late or lost heartbeats out of three. */
+const HEARTBEATS_PER_TTL = 10 / 3;
 
-/** Keeps leases, and places in the lines, over one connection: as many in one step as go together. */
 export class KeepAlive {
-  /** @param replication where replicas have to acknowledge a renewal */
   constructor(
     private readonly connection: RedisConnection,
     private readonly format: ClaimFormat,
@@ -31,41 +30,41 @@ export class KeepAlive {
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     const { servers } = this.connection;
     const batches = batchesOf(grants, ({ claim }) => servers.slotOf(claim.key));
-    const answers = await Promise.allSettled(batches.map((batch) => this.renewBatch(batch)));
-    const failure = answers.find((answer) => answer.status === 'rejected');
-    if (failure && answers.every((answer) => answer.status === 'rejected')) throw failure.reason;
+    const results = await Promise.allSettled(batches.map((batch) => this.renewBatch(batch)));
+    const failure = results.find((result) => result.status === 'rejected');
+    if (failure && results.every((result) => result.status === 'rejected')) throw failure.reason;
     const outcomes = new Map<Grant, RenewOutcome>();
-    for (const [nth, answer] of answers.entries()) {
-      if (answer.status === 'rejected') continue;
-      batches[nth]?.forEach((grant, at) => outcomes.set(grant, answer.value[at] ?? 'unknown'));
+    for (const [index, result] of results.entries()) {
+      if (result.status === 'rejected') continue;
+      batches[index]?.forEach((grant, at) => outcomes.set(grant, result.value[at] ?? 'unknown'));
     }
-    // one slot that fails says nothing of the others
+    // A failed batch does not affect the others.
     return grants.map((grant) => outcomes.get(grant) ?? 'unknown');
   }
 
-  /** Of each of them, whether it had better ask for itself. */
-  async stay(claims: readonly Claim[], nextMs = POLL_MS): Promise<readonly boolean[]> {
+  /** Returns for each claim whether it should retry now. */
+  async heartbeat(claims: readonly Claim[], nextMs = POLL_MS): Promise<readonly boolean[]> {
     const { servers } = this.connection;
     const batches = batchesOf(claims, ({ key }) => servers.slotOf(key));
-    const answers = await Promise.allSettled(
-      batches.map((batch) => this.stayBatch(batch, nextMs * SIGNS_A_LIFE)),
+    const results = await Promise.allSettled(
+      batches.map((batch) => this.heartbeatBatch(batch, nextMs * HEARTBEATS_PER_TTL)),
     );
-    const ask = new Set<Claim>();
-    for (const [nth, answer] of answers.entries()) {
-      // of those whose servers did not answer, each finds out for himself
-      batches[nth]?.forEach((claim, at) => {
-        if (answer.status === 'rejected' || answer.value[at] !== false) ask.add(claim);
+    const shouldRetry = new Set<Claim>();
+    for (const [index, result] of results.entries()) {
+      // After a failed batch, each waiter retries individually.
+      batches[index]?.forEach((claim, at) => {
+        if (result.status === 'rejected' || result.value[at] !== false) shouldRetry.add(claim);
       });
     }
-    return claims.map((claim) => ask.has(claim));
+    return claims.map((claim) => shouldRetry.has(claim));
   }
 
   private async renewBatch(grants: readonly Grant[]): Promise<RenewOutcome[]> {
     const { connection } = this;
     const { servers } = connection;
-    const step = this.replication?.of(grants[0]?.claim.key ?? '');
+    const write = this.replication?.prepare(grants[0]?.claim.key ?? '');
     const names = grants.map(({ claim }) => lockName(claim.key));
-    names.push(...grants.flatMap(({ claim }) => servers.witnesses(claim.key, claim.mode)));
+    names.push(...grants.flatMap(({ claim }) => servers.migrationKeys(claim.key, claim.mode)));
     const leases = grants.flatMap(({ claim }) => [claim.owner, String(claim.ttlMs)]);
     const what = nameOf(grants.map(({ claim }) => claim.key));
     const outcomes = await connection.run({
@@ -73,44 +72,44 @@ export class KeepAlive {
       key: what,
       script: renewScript,
       keys: new StepKeys(names),
-      given: leases,
-      read: (reply) => Array.from(String(reply), (digit) => RENEW_OUTCOMES.get(digit) ?? 'unknown'),
+      args: leases,
+      parse: (reply) => Array.from(String(reply), (digit) => RENEW_OUTCOMES.get(digit) ?? 'unknown'),
     });
-    return step ? step.confirmRenewal(what, grants, outcomes) : outcomes;
+    return write ? write.confirmRenewal(what, grants, outcomes) : outcomes;
   }
 
-  private async stayBatch(claims: readonly Claim[], aliveForMs: number): Promise<boolean[]> {
+  private async heartbeatBatch(claims: readonly Claim[], aliveForMs: number): Promise<boolean[]> {
     const { connection } = this;
     const { servers } = connection;
     const names = claims.map(({ key }) => lockName(key));
-    names.push(...claims.flatMap(({ key, mode }) => servers.witnesses(key, mode)));
-    const places = claims.map((claim) => this.format.placeOf(claim));
+    names.push(...claims.flatMap(({ key, mode }) => servers.migrationKeys(key, mode)));
+    const entries = claims.map((claim) => this.format.queueEntryOf(claim));
     const sentAtMs = connection.clock.now();
     return connection.run({
       verb: 'refresh the wait queue entry for',
       key: nameOf(claims.map(({ key }) => key)),
       script: stayScript,
       keys: new StepKeys(names),
-      given: [String(Math.round(aliveForMs)), ...places],
-      read: (reply) => {
+      args: [String(Math.round(aliveForMs)), ...entries],
+      parse: (reply) => {
         const [digits, aliveUntil] = reply as [string, string | number];
-        const ask = Array.from(digits, (digit) => digit === '1');
-        // at once: a message that says what became of a place may be right behind
-        this.stood(
-          claims.filter((_, nth) => ask[nth] === false),
+        const shouldRetry = Array.from(digits, (digit) => digit === '1');
+        // Record it now: a handoff message that refers to this heartbeat may follow immediately.
+        this.recordHeartbeat(
+          claims.filter((_, index) => shouldRetry[index] === false),
           { sentAtMs, aliveUntil: Number(aliveUntil) },
         );
-        return ask;
+        return shouldRetry;
       },
     });
   }
 
-  private stood(claims: readonly Claim[], sign: Heartbeat): void {
-    for (const { owner } of claims) this.connection.hints.recordHeartbeat(owner, sign);
+  private recordHeartbeat(claims: readonly Claim[], heartbeat: Heartbeat): void {
+    for (const { owner } of claims) this.connection.notifications.recordHeartbeat(owner, heartbeat);
   }
 }
 
-/** Of the locks of a batch, for people. */
+/** Describes a batch for messages. */
 function nameOf(keys: readonly string[]): string {
   return keys.length === 1 ? (keys[0] ?? '') : `${keys.length} locks`;
 }

@@ -6,12 +6,12 @@ export function lockName(key: string): string {
   return `{${key}}`;
 }
 
-/** Where those are that hold it together. */
+/** The sorted set of shared or permit holders. */
 export function holdersName(key: string): string {
   return `{${key}}:held`;
 }
 
-/** Where the last fence is remembered: one name for all locks of a prefix, so that it costs no memory per lock. */
+/** Stores the last fencing token. Shared by all locks of a prefix, so there is no memory cost per lock. */
 export function fenceName(key: string): string {
   return `{${prefixOf(key)}}:fence`;
 }
@@ -22,13 +22,13 @@ export function prefixOf(key: string): string {
   return end < 0 ? key : key.slice(0, end);
 }
 
-/** The lock that a key on the server belongs to; undefined when it is none of ours. */
+/** Returns the lock that a Redis key belongs to, if any. */
 export function lockOf(name: string): string | undefined {
   return /^\{([^{}]+)\}(?::(?:held|line))?$/.exec(name)?.[1];
 }
 
-/** The pattern of a scan that finds all names that begin and end so. */
-export function namePattern(beginning: string, ending: string): string {
+/** Builds an escaped SCAN pattern. */
+export function namePattern(prefix: string, suffix: string): string {
   const literal = (text: string): string => text.replace(/[\\*?[\]]/g, '\\$&');
-  return `${literal(beginning)}*${literal(ending)}`;
+  return `${literal(prefix)}*${literal(suffix)}`;
 }

@@ -1,19 +1,20 @@
+/** Scans all primaries for lock keys, page by page. */
 import type { KeySight } from '../../../spi/lock-backend.js';
 import { lockOf, namePattern } from './key-names.js';
 import { keyPrefixOf } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 
 const PAGE = '250';
-/** Where nothing else is asked for them: a server goes through so many in a millisecond or two. */
+/** For scans without follow-up requests; takes the server one or two milliseconds. */
 const LARGE_PAGE = '5000';
 
-/** The keys of locks that start with `prefix`, primary by primary, page by page; some more than once, as SCAN has it. */
+/** Like SCAN, may yield a key more than once. */
 export async function* scanLocks(connection: RedisConnection, prefix: string): AsyncGenerator<string[]> {
   for await (const names of scanNames(connection, `{${prefix}`, '', PAGE))
     yield names.map(lockOf).filter((key) => key !== undefined);
 }
 
-/** The same in larger pages, and whether there is a line behind them. */
+/** Uses larger pages and reports which locks have waiters. */
 export async function* scanKeys(connection: RedisConnection, prefix: string): AsyncGenerator<KeySight[]> {
   for await (const names of scanNames(connection, `{${prefix}`))
     yield names.flatMap((name) => {
@@ -22,15 +23,15 @@ export async function* scanKeys(connection: RedisConnection, prefix: string): As
     });
 }
 
-/** The names of keys that begin and end so, without what the client puts before each. */
+/** Yields matching Redis keys without the client's prefix. */
 export async function* scanNames(
   connection: RedisConnection,
-  beginning: string,
-  ending = '',
+  prefix: string,
+  suffix = '',
   page = LARGE_PAGE,
 ): AsyncGenerator<string[]> {
   const clientPrefix = keyPrefixOf(connection.client);
-  const pattern = namePattern(clientPrefix + beginning, ending);
+  const pattern = namePattern(clientPrefix + prefix, suffix);
   for (const node of connection.servers.primaries()) {
     let cursor = '0';
     do {

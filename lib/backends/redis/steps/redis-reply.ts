@@ -1,7 +1,8 @@
+/** Parses the replies of the lock scripts. */
 import type { Busy, HolderSnapshot, LockMode, LockSnapshot } from '../../../spi/lock-backend.js';
 
-/** How the scripts answer, as the client hands it over: integers as numbers, or as strings when it was told to. */
-type Fact = string | number;
+/** Integers arrive as strings if the client has `stringNumbers`. */
+type Field = string | number;
 
 const MODES = new Map<string, LockMode>([
   ['e', 'exclusive'],
@@ -14,23 +15,23 @@ const STATES = new Map<string, 'lingering' | 'delayed'>([
   ['d', 'delayed'],
 ]);
 
-const FACTS_PER_HOLDER = 6;
+const FIELDS_PER_HOLDER = 6;
 
-/** `claim` answered { holder or '', expires in ms, ahead, alive until }. */
-export function readBusy([holder, expiresInMs, ahead]: readonly Fact[]): Busy {
+/** Parses a refusal of claim.lua. */
+export function readBusy([holder, expiresInMs, ahead]: readonly Field[]): Busy {
   const when = { expiresInMs: Math.max(0, Number(expiresInMs)), ahead: Number(ahead) };
   return holder ? { holder: String(holder), ...when } : when;
 }
 
-/** `inspect` answered { waiting, kind of the first who waits or '', mode of the holders or '', holder, … }. */
-export function readSnapshot(key: string, facts: readonly Fact[]): LockSnapshot | null {
-  const [waiting, kind, mode, ...rest] = facts;
+/** Parses the result of snapshot.lua. */
+export function readSnapshot(key: string, fields: readonly Field[]): LockSnapshot | null {
+  const [waiting, kind, mode, ...rest] = fields;
   const holders: HolderSnapshot[] = [];
   let of = Infinity;
-  for (let at = 0; at < rest.length; at += FACTS_PER_HOLDER) {
-    const [owner, take, ofThis, fence, expiresInMs, what] = rest.slice(at, at + FACTS_PER_HOLDER);
+  for (let at = 0; at < rest.length; at += FIELDS_PER_HOLDER) {
+    const [owner, take, ofThis, fence, expiresInMs, stateCode] = rest.slice(at, at + FIELDS_PER_HOLDER);
     of = Math.min(of, Number(ofThis));
-    const state = STATES.get(String(what));
+    const state = STATES.get(String(stateCode));
     holders.push({
       owner: String(owner),
       take: Number(take),
@@ -53,19 +54,19 @@ export function readSnapshot(key: string, facts: readonly Fact[]): LockSnapshot 
   };
 }
 
-/** `inspect-all` answered for each lock its facts, or '' when it is none, and the owners of those who wait. */
+/** Parses the reply of inspect-all.lua. */
 export function readSnapshots(
   keys: readonly string[],
   reply: readonly unknown[],
 ): readonly (LockSnapshot | null)[] {
-  return keys.map((key, nth) => {
-    const facts = reply[2 * nth];
-    const snapshot = Array.isArray(facts) ? readSnapshot(key, facts as readonly Fact[]) : null;
-    const line = (reply[2 * nth + 1] ?? []) as readonly string[];
+  return keys.map((key, index) => {
+    const fields = reply[2 * index];
+    const snapshot = Array.isArray(fields) ? readSnapshot(key, fields as readonly Field[]) : null;
+    const line = (reply[2 * index + 1] ?? []) as readonly string[];
     return snapshot && { ...snapshot, line };
   });
 }
 
-function modeOf(letter: Fact | undefined): LockMode {
+function modeOf(letter: Field | undefined): LockMode {
   return MODES.get(String(letter)) ?? 'exclusive';
 }

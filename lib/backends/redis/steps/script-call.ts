@@ -1,6 +1,6 @@
 import { isCluster, knownOptions, type RedisClient, type RedisNode } from '../client/redis-client.js';
-import type { Repeated } from '../client/resends.js';
-import type { Step } from './step.js';
+import type { WasResent } from '../client/resends.js';
+import type { ScriptRequest } from './script-request.js';
 import { bulk } from './step-keys.js';
 
 const ANSWERED = Promise.resolve() as Promise<never>;
@@ -22,9 +22,9 @@ export class ScriptCall<T = unknown> {
 
   /** @param repair what is done about an error */
   constructor(
-    private step: Step<T> | undefined,
-    repair: (step: Step<T>, error: unknown, repeated: Repeated) => Promise<T>,
-    repeated: Repeated,
+    private step: ScriptRequest<T> | undefined,
+    repair: (step: ScriptRequest<T>, error: unknown, repeated: WasResent) => Promise<T>,
+    repeated: WasResent,
   ) {
     let settle!: (answer: T | Promise<T>) => void;
     this.promise = new Promise((resolve) => {
@@ -46,15 +46,15 @@ export class ScriptCall<T = unknown> {
   /** For errors and traces. */
   get args(): string[] {
     if (!this.step) return [];
-    const { script, keys, given } = this.step;
+    const { script, keys, args: given } = this.step;
     return [script.sha, String(keys.names.length), ...keys.names, ...given];
   }
 
   toWritable(): string {
     if (!this.step) return '';
-    const { script, keys, given } = this.step;
-    let text = `*${3 + keys.names.length + given.length}\r\n${script.head}${keys.text}`;
-    for (const argument of given) text += bulk(argument);
+    const { script, keys, args } = this.step;
+    let text = `*${3 + keys.names.length + args.length}\r\n${script.head}${keys.text}`;
+    for (const argument of args) text += bulk(argument);
     return text;
   }
 
@@ -70,9 +70,9 @@ export function takesScriptCalls(client: RedisClient): client is RedisNode {
 }
 
 /** What the reply means; one that means nothing rejects. */
-function read<T>(step: Step<T>, reply: unknown, repeated: Repeated): T | Promise<T> {
+function read<T>(step: ScriptRequest<T>, reply: unknown, repeated: WasResent): T | Promise<T> {
   try {
-    return step.read(textOf(reply), repeated);
+    return step.parse(textOf(reply), repeated);
   } catch (error) {
     const cause = error as Error;
     return Promise.reject(cause);

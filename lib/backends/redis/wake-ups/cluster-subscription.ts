@@ -1,39 +1,44 @@
+/** Receives wake-up notifications from a Redis Cluster. */
 import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
-import { closeClient } from '../client/own-client.js';
-import { speaksResp3, type RedisCluster, type RedisNode } from '../client/redis-client.js';
-import { forgetSubscription, hangUp, secondLine, type Subscription, type Listener } from './subscription.js';
+import { closeClient } from '../client/create-client.js';
+import { usesResp3, type RedisCluster, type RedisNode } from '../client/redis-client.js';
+import {
+  forgetSubscription,
+  unsubscribeQuietly,
+  subscriberConnection,
+  type Subscription,
+  type Listener,
+} from './subscription.js';
 
-/** Copies of a message come within milliseconds of each other, or not at all. */
-const MOST_REMEMBERED = 4_096;
+/** Copies of a message arrive within milliseconds of each other. */
+const DEDUPLICATION_WINDOW = 4_096;
 
-/** The subscription with one node. */
-interface Line {
+interface NodeSubscription {
   readonly client: RedisNode;
-  /** Whether it is our own, and not the one that commands to this node go through. */
-  readonly isSecond: boolean;
+  /** False if the connection also carries commands. */
+  readonly isDedicated: boolean;
   readonly onClose: () => void;
 }
 
 /**
- * The subscription in a cluster: with each primary. A cluster passes what is published on to all nodes, so one would do,
- * but messages that follow each other closely wait for each other on the way between the nodes (ADR 9). Each message
- * is passed on once. When the connection to a node is lost, the others are heard all the same.
+ * Subscribes on every primary and delivers each message once. One node would suffice, but the cluster bus delays
+ * messages sent in quick succession (ADR 9). It also survives the loss of a node.
  */
 export class ClusterSubscription implements Subscription {
   readonly shared = false;
-  private readonly lines = new Map<RedisNode, Line>();
+  private readonly subscriptions = new Map<RedisNode, NodeSubscription>();
   private attempts = 0;
   private timer: Timer | undefined;
   private wasLost = false;
-  private isDeaf = false;
+  private isDenied = false;
   private closed = false;
-  /** Of the last messages, each of which comes by every node. */
+  /** Recent messages, for deduplication. */
   private readonly heard = new Set<string>();
   private readonly onMessage = (channel: string, message: string): void => {
     if (channel !== this.listener.channel || this.heard.has(message)) return;
     this.heard.add(message);
-    if (this.heard.size > MOST_REMEMBERED) this.heard.delete(this.heard.values().next().value ?? '');
+    if (this.heard.size > DEDUPLICATION_WINDOW) this.heard.delete(this.heard.values().next().value ?? '');
     this.listener.receive(message);
   };
 
@@ -55,84 +60,85 @@ export class ClusterSubscription implements Subscription {
   async close(): Promise<void> {
     this.closed = true;
     this.timer?.clear();
-    const ended = [...this.lines].map(([node, line]) => this.end(node, line));
+    const ended = [...this.subscriptions].map(([node, entry]) => this.end(node, entry));
     await Promise.all(ended);
   }
 
-  /** With all primaries that are in reach and not listened to yet. */
+  /** Subscribes on each reachable primary that has no subscription yet. */
   private async listen(): Promise<void> {
     if (this.closed) return;
     const ready = this.cluster.nodes('master').filter(({ status }) => status === 'ready');
-    const fresh = ready.filter((node) => !this.lines.has(node));
-    const heard = await Promise.all(fresh.map((node) => this.listenTo(node)));
-    this.leaveFormer();
-    if (this.lines.size === 0 && !this.isDeaf) return this.tryLater();
-    if (!this.wasLost || !heard.includes(true)) return;
+    const fresh = ready.filter((node) => !this.subscriptions.has(node));
+    const subscribed = await Promise.all(fresh.map((node) => this.listenTo(node)));
+    this.dropStaleNodes();
+    if (this.subscriptions.size === 0 && !this.isDenied) return this.scheduleRetry();
+    if (!this.wasLost || !subscribed.includes(true)) return;
     this.wasLost = false;
     this.listener.restored();
   }
 
   private async listenTo(node: RedisNode): Promise<boolean> {
-    const isSecond = !speaksResp3(node);
-    const client = isSecond ? secondLine(node, { retryStrategy: null }) : node;
-    const line: Line = { client, isSecond, onClose: () => this.lose(node, line) };
-    // the nodes' own connections tell of the same trouble
-    if (isSecond) client.on('error', () => undefined);
-    this.lines.set(node, line);
+    const isDedicated = !usesResp3(node);
+    const client = isDedicated ? subscriberConnection(node, { retryStrategy: null }) : node;
+    const entry: NodeSubscription = { client, isDedicated, onClose: () => this.onLost(node, entry) };
+    // The command connections report the same errors.
+    if (isDedicated) client.on('error', () => undefined);
+    this.subscriptions.set(node, entry);
     client.on('message', this.onMessage);
     try {
-      if (isSecond) await client.connect();
+      if (isDedicated) await client.connect();
       await client.subscribe(this.listener.channel);
     } catch (error) {
       const refused = client.status === 'ready';
-      if (this.lines.get(node) === line) this.lose(node, line, refused);
-      if (isSecond) void closeClient(client);
-      if (refused) this.refuse(error);
+      if (this.subscriptions.get(node) === entry) this.onLost(node, entry, refused);
+      if (isDedicated) void closeClient(client);
+      if (refused) this.reportDenied(error);
       return false;
     }
-    if (this.closed || this.lines.get(node) !== line) return false;
-    client.on('close', line.onClose);
+    if (this.closed || this.subscriptions.get(node) !== entry) return false;
+    client.on('close', entry.onClose);
     this.attempts = 0;
-    this.isDeaf = false;
+    this.isDenied = false;
     return true;
   }
 
-  /** The client has another connection to these nodes by now, or none; ours would stay for as long as they live. */
-  private leaveFormer(): void {
+  /** Closes the subscriptions of node clients that the cluster client has discarded, which would otherwise leak. */
+  private dropStaleNodes(): void {
     const current = new Set(this.cluster.nodes('all'));
-    const former = [...this.lines].filter(([node]) => !current.has(node));
-    // rather those than none
-    if (former.length < this.lines.size) for (const [node, line] of former) void this.end(node, line);
+    const former = [...this.subscriptions].filter(([node]) => !current.has(node));
+    // Keep them if there are no others.
+    if (former.length < this.subscriptions.size)
+      for (const [node, entry] of former) void this.end(node, entry);
   }
 
-  private lose(node: RedisNode, line: Line, refused = false): void {
-    this.forget(node, line);
+  private onLost(node: RedisNode, entry: NodeSubscription, refused = false): void {
+    this.forget(node, entry);
     this.wasLost = true;
-    if (!refused) this.tryLater();
+    if (!refused) this.scheduleRetry();
   }
 
-  private forget(node: RedisNode, { client, isSecond, onClose }: Line): void {
-    if (!isSecond) forgetSubscription(client, this.listener.channel);
+  private forget(node: RedisNode, { client, isDedicated, onClose }: NodeSubscription): void {
+    if (!isDedicated) forgetSubscription(client, this.listener.channel);
     client.off('message', this.onMessage);
     client.off('close', onClose);
-    this.lines.delete(node);
+    this.subscriptions.delete(node);
   }
 
-  private async end(node: RedisNode, line: Line): Promise<void> {
-    this.forget(node, line);
-    const { client, isSecond } = line;
-    if (isSecond) await closeClient(client);
-    else if (client.status === 'ready') void hangUp(client, this.listener.channel);
+  private async end(node: RedisNode, entry: NodeSubscription): Promise<void> {
+    this.forget(node, entry);
+    const { client, isDedicated } = entry;
+    if (isDedicated) await closeClient(client);
+    else if (client.status === 'ready') void unsubscribeQuietly(client, this.listener.channel);
   }
 
-  /** Told once: whom one node does not let listen, the others do not either. */
-  private refuse(error: unknown): void {
-    if (this.isDeaf) return;
-    this.isDeaf = true;
-    this.listener.deaf(error);
+  /** Reports once, since all nodes deny the same user. */
+  private reportDenied(error: unknown): void {
+    if (this.isDenied) return;
+    this.isDenied = true;
+    this.listener.denied(error);
   }
 
-  private tryLater(): void {
+  private scheduleRetry(): void {
     if (this.closed || this.timer) return;
     const again = (): void => {
       this.timer = undefined;

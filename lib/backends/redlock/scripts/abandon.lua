@@ -1,11 +1,11 @@
--- Gives up whatever an owner has here, refuses it from now on, and tells who comes next.
+-- Removes an owner's vote and queue entry, refuses its later claims and notifies the next waiter.
 --
--- KEYS[1]  the vote
+-- KEYS[1]  vote
 -- ARGV[1]  owner
--- ARGV[2]  the channel that this process listens to at this node
--- ARGV[3]  for how long a late claim is refused, in ms
+-- ARGV[2]  its channel on this node
+-- ARGV[3]  tombstone TTL in ms
 --
--- Answers 1 when the vote was that owner's, else 0.
+-- Returns 1 if the owner held the vote, otherwise 0.
 include('pass-on')
 
 local owner = ARGV[1]
@@ -16,8 +16,8 @@ if holder == owner or holder == '?' .. owner then
   call('DEL', vote)
   passOn()
 end
--- A try that is withdrawn after this takes the fence back that it wrote here. When the server is too short of memory for the
--- mark, it is so for the late claim as well.
+-- The tombstone keeps the vote, so that a later withdrawal can roll back its token. A server that has no memory for the
+-- tombstone also rejects the late claim.
 redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[3])
 redis.pcall('SET', vote .. ':gone:' .. owner, holder == owner and value or '', 'PX', ARGV[3])
 return holder == owner and 1 or 0

@@ -1,8 +1,4 @@
--- Takes the vote from whoever has it, tells him, and who comes next.
---
--- KEYS[1]  the vote
---
--- Answers 1, or 0 when nobody had it.
+-- Removes the vote KEYS[1] and notifies its holder and the next waiter. Returns 1, or 0 if it was not held.
 include('pass-on')
 
 local mark, owner, channel = string.match(call('GET', vote) or '', '^([|?]?)([^|]+)|%d+|%d+|%d+|=?([^|]*)')
@@ -11,7 +7,7 @@ if not owner or mark == '?' then
 end
 call('DEL', vote)
 if mark == '' then
-  -- a renewal may be on its way that other nodes have confirmed already: it must not give him this vote back
+  -- A renewal in flight, already confirmed by other nodes, must not restore this vote.
   redis.pcall('SET', vote .. ':gone:', '', 'PX', '60000')
   redis.pcall('SET', vote .. ':gone:' .. owner, '', 'PX', '60000')
   redis.pcall('PUBLISH', channel, '!' .. owner .. '#' .. now())

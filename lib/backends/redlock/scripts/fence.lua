@@ -1,12 +1,11 @@
--- Writes the fence of an owner who has a majority of votes, if this vote is still his and nobody has written as high a one:
--- it would be no new one then.
+-- Stores the fencing token of a majority holder, if it still holds this vote and the token is the highest.
 --
--- KEYS[1]  the vote
+-- KEYS[1]  vote
 -- ARGV[1]  owner
--- ARGV[2]  fence
--- ARGV[3]  for how long it is remembered, in ms
+-- ARGV[2]  fencing token
+-- ARGV[3]  its TTL in ms
 --
--- Answers the fence when it is written; with a minus, the one that is in the way; or 0 when the vote is not his.
+-- Returns the token if stored, the negated conflicting token, or 0 if the owner does not hold the vote.
 local call = redis.call
 local vote, owner, fence = KEYS[1], ARGV[1], ARGV[2]
 local value = call('GET', vote)

@@ -1,6 +1,4 @@
--- Answers { whose vote it is, as it is written, or ''; for how long still, in ms; how many wait here; the last fence or 0 }.
---
--- KEYS[1]  the vote
+-- Reads the vote KEYS[1]. Returns { holder as stored or '', remaining ms, waiter count, last fencing token or 0 }.
 local call = redis.call
 local vote = KEYS[1]
 local holder = string.match(call('GET', vote) or '', '^([|?]?[^|]+)|')

@@ -1,9 +1,8 @@
--- Passes a vote that has come free here on to whoever has waited longest at this node, and tells him: a piece, not a script.
--- It defines `call`, `vote` (KEYS[1]), `now` and `passOn`.
+-- Fragment: offers a free vote to this node's first waiter. Defines `call`, `vote`, `now`, `handOff` and `dequeue`.
 --
--- Who takes it with the message has it at once, with the fence that all nodes are told. For anybody else, and for whoever has
--- shown no life for a second, the key is kept for a moment: so it is not had by whoever happens to ask first, and those who
--- wait do not take each other's votes away. Whoever hears nothing is passed over.
+-- A waiter that opted in and sent a heartbeat in the last second receives the vote in the message, with the same token
+-- on all nodes. For others the key is briefly reserved, which prevents barging and split votes. Waiters without a
+-- subscriber are skipped.
 local call = redis.call
 local vote = KEYS[1]
 
@@ -11,14 +10,14 @@ local KEPT_MS = 50
 local MOST_DEAF = 100
 local SILENT_US = 1000000
 
--- The time in µs, which also tells two hints to one owner apart that come by several servers of a cluster.
+-- Time in µs. Also lets clients deduplicate notifications that arrive through several cluster nodes.
 local function now()
   local time = call('TIME')
   return time[1] .. string.sub('00000' .. time[2], -6)
 end
 
--- Without a fence, and for how long it is remembered ('' where there are none), the vote itself goes to nobody.
--- Who has looked at the line says who is its first. True when the vote was written anew.
+-- Without `fence`, only reserves the key. `fenceTtl` is '' if fencing is off; `first` is the queue head, if already
+-- read. Returns true if the vote was overwritten.
 local function passOn(fence, rememberedMs, first)
   local line, seen = vote .. ':line', vote .. ':seen'
   for _ = 1, MOST_DEAF do
@@ -50,7 +49,7 @@ local function passOn(fence, rememberedMs, first)
   end
 end
 
--- Ends the place of an owner, whichever way he hears of his turn.
+-- Removes an owner's queue entry, with or without the handoff marker.
 local function leaveLine(channel, owner)
   call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. owner)
   call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)

@@ -1,11 +1,10 @@
--- Gives a vote back, and votes on the next claim of the same process: one step for what a release and a claim right behind it
--- would come to. So that one gets it, unless somebody else came clearly earlier.
+-- Releases a vote and votes on the next claim of the same process, unless another waiter is clearly earlier.
 --
--- KEYS[1]             the vote
--- ARGV[1] to ARGV[4]  as `vote` has them; a '-' for no place in the line
--- ARGV[5] to ARGV[7]  as `release` has them: the owner who gives it back, and the fence of whoever waits, with its memory
+-- KEYS[1]             vote
+-- ARGV[1] to ARGV[4]  as in vote.lua
+-- ARGV[5] to ARGV[7]  the releasing owner, the next waiter's fencing token and its TTL, as in release.lua
 --
--- Answers what `vote` does; or { 0, that } when there was nothing to give back.
+-- Returns the reply of vote.lua, or { 0, reply } if there was nothing to release.
 local value = redis.call('GET', KEYS[1])
 local isHis = value and string.sub(value, 1, #ARGV[5] + 1) == ARGV[5] .. '|'
 local first
@@ -13,7 +12,7 @@ if isHis then
   first = redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0', 'WITHSCORES')[2]
   redis.call('DEL', KEYS[1])
 end
--- Of those who came within a millisecond of each other, the order is up to chance anyway, and he needs no message.
+-- Order within a millisecond is arbitrary anyway, so prefer the local claim, which needs no message.
 if not isHis or first and tonumber(first) + 1000 < (tonumber(ARGV[4]) or math.huge) then
 
   include('pass-on')

@@ -1,14 +1,14 @@
--- Prolongs votes, and never gives one: who lost a vote has to have a majority without it.
+-- Extends votes but never grants one: a holder that lost a vote needs a majority without it.
 --
--- KEYS[i]  a vote
--- ARGV[2i - 1], ARGV[2i]  its owner, and the ttl in ms
+-- KEYS[i]                 vote
+-- ARGV[2i - 1], ARGV[2i]  owner, TTL in ms
 --
--- Answers a string with one digit for each: 1 when it is that owner's, else 0.
+-- Returns one digit per vote: 1 if the owner holds it, otherwise 0.
 local call = redis.call
 local answers = {}
 for i, vote in ipairs(KEYS) do
   local owner, ttl = ARGV[2 * i - 1], ARGV[2 * i]
-  -- something foreign in the place of one must not cost the others theirs
+  -- One key of the wrong type must not fail the batch.
   local value = redis.pcall('GET', vote)
   answers[i] = '0'
   if type(value) == 'string' and string.sub(value, 1, #owner + 1) == owner .. '|' then

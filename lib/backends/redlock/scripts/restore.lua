@@ -1,14 +1,13 @@
--- Gives a holder, whose majority has just been confirmed, the vote that he lacks here; not when somebody has had a majority
--- since, as a higher fence says.
+-- Restores a missing vote of a holder that a majority just confirmed, unless a higher token shows a newer holder.
 --
--- KEYS[1]  the vote
+-- KEYS[1]  vote
 -- ARGV[1]  owner
--- ARGV[2]  ttl in ms
--- ARGV[3]  fence, or 0 without fences
--- ARGV[4]  the channel that this process listens to at this node
--- ARGV[5]  for how long the fence is remembered, in ms
+-- ARGV[2]  TTL in ms
+-- ARGV[3]  fencing token, or 0 if fencing is off
+-- ARGV[4]  the owner's channel on this node
+-- ARGV[5]  TTL of the token in ms
 --
--- Answers 1, or 0 when it is not to be had.
+-- Returns 1 if restored, otherwise 0.
 local call = redis.call
 local vote, owner, ttl, fence = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 if call('EXISTS', vote, vote .. ':gone:' .. owner) > 0 then
@@ -19,7 +18,7 @@ if last and tonumber(last) > tonumber(fence) then
   return 0
 end
 call('SET', vote, owner .. '|0|' .. ttl .. '|' .. fence .. '|' .. ARGV[4], 'PX', ttl)
--- where he was refused he may have a place still
+-- The owner may still be queued on a node that refused it.
 call('ZREM', vote .. ':line', ARGV[4] .. '|' .. owner, '=' .. ARGV[4] .. '|' .. owner)
 call('HDEL', vote .. ':seen', '=' .. ARGV[4] .. '|' .. owner)
 if fence ~= '0' then

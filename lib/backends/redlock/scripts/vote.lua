@@ -1,37 +1,37 @@
--- Gives this node's vote, or says who has it; with a ticket, takes or keeps a place in the line of this node.
+-- Grants this node's vote, or reports its holder and optionally joins the node's wait queue.
 --
--- The keys of one lock on one node. Each has an expiry, always.
---   vote             string  owner|round|ttlMs|fence|channel: who has the vote; its expiry is the lease. The fence is 0 until one
---                            is written. Behind it, where it was written with the vote: |the fence before it, or 0.
---                            '?owner|…': kept for that one for a moment. '|owner|…': it lingers.
---   vote:fence       string  the last fence that was written here
---   vote:line        zset    channel|owner of those who wait → ticket: when they came, in µs. '=channel|…': the vote may
---                            come with the message
---   vote:seen        hash    of the latter → when they last showed life|ttlMs
---   vote:gone:OWNER  string  abandoned or evicted: OWNER gets no vote any more; OWNER|ROUND: that try alone. In it, the vote
---                            that an abandoned one had
---   vote:gone:       string  there may be such marks; it is written before each, and lasts as long
+-- The keys of one lock on one node, all of which expire:
+--   vote             string  owner|round|ttlMs|fence|channel; expires with the lease. The fence is 0 until stored;
+--                            if stored with the vote, the previous one (or 0) is appended after a '|'.
+--                            '?owner|…' is briefly reserved; '|owner|…' is released but lingering.
+--   vote:fence       string  last fencing token
+--   vote:line        zset    wait queue: channel|owner → ticket (arrival in µs); '=channel' accepts direct handoff
+--   vote:seen        hash    direct handoff entry → last heartbeat|ttlMs
+--   vote:gone:OWNER  string  tombstone of an evicted or abandoned owner (with the latter's vote);
+--                            OWNER|ROUND refuses one attempt only
+--   vote:gone:       string  exists while there may be tombstones; written before each
 --
--- KEYS[1]  the vote
--- ARGV[1]  the vote as it is wanted: owner|round|ttlMs|fence|channel. The round is which of its tries this is, so that a late
---          withdrawal takes no later vote away. This process listens to the channel at this node; it begins with a = when the
---          vote may come with a message
--- ARGV[2]  ttl in ms
--- ARGV[3]  the fence that it is to have, if none as high is known here; 0 to be told what it has to be above; '' for none
--- ARGV[4]  absent or '-': leave no trace when refused; '' to take a place, or the ticket that it has
+-- KEYS[1]  vote
+-- ARGV[1]  requested value; its round identifies the attempt, so that a late withdrawal spares a newer vote
+-- ARGV[2]  TTL in ms
+-- ARGV[3]  proposed fencing token; 0 to query the lower bound; '' for none
+-- ARGV[4]  absent or '-' not to queue, '' to get a ticket, or an existing ticket
 --
--- Answers 1, when it has the vote, and that fence; a larger number, when it has the vote, and a fence has to be above that;
--- '=fence' when another one is written for it here; 0 when the owner has been abandoned; or { whose vote it is, as it is written;
--- for how long still, in ms; ticket or ''; the time in µs or 0 }.
+-- Returns one of:
+--   1         granted with the proposed token
+--   n > 1     granted, but the token must exceed n
+--   '=fence'  already granted with that token
+--   0         the owner was abandoned
+--   { holder as stored, remaining ms, ticket or '', time in µs or 0 }
 local call = redis.call
 local vote, wanted, ttl, fence = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local REMEMBERED_MS = '600000'
--- Where the last fence is not known, the time stands for it: one may be behind that by so much, in µs.
+-- Without a stored token the clock is the lower bound; a proposal may lag it by this much.
 local LATE = 50000
--- Nobody comes later than now. A ticket that is ahead by more than clocks may differ, in µs, is none.
+-- A ticket further in the future than clock skew explains is replaced.
 local AHEAD = 1000000
 
--- The usual case, free, and nobody waits or was abandoned, by one look, and with few texts made: they cost as much as commands.
+-- Fast path: no holder, waiter or tombstone. Builds few strings, since each costs as much as a command.
 local isKnown = call('EXISTS', vote, vote .. ':gone:', vote .. ':line') > 0
 if not isKnown and fence == '' then
   call('SET', vote, wanted, 'PX', ttl)
@@ -41,7 +41,7 @@ if not isKnown and fence ~= '0' then
   local last = call('SET', vote .. ':fence', fence, 'PX', REMEMBERED_MS, 'GET')
   local isNew
   if last then
-    -- of the same length for some centuries, so texts compare as numbers do
+    -- Tokens have equal length for centuries, so strings compare like numbers.
     isNew = #last == #fence and last < fence
   else
     local time = call('TIME')
@@ -80,7 +80,7 @@ if value then
     call('SET', vote, owner .. '|' .. round .. '|' .. ttl .. rest, 'PX', ttl)
     return '=' .. written
   elseif holder ~= owner and holder ~= '?' .. owner then
-    -- A lease has at most its own ttl to run. More than that means that the server's clock was set back.
+    -- More remaining time than the lease's TTL means that the server clock was set back.
     local left = call('PTTL', vote)
     if left > tonumber(longest) then
       left = tonumber(longest)

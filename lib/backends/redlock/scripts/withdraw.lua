@@ -1,14 +1,13 @@
--- Takes back the vote of a try that came to nothing. Nobody is told, unless nobody had a majority: then all who gave their votes
--- back agree on who has waited longest, and the key is kept for that one.
+-- Withdraws the vote of a failed attempt. After a split vote, also reserves the key for the first waiter.
 --
--- KEYS[1]  the vote
+-- KEYS[1]  vote
 -- ARGV[1]  owner
--- ARGV[2]  the round of that try
--- ARGV[3]  absent; its place in the line, which it keeps; or '' when that try may arrive yet
--- ARGV[4]  the ticket that it has there, or '' for none yet; or for how long a late arrival is refused, in ms
--- ARGV[5]  absent, or '1' when nobody had a majority
+-- ARGV[2]  round of the attempt
+-- ARGV[3]  optional: the queue entry to keep, or '' if the attempt may still arrive
+-- ARGV[4]  the entry's ticket ('' for a new one), or the tombstone TTL in ms
+-- ARGV[5]  optional: '1' after a split vote
 --
--- Answers 1 when there was such a vote, else 0.
+-- Returns 1 if the vote existed, otherwise 0.
 local call = redis.call
 local vote, mine = KEYS[1], ARGV[1] .. '|' .. ARGV[2]
 local value = call('GET', vote)
@@ -16,12 +15,12 @@ local found = value and string.sub(value, 1, #mine + 1) == mine .. '|'
 if found then
   call('DEL', vote)
 else
-  -- it may have been abandoned before
+  -- An abandoned owner's vote is in its tombstone.
   value = call('GET', vote .. ':gone:' .. ARGV[1])
 end
 if value and string.sub(value, 1, #mine + 1) == mine .. '|' then
   local written, before = string.match(value, '^[^|]+|%d+|%d+|(%d+)|.*|(%d+)$')
-  -- nobody has had the lock with it, and who has it gets no vote back where a later fence is known
+  -- Roll back the unused token, which would prevent restoring the real holder's vote.
   if before and call('GET', vote .. ':fence') == written then
     if before == '0' then
       call('DEL', vote .. ':fence')

@@ -1,3 +1,4 @@
+/** Reports problems with a backend's address without revealing its password. */
 import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext } from '../../../spi/lock-backend.js';
 import { splitUrl } from './connection-string.js';

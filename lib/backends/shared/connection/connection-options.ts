@@ -1,7 +1,8 @@
+/** Normalizes and validates the URL and options passed to a backend factory. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
 import { cleanUrl, isUrlObject, splitUrl, unquote } from './connection-string.js';
-import { checkTarget } from './given-target.js';
+import { checkTarget } from './check-target.js';
 
 export type DriverOptions = Record<string, unknown>;
 

@@ -1,4 +1,4 @@
-// Versions are told apart by their capabilities, because a bundle has no package.json to read.
+// Messages for outdated drivers. Callers detect versions by capability, because a bundle has no package.json.
 import { BackendError } from '../../../spi/backend-error.js';
 
 /** The error for a driver that cannot work. */

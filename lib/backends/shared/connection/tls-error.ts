@@ -1,3 +1,5 @@
+/** Recognizes and explains TLS certificate errors. */
+
 const CERTIFICATE_PROBLEMS: readonly (readonly [RegExp, string])[] = [
   [
     /certificate has expired|certificate is not yet valid/i,

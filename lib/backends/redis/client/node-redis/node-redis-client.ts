@@ -8,17 +8,17 @@ export interface NodeRedisClient {
   withTypeMapping(typeMapping: object): unknown;
 }
 
-/** How a command is sent, whatever the application has set for its own. */
+/** Per-command options that override the application's defaults. */
 export interface SendOptions {
   readonly typeMapping: object;
   readonly timeout: undefined;
   readonly asap: false;
   readonly rejectInFlight: false;
-  /** Takes back what has not been written. */
+  /** Cancels the command unless it has been written. */
   readonly abortSignal: AbortSignal;
 }
 
-/** What `createClient` makes: one connection. */
+/** The result of `createClient`: one connection. */
 export interface NodeRedisSingle extends NodeRedisClient {
   readonly isReady: boolean;
   readonly options?: NodeRedisOptions;
@@ -33,14 +33,14 @@ export interface NodeRedisSingle extends NodeRedisClient {
 
 export type OnMessage = (message: Buffer, channel: Buffer) => void;
 
-/** A node of a cluster, as its client has it; without a connection until it is used, where the application wants that. */
+/** A cluster node. With `minimizeConnections` it has no client until first use. */
 export interface NodeRedisMember {
   readonly host: string;
   readonly port: number;
   readonly client?: NodeRedisSingle;
 }
 
-/** What `createCluster` makes. */
+/** The result of `createCluster`. */
 export interface NodeRedisCluster extends NodeRedisClient {
   readonly masters: readonly NodeRedisMember[];
   readonly replicas: readonly NodeRedisMember[];
@@ -52,15 +52,13 @@ export interface NodeRedisCluster extends NodeRedisClient {
     args: readonly string[],
     options: SendOptions,
   ): Promise<unknown>;
-  /** The client's own, and the only way to tell it that it has missed a fail-over. */
   readonly _slots?: { rediscover(startWith: NodeRedisSingle): Promise<unknown> };
   on(event: string, listener: (error: Error) => void): unknown;
   off(event: string, listener: (error: Error) => void): unknown;
 }
 
-/** What `createSentinel` makes. */
+/** The result of `createSentinel`. */
 export interface NodeRedisSentinel extends NodeRedisClient {
-  /** The client's own: what each of its commands goes through. Repeats `use` when the primary turns out to be none. */
   _execute<T>(isReadonly: false, use: (primary: NodeRedisSingle) => Promise<T>): Promise<T>;
   on(event: string, listener: (error: Error) => void): unknown;
   off(event: string, listener: (error: Error) => void): unknown;
@@ -100,7 +98,7 @@ export interface NodeRedisSentinelOptions {
   readonly keyPrefix?: string;
 }
 
-/** By its shape: a client of ioredis has no `isOpen`, and a pool counts its clients. */
+/** Structural check: ioredis clients have no `isOpen`. */
 export function isNodeRedisClient(target: unknown): target is NodeRedisClient {
   return (
     typeof target === 'object' &&
@@ -123,10 +121,6 @@ export function isNodeRedisSentinel(client: NodeRedisClient): client is NodeRedi
   return 'acquire' in client;
 }
 
-/**
- * What a cluster or a client of Sentinels was made with. They keep that to themselves, but hand it to the constructor of a
- * duplicate. Nothing where the version has no duplicates yet.
- */
 export function optionsOf(client: NodeRedisClient): object {
   if (!('duplicate' in client)) return {};
   let options: object = {};

@@ -1,0 +1,196 @@
+/** Creates and closes the ioredis clients that this library owns. */
+import { BackendError } from '../../../spi/backend-error.js';
+import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
+import { Connector } from './connector.js';
+import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
+
+/**
+ * ioredis 6.2 requests maintenance notifications, although a subscribed connection cannot be migrated. The extra write
+ * also hides the reason when a server closes the connection.
+ */
+const NO_MAINTENANCE_NOTIFICATIONS = { maintNotifications: 'disabled' } as const;
+
+/**
+ * If the connection breaks during CLIENT SETINFO, ioredis 5 reports ready and never reconnects. Not for cluster nodes,
+ * which would continue as the default user after a rejected password.
+ */
+export const MINIMAL_HANDSHAKE = { disableClientInfo: true, ...NO_MAINTENANCE_NOTIFICATIONS } as const;
+
+interface RedisConstructor {
+  /** Earlier arguments take precedence. */
+  new (settings: object, url?: string, more?: object): RedisNode;
+  readonly Cluster: new (nodes: readonly RedisAddress[], settings: object) => RedisCluster;
+}
+
+/** Bounds a graceful close, and how long a reconnecting client keeps the process alive. */
+export const DISCONNECT_TIMEOUT_MS = 500;
+/** A client that has not emitted 'end' by then never will. */
+const CLOSE_TIMEOUT_MS = 2 * DISCONNECT_TIMEOUT_MS;
+
+/**
+ * Rejects commands that cannot be written immediately and never resends. Subscriptions restore themselves, because a
+ * failed automatic resubscription is an unhandled rejection.
+ */
+const NO_REPLAY = {
+  autoResubscribe: false,
+  enableOfflineQueue: false,
+  autoResendUnfulfilledCommands: false,
+  maxRetriesPerRequest: 0,
+} as const;
+
+/** @param login credentials that override those in the URL */
+export async function createClient(
+  url: string | undefined,
+  options: RedisOptions = {},
+  login: object = {},
+): Promise<RedisClient> {
+  const Redis = await loadConstructor();
+  const { cluster, ...others } = options;
+  if (cluster) return createCluster(Redis, cluster, others);
+  if (options.sentinels) return createSentinelClient(Redis, url, options, login);
+  const settings = {
+    connectTimeout: 5000,
+    disconnectTimeout: DISCONNECT_TIMEOUT_MS,
+    retryStrategy: reconnectDelayMs,
+    Connector,
+    ...options,
+    // CLIENT SETNAME has the same problem as SETINFO; the ready check detects the broken connection.
+    enableReadyCheck: Boolean(options['connectionName']) || /[?&]connectionName=/.test(url ?? ''),
+  };
+  return createNode(
+    Redis,
+    { ...login, ...NO_REPLAY, ...MINIMAL_HANDSHAKE, lazyConnect: true },
+    url,
+    settings,
+  );
+}
+
+/** Precedence: enforced options, URL parameters, other settings. */
+function createNode(
+  Redis: RedisConstructor,
+  enforced: object,
+  url: string | undefined,
+  settings: object,
+): RedisNode {
+  return url === undefined ? new Redis({ ...settings, ...enforced }) : new Redis(enforced, url, settings);
+}
+
+/** Verifies the role of each server and skips unresponsive Sentinels. */
+function createSentinelClient(
+  Redis: RedisConstructor,
+  url: string | undefined,
+  options: RedisOptions,
+  login: object,
+): RedisClient {
+  let connected = false;
+  const settings = {
+    connectTimeout: 2000,
+    sentinelCommandTimeout: 1000,
+    disconnectTimeout: DISCONNECT_TIMEOUT_MS,
+    retryStrategy: reconnectDelayMs,
+    // Fail fast at startup, so that the cause is reported; afterwards retry forever.
+    sentinelRetryStrategy: (attempt: number) => (connected ? reconnectDelayMs(attempt) : null),
+    ...options,
+  };
+  const enforced = {
+    ...login,
+    ...NO_REPLAY,
+    ...MINIMAL_HANDSHAKE,
+    lazyConnect: true,
+    enableReadyCheck: true,
+    role: 'master',
+  };
+  const client = createNode(Redis, enforced, url, settings);
+  client.on('ready', () => {
+    connected = true;
+  });
+  return client;
+}
+
+/**
+ * Follows MOVED, ASK and TRYAGAIN for under half a second, since a redirected command was not executed. Commands in
+ * flight at a disconnect may have been executed and are not resent.
+ */
+function createCluster(
+  Redis: RedisConstructor,
+  nodes: readonly RedisAddress[],
+  { redisOptions, ...options }: RedisOptions,
+): RedisClient {
+  const nodeOptions: RedisOptions = { ...credentialsIn(nodes), ...redisOptions };
+  return new Redis.Cluster(nodes, {
+    // Certificates match the host name, not the resolved address.
+    ...(nodeOptions.tls && { dnsLookup: keepName }),
+    clusterRetryStrategy: reconnectDelayMs,
+    maxRedirections: 8,
+    retryDelayOnTryAgain: 50,
+    slotsRefreshTimeout: 500,
+    ...options,
+    redisOptions: {
+      connectTimeout: 2000,
+      disconnectTimeout: DISCONNECT_TIMEOUT_MS,
+      enableReadyCheck: false,
+      Connector,
+      ...NO_MAINTENANCE_NOTIFICATIONS,
+      ...nodeOptions,
+      ...NO_REPLAY,
+    },
+    lazyConnect: true,
+    enableOfflineQueue: false,
+    enableReadyCheck: false,
+    scaleReads: 'master',
+    retryDelayOnFailover: 0,
+    retryDelayOnClusterDown: 0,
+    clusterNodeRetryStrategy: null,
+  });
+}
+
+function keepName(name: string, done: (error: null, address: string) => void): void {
+  done(null, name);
+}
+
+/** The credentials of the first URL also apply to discovered nodes. */
+function credentialsIn(nodes: readonly RedisAddress[]): object {
+  const url = nodes.find((node) => typeof node === 'string' && /^rediss?:\/\//.test(node));
+  if (typeof url !== 'string') return {};
+  const { username, password, protocol } = new URL(url);
+  return {
+    ...(username && { username: decodeURIComponent(username) }),
+    ...(password && { password: decodeURIComponent(password) }),
+    ...(protocol === 'rediss:' && { tls: {} }),
+  };
+}
+
+/** Loaded lazily, because ioredis is not required with a user-supplied client. */
+async function loadConstructor(): Promise<RedisConstructor> {
+  try {
+    const client: object = await import('ioredis');
+    // Early 5.x releases have no named export.
+    const { Redis, default: defaultExport } = client as {
+      Redis?: RedisConstructor;
+      default: RedisConstructor;
+    };
+    return Redis ?? defaultExport;
+  } catch (cause) {
+    const message =
+      'nestjs-interlock/redis needs the package ioredis: install it with `npm install ioredis`.';
+    throw new BackendError(message, 'denied', { cause });
+  }
+}
+
+/** Resolves when the connection has closed, or after a timeout. */
+export function closeClient(client: RedisClient): Promise<void> {
+  if (client.status === 'end') return Promise.resolve();
+  if (client.status === 'reconnecting') {
+    // Without a connection there is no 'end' event.
+    client.disconnect();
+    return Promise.resolve();
+  }
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, CLOSE_TIMEOUT_MS);
+    client.on('end', () => {
+      clearTimeout(timer);
+      resolve();
+    });
+    client.disconnect();
+  });
+}

@@ -1,0 +1,228 @@
+/** Adapts a node-redis cluster client to the ioredis `Cluster` interface. */
+import { EventEmitter } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf, NotSent } from '../../redis-error.js';
+import { slotOf } from '../../servers/slots.js';
+import type { KnownOptions, RedisCluster } from '../redis-client.js';
+import {
+  optionsOf,
+  type NodeRedisCluster,
+  type NodeRedisClusterOptions,
+  type NodeRedisMember,
+  type NodeRedisSingle,
+} from './node-redis-client.js';
+import { knownOptionsOf, NodeRedisAdapter, sendOptions } from './node-redis-adapter.js';
+
+/** The server did not execute the command, so it is safe to send again. */
+const REDIRECTION = /^(MOVED|ASK|TRYAGAIN) /;
+const MAX_REDIRECTIONS = 8;
+const RETRY_DELAY_MS = 50;
+const REDIRECTION_TIMEOUT_MS = 1_000;
+const PROBE_TIMEOUT_MS = 500;
+const CONNECT_POLL_MS = 10;
+
+/**
+ * Sends each command directly to its node, and through the cluster client only after a redirection: that client would
+ * queue commands for an unreachable node until it returns.
+ */
+export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluster {
+  readonly isCluster = true;
+  readonly options: KnownOptions;
+  /** For messages. */
+  readonly startupNodes: readonly unknown[];
+  private readonly keyPrefix: string;
+  private wasOpen: boolean;
+  private isDetached = false;
+  private readonly adapters = new Map<NodeRedisSingle, NodeRedisAdapter>();
+  private slotCache: { of?: unknown; addresses: readonly (readonly string[])[] } = { addresses: [] };
+  private readonly onError = (error: Error): void => {
+    if (this.listenerCount('error') > 0) this.emit('error', error);
+  };
+
+  constructor(private readonly client: NodeRedisCluster) {
+    super();
+    const {
+      rootNodes = [],
+      defaults,
+      nodeAddressMap,
+      keyPrefix = '',
+    } = optionsOf(client) as NodeRedisClusterOptions;
+    this.startupNodes = rootNodes.map(({ url, socket }) => url ?? socket);
+    this.keyPrefix = keyPrefix;
+    this.options = { keyPrefix, natMap: nodeAddressMap, redisOptions: knownOptionsOf(defaults) };
+    this.wasOpen = client.isOpen;
+    client.on('error', this.onError);
+    if (this.status === 'connecting') void this.emitWhenReady();
+  }
+
+  get status(): string {
+    const { client } = this;
+    if (client.isOpen) return client.masters.length > 0 ? 'ready' : 'connecting';
+    return this.wasOpen ? 'end' : 'wait';
+  }
+
+  get slots(): readonly (readonly string[])[] {
+    const { slots } = this.client;
+    // Each topology refresh replaces the array.
+    if (this.slotCache.of !== slots) {
+      const known = new Map<NodeRedisMember, readonly string[]>();
+      const addresses = Array.from(slots, (shard) => {
+        if (!shard) return [];
+        const { master } = shard;
+        const found = known.get(master) ?? [addressOfMember(master)];
+        known.set(master, found);
+        return found;
+      });
+      this.slotCache = { of: slots, addresses };
+    }
+    return this.slotCache.addresses;
+  }
+
+  async connect(): Promise<void> {
+    await this.client.connect();
+    this.wasOpen = true;
+    await this.connectPrimaries();
+  }
+
+  /** A user-supplied client stays open. */
+  disconnect(): void {}
+
+  detach(): void {
+    this.isDetached = true;
+    this.client.off('error', this.onError);
+    for (const adapter of this.adapters.values()) adapter.detach();
+    this.adapters.clear();
+  }
+
+  nodes(role: 'all' | 'master' | 'slave' = 'all'): NodeRedisAdapter[] {
+    const { masters, replicas } = this.client;
+    const members = [...(role === 'slave' ? [] : masters), ...(role === 'master' ? [] : replicas)];
+    return members.flatMap((member) => this.adapterFor(member) ?? []);
+  }
+
+  refreshSlotsCache(): void {
+    void this.refresh();
+  }
+
+  evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown> {
+    return this.send('EVALSHA', sha, keyCount, args);
+  }
+
+  eval(source: string, keyCount: number, ...args: string[]): Promise<unknown> {
+    return this.send('EVAL', source, keyCount, args);
+  }
+
+  private send(verb: string, script: string, keyCount: number, args: readonly string[]): Promise<unknown> {
+    const texts = args.map((text, index) => (index < keyCount ? this.keyPrefix + text : text));
+    const command = [verb, script, String(keyCount), ...texts];
+    const [key = ''] = texts;
+    const member = this.client.slots[slotOf(key)]?.master;
+    const adapter = member && this.adapterFor(member);
+    if (adapter?.status !== 'ready')
+      return Promise.reject(new NotSent(adapter?.status ?? 'no server for the slot'));
+    return adapter.call(...command).catch((error: unknown) => this.redirect(key, command, error));
+  }
+
+  private async redirect(key: string, command: readonly string[], refusal: unknown): Promise<unknown> {
+    let latest = refusal;
+    for (let tries = 0; tries < MAX_REDIRECTIONS && REDIRECTION.test(messageOf(latest)); tries++) {
+      if (tries > 0 || messageOf(latest).startsWith('TRYAGAIN')) await sleep(RETRY_DELAY_MS);
+      try {
+        // The client would otherwise queue the command indefinitely.
+        const timeout = AbortSignal.timeout(REDIRECTION_TIMEOUT_MS);
+        return await this.client.sendCommand(key, false, command, sendOptions(timeout));
+      } catch (error) {
+        latest = error;
+      }
+    }
+    throw latest;
+  }
+
+  private adapterFor(member: NodeRedisMember): NodeRedisAdapter | undefined {
+    const { client, host, port } = member;
+    if (!client) return undefined;
+    let adapter = this.adapters.get(client);
+    if (!adapter) {
+      adapter = new NodeRedisAdapter(client, { ...knownOptionsOf(client.options), host, port });
+      this.adapters.set(client, adapter);
+      // As in ioredis, a new connection is a new node, so that subscribers resubscribe.
+      adapter.once('close', () => {
+        if (!this.adapters.delete(client)) return;
+        adapter?.detach();
+        if (member.client === client && client.isOpen) this.adapterFor(member);
+      });
+      this.emit('+node', adapter);
+    }
+    return adapter;
+  }
+
+  /** Polls a client that the application is connecting, because not all versions emit an event. */
+  private async emitWhenReady(): Promise<void> {
+    while (!this.isDetached && this.status === 'connecting') await sleep(CONNECT_POLL_MS);
+    if (this.isDetached || this.status !== 'ready') return;
+    await this.connectPrimaries().catch(() => undefined);
+    this.emit('ready');
+  }
+
+  private async refresh(): Promise<void> {
+    const { client } = this;
+    const informed = await this.findUpToDateNode();
+    // The next refresh retries after a failure.
+    if (informed) await client._slots?.rediscover(informed).catch(() => undefined);
+    await this.connectPrimaries().catch(() => undefined);
+    const current = new Set([...client.masters, ...client.replicas].map((member) => member.client));
+    for (const [gone, adapter] of this.adapters) {
+      if (current.has(gone)) continue;
+      adapter.detach();
+      this.adapters.delete(gone);
+    }
+    this.emit('refresh');
+  }
+
+  /** Finds a node whose slot map lists only live primaries. Rediscovery would wait forever for a dead one. */
+  private async findUpToDateNode(): Promise<NodeRedisSingle | undefined> {
+    for (const { client } of this.client.masters) {
+      const adapter = client?.isReady && this.adapters.get(client);
+      if (adapter && (await withProbeTimeout(this.reportsOnlyLivePrimaries(adapter)))) return client;
+    }
+    return undefined;
+  }
+
+  private async reportsOnlyLivePrimaries(adapter: NodeRedisAdapter): Promise<boolean> {
+    // Reported addresses cannot be probed behind address translation.
+    if (this.options.natMap) return true;
+    const shards = (await adapter.call('CLUSTER', 'SLOTS')) as [number, number, [string, number]][];
+    const reported = new Set(shards.map(([, , [host, port]]) => `${host}:${port}`));
+    const ready = this.nodes('master').filter(({ status }) => status === 'ready');
+    for (const { options } of ready) reported.delete(`${options.host}:${options.port}`);
+    const probes = [...reported].map((address) => {
+      const colon = address.lastIndexOf(':');
+      return isReachable(
+        adapter.duplicate({ host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }),
+      );
+    });
+    return (await Promise.all(probes)).every(Boolean);
+  }
+
+  /** Locks use every primary, even with `minimizeConnections`. */
+  private async connectPrimaries(): Promise<void> {
+    const { client } = this;
+    const missing = client.masters.filter((member) => !member.client);
+    await Promise.all(missing.map(async (member) => client.nodeClient(member)));
+  }
+}
+
+async function isReachable(probe: NodeRedisAdapter): Promise<boolean> {
+  const connected = await withProbeTimeout(probe.connect().then(() => true));
+  probe.disconnect();
+  return connected;
+}
+
+/** Resolves to false on failure or timeout. */
+function withProbeTimeout(work: Promise<boolean>): Promise<boolean> {
+  return Promise.race([work.catch(() => false), sleep(PROBE_TIMEOUT_MS, false, { ref: false })]);
+}
+
+function addressOfMember({ host, port }: NodeRedisMember): string {
+  return `${host}:${port}`;
+}

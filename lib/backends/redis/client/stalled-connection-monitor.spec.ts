@@ -1,0 +1,103 @@
+import { expect, test } from '@jest/globals';
+import { ManualClock } from '../../../testing/manual-clock.js';
+import type { RedisNode } from './redis-client.js';
+import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
+
+class FakeStream {
+  bytesRead = 0;
+  bytesWritten = 0;
+  errors: string[] = [];
+  destroy({ message }: Error): void {
+    this.errors.push(message);
+  }
+}
+
+interface FakeClient {
+  status: string;
+  stream: FakeStream | undefined;
+}
+
+function watched(): { clock: ManualClock; client: FakeClient; watch: StalledConnectionMonitor } {
+  const clock = new ManualClock();
+  const client: FakeClient = { status: 'ready', stream: new FakeStream() };
+  const watch = new StalledConnectionMonitor(() => [client as unknown as RedisNode], clock);
+  return { clock, client, watch };
+}
+
+/** Each digit is the number of bytes in one second. */
+async function simulateTraffic(
+  clock: ManualClock,
+  stream: FakeStream,
+  sent: string,
+  received: string,
+): Promise<void> {
+  for (let second = 0; second < sent.length; second++) {
+    stream.bytesWritten += Number(sent[second]);
+    stream.bytesRead += Number(received[second]);
+    await clock.advance(1000);
+  }
+}
+
+test.each([
+  ['a question that nobody answers', '01000000', '00000000'],
+  ['questions that nobody answers', '01111111', '00000000'],
+  ['a question after a long pause', '100000000100000', '100000000000000'],
+])('closes the connection once after %s', async (_, sent, received) => {
+  const { clock, client } = watched();
+  const stream = client.stream as FakeStream;
+  await simulateTraffic(clock, stream, sent, received);
+
+  expect(stream.errors).toEqual(['the server has not responded for five seconds']);
+});
+
+test.each([
+  ['one that is not used', '00000000', '00000000'],
+  ['one that answers', '01111111', '01111111'],
+  ['one that answers slowly', '0100000010000000', '0000010000001000'],
+  ['one that speaks, though not in answer', '0100000000', '0001000100'],
+])('keeps %s', async (_, sent, received) => {
+  const { clock, client } = watched();
+  const stream = client.stream as FakeStream;
+  await simulateTraffic(clock, stream, sent, received);
+
+  expect(stream.errors).toEqual([]);
+});
+
+test.each([
+  ['not answered at all', '3000000', '0000000'],
+  ['answered in part', '3000000', '1000000'],
+])('closes the connection if the handshake is %s', async (_, sent, received) => {
+  const { clock, client } = watched();
+  const stream = client.stream as FakeStream;
+  client.status = 'connect';
+  await simulateTraffic(clock, stream, sent, received);
+
+  expect(stream.errors).toEqual(['the server has not responded for five seconds']);
+});
+
+test('restarts the count for a new socket', async () => {
+  const { clock, client } = watched();
+  const old = client.stream as FakeStream;
+  await simulateTraffic(clock, old, '01000', '00000');
+  const stream = new FakeStream();
+  client.stream = stream;
+  await simulateTraffic(clock, stream, '11111', '00000');
+  expect([old.errors, stream.errors]).toEqual([[], []]);
+
+  await simulateTraffic(clock, stream, '1', '0');
+  expect([old.errors.length, stream.errors.length]).toEqual([0, 1]);
+});
+
+test('keeps monitoring after a disconnect, until stopped', async () => {
+  const { clock, client, watch } = watched();
+  client.stream = undefined;
+  await clock.advance(3000);
+  const stream = new FakeStream();
+  client.stream = stream;
+  await simulateTraffic(clock, stream, '01000', '00000');
+  watch.stop();
+  await simulateTraffic(clock, stream, '0000', '0000');
+
+  expect(stream.errors).toEqual([]);
+  expect(clock.pendingTimers).toBe(0);
+});

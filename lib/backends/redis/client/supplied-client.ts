@@ -1,0 +1,60 @@
+import { LockConfigurationError } from '../../../common/errors.js';
+import {
+  isNodeRedisClient,
+  isNodeRedisCluster,
+  isNodeRedisSentinel,
+  type NodeRedisClient,
+  type NodeRedisSingle,
+} from './node-redis/node-redis-client.js';
+import { NodeRedisAdapter } from './node-redis/node-redis-adapter.js';
+import { NodeRedisClusterAdapter } from './node-redis/cluster-adapter.js';
+import { NodeRedisSentinelAdapter } from './node-redis/sentinel-adapter.js';
+import { isRedisClient, type RedisClient, type RedisNode } from './redis-client.js';
+
+/** A user-supplied ioredis or node-redis client. */
+export type SuppliedClient = RedisClient | NodeRedisClient;
+
+export function isSuppliedClient(target: unknown): target is SuppliedClient {
+  return isNodeRedisClient(target) || isRedisClient(target);
+}
+
+/** @throws LockConfigurationError if this node-redis version is too old for the topology */
+export function assertSupportedVersion(client: SuppliedClient): void {
+  if (!isNodeRedisClient(client)) return;
+  // Without the Sentinels' addresses, a failover would be detected seconds too late.
+  if (isNodeRedisSentinel(client) && !('duplicate' in client)) {
+    throw new LockConfigurationError(
+      'redis() supports `createSentinel` clients from redis 6 onwards: upgrade the package, or use redis({ sentinels, name }).',
+    );
+  }
+  if (isNodeRedisCluster(client) && !client._slots) {
+    throw new LockConfigurationError(
+      'redis() supports `createCluster` clients from redis 5.1 onwards: upgrade the package, or use redis({ cluster: [address] }).',
+    );
+  }
+}
+
+/** Adapts a client to the ioredis interface, which the rest of the backend uses. */
+export function adaptClient(client: SuppliedClient): RedisClient {
+  if (!isNodeRedisClient(client)) return client;
+  if (isNodeRedisCluster(client)) return new NodeRedisClusterAdapter(client);
+  if (isNodeRedisSentinel(client)) return new NodeRedisSentinelAdapter(client);
+  return new NodeRedisAdapter(client as NodeRedisSingle);
+}
+
+/** Removes the adapter's listeners from a user-supplied client. */
+export function detach(client: RedisClient): void {
+  if (client instanceof NodeRedisAdapter || client instanceof NodeRedisClusterAdapter) client.detach();
+}
+
+/** Returns the address of the server that a Sentinel client is connected to, if any. */
+export function peerOf(client: RedisNode): string | undefined {
+  if (client instanceof NodeRedisSentinelAdapter) return client.peer;
+  const { stream } = client;
+  return stream && `${stream.remoteAddress}:${stream.remotePort}`;
+}
+
+/** True if the cluster client does not detect failovers by itself. */
+export function missesFailovers(client: RedisClient): boolean {
+  return client instanceof NodeRedisClusterAdapter;
+}

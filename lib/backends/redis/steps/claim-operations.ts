@@ -1,0 +1,208 @@
+/** Acquires and releases locks, merging a release with the claim that directly follows it. */
+import { BackendError } from '../../../spi/backend-error.js';
+import { isGrant, type Claim, type Grant, type Place } from '../../../spi/lock-backend.js';
+import { abandoned, assertPossible } from '../../shared/denied-claim.js';
+import type { PendingRelease, PendingReleases } from '../../shared/pending-releases.js';
+import { QueueEntry, type QueueEntryHost } from '../../shared/queue-entry.js';
+import type { RedisConnection } from '../client/redis-connection.js';
+import { claimScript, releaseAndClaimScript, releaseScript, reserveScript } from '../scripts/redis-script.js';
+import type { Replication } from '../servers/replication.js';
+import type { ClaimFormat } from './claim-format.js';
+import { lockName } from './key-names.js';
+import { readBusy } from './redis-reply.js';
+import { StepKeys } from './step-keys.js';
+import { Memo } from '../../../common/memo.js';
+import { nextTick } from '../../../common/native-scheduling.js';
+
+/** A lock held for less than this is unlikely to have waiters, so its release skips the reply reordering. */
+const SHORT_HOLD_MS = 1;
+
+const RESOLVED = Promise.resolve();
+
+export class ClaimOperations {
+  private readonly lockAndFence = new Memo(
+    (key) => new StepKeys([lockName(key), this.connection.servers.fenceName(key)]),
+  );
+
+  constructor(
+    private readonly backend: QueueEntryHost,
+    private readonly connection: RedisConnection,
+    private readonly format: ClaimFormat,
+    private readonly releases: PendingReleases,
+    private readonly replication: Replication | undefined,
+  ) {}
+
+  /** @param place the claim's existing queue entry */
+  claim(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
+    return this.replication
+      ? this.claimReplicated(this.replication, claim, place)
+      : this.claimOnce(claim, place);
+  }
+
+  release({ claim, sentAtMs }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
+    const { key, owner, mode } = claim;
+    const { connection } = this;
+    const { servers, clock } = connection;
+    // A cluster has no direct handoff, so the release needs no fencing token key.
+    const keys = servers.redirects
+      ? new StepKeys([lockName(key), ...servers.migrationKeys(key, mode)])
+      : this.lockAndFence.of(key);
+    return connection.run({
+      verb: 'release',
+      key,
+      script: releaseScript,
+      keys,
+      args: lingerMs > 0 ? [owner, String(lingerMs)] : [owner],
+      parse: (reply, repeated) => releaseOutcome(reply, key, repeated()),
+      othersFirst: clock.now() - sentAtMs > SHORT_HOLD_MS,
+    });
+  }
+
+  /** Reserves fencing tokens for local handoffs. Replicated like a grant, so that a failover cannot reissue them. */
+  async reserve(grant: Grant, count: number): Promise<bigint | undefined> {
+    const { key, owner } = grant.claim;
+    const write = this.replication?.prepare(key);
+    const first = await this.connection.run({
+      verb: 'reserve fencing tokens for',
+      key,
+      script: reserveScript,
+      keys: this.lockAndFence.of(key),
+      args: [owner, String(count)],
+      parse: (reply) => BigInt(reply as string) || undefined,
+    });
+    if (first !== undefined) await write?.confirmGrant(grant);
+    return first;
+  }
+
+  /**
+   * Waits for replicas only after a grant. That costs a round trip, but a refused claim never blocks the connection.
+   */
+  private async claimReplicated(
+    replication: Replication,
+    claim: Claim,
+    place?: QueueEntry,
+  ): Promise<Grant | Place> {
+    const write = replication.prepare(claim.key);
+    const answer = await this.claimOnce(claim, place);
+    if (isGrant(answer)) await write.confirmGrant(answer);
+    return answer;
+  }
+
+  private claimOnce(claim: Claim, place?: QueueEntry): Promise<Grant | Place> {
+    assertPossible(claim);
+    const release = this.releases.takeFor(claim);
+    return release ? this.releaseAndClaim(release, claim, place) : this.sendClaim(claim, place);
+  }
+
+  private sendClaim(claim: Claim, place: QueueEntry | undefined): Promise<Grant | Place> {
+    const { key, owner, ttlMs, queue } = claim;
+    const { connection, format } = this;
+    const sentAtMs = connection.clock.now();
+    const flags = (queue ? 'q' : '') + (connection.canIncrementFence(key, sentAtMs) ? 'n' : '');
+    const args = [owner, String(ttlMs), format.kindOf(claim), flags];
+    const keyTtl = format.keyTtlOf(ttlMs);
+    if (keyTtl !== undefined) args.push(keyTtl);
+    return connection.run({
+      verb: 'acquire',
+      key,
+      script: claimScript,
+      keys: this.lockAndFence.of(key),
+      args,
+      parse: (reply) => this.answer(claim, reply, sentAtMs, place),
+    });
+  }
+
+  private answer(
+    claim: Claim,
+    reply: unknown,
+    sentAtMs: number,
+    place: QueueEntry | undefined,
+  ): Grant | Place {
+    if (!Array.isArray(reply)) return this.toGrant(claim, reply, sentAtMs, place);
+    const busy = readBusy(reply as string[]);
+    const heartbeat = { sentAtMs, aliveUntil: Number(reply[3]) };
+    if (!place) return new QueueEntry(this.backend, claim, busy, heartbeat);
+    place.update(busy, heartbeat);
+    return place;
+  }
+
+  private toGrant(claim: Claim, reply: unknown, sentAtMs: number, place: QueueEntry | undefined): Grant {
+    const { connection } = this;
+    if (place) connection.notifications.forget(claim.owner);
+    const isNew = isClockFence(reply);
+    if (isNew) connection.recordClockFence(claim.key, sentAtMs);
+    const fence = BigInt(isNew ? reply.slice(1) : (reply as string | number));
+    if (fence === 0n) throw abandoned(claim);
+    return { claim, fence, sentAtMs };
+  }
+
+  /** Runs one script and settles both the release and the claim. */
+  private releaseAndClaim(
+    release: PendingRelease,
+    claim: Claim,
+    place: QueueEntry | undefined,
+  ): Promise<Grant | Place> {
+    const { key, owner, ttlMs } = claim;
+    const { connection, format } = this;
+    const sentAtMs = connection.clock.now();
+    const flags = connection.canIncrementFence(key, sentAtMs) ? 'n' : '';
+    const args = [release.owner, owner, String(ttlMs), format.kindOf(claim), flags];
+    const keyTtl = format.keyTtlOf(ttlMs);
+    if (keyTtl !== undefined) args.push(keyTtl);
+    let settleRelease!: (reply: unknown, wasResent: boolean) => void;
+    let isReleased = false;
+    const answer = connection.run<Grant | Place>({
+      verb: 'hand off',
+      key,
+      script: releaseAndClaimScript,
+      keys: this.lockAndFence.of(key),
+      args,
+      parse: (reply, repeated): Grant | Promise<Grant | Place> => {
+        isReleased = true;
+        // Resume the new holder before the previous one.
+        const isGranted = isClockFence(reply) || Number(reply) > 1;
+        void RESOLVED.then(() => nextTick(settleRelease, isGranted ? 1 : reply, repeated()));
+        if (isGranted) return this.toGrant(claim, reply, sentAtMs, place);
+        // Released, but another waiter was first.
+        connection.assertOpen();
+        return this.claimOnce(claim, place);
+      },
+    });
+    release.combine(
+      new Promise((resolve, reject) => {
+        settleRelease = (reply, wasResent) => {
+          try {
+            resolve(releaseOutcome(reply, key, wasResent));
+          } catch (error) {
+            const cause = error as Error;
+            reject(cause);
+          }
+        };
+        // A later failure of the claim does not affect the release.
+        answer.catch((error: Error) => {
+          if (!isReleased) reject(error);
+        });
+      }),
+    );
+    return answer;
+  }
+}
+
+/** @throws BackendError if the outcome is unknown */
+function releaseOutcome(reply: unknown, key: string, wasResent: boolean): 'released' | 'gone' {
+  const code = Number(reply);
+  if (code >= 1) return 'released';
+  if (code === 0 && !wasResent) return 'gone';
+  const why = wasResent
+    ? 'the client sent it twice, and the first response was lost'
+    : `the server returned ${String(reply)}`;
+  throw new BackendError(
+    `Redis did not confirm the request (release ${key}), so its outcome is unknown: ${why}`,
+    'unknown',
+  );
+}
+
+/** True for a new fencing token based on the server clock. */
+function isClockFence(reply: unknown): reply is string {
+  return typeof reply === 'string' && reply.startsWith('t');
+}

@@ -1,0 +1,15 @@
+import type { RedisScript } from '../scripts/redis-script.js';
+import type { WasResent } from '../client/resends.js';
+import type { StepKeys } from './step-keys.js';
+
+/** A script call on one lock, or on several locks of one slot. */
+export interface ScriptRequest<T = unknown> {
+  readonly verb: string;
+  readonly key: string;
+  readonly script: RedisScript;
+  readonly keys: StepKeys;
+  readonly args: readonly string[];
+  readonly parse: (reply: unknown, repeated: WasResent) => T | Promise<T>;
+  /** Asks the server to deliver the script's notifications before its reply, if the client allows it. */
+  readonly othersFirst?: boolean;
+}

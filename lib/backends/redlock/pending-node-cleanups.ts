@@ -1,0 +1,37 @@
+import type { Clock } from '../../common/clock.js';
+
+const MAX_PENDING = 10_000;
+
+interface Cleanup {
+  readonly untilMs: number;
+  readonly run: () => Promise<unknown>;
+}
+
+/** Removes votes that a lost connection may have orphaned on one node. Beyond the limit, they are left to expire. */
+export class PendingNodeCleanups {
+  private readonly pending = new Map<string, Cleanup>();
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Replaces an earlier cleanup with the same name. */
+  add(name: string, ttlMs: number, run: () => Promise<unknown>): void {
+    this.pending.delete(name);
+    this.pending.set(name, { untilMs: this.clock.now() + ttlMs, run });
+    if (this.pending.size <= MAX_PENDING) return;
+    for (const oldest of this.pending.keys()) {
+      this.pending.delete(oldest);
+      return;
+    }
+  }
+
+  /** Call after a reconnect. */
+  retryAll(): void {
+    const nowMs = this.clock.now();
+    const pending = [...this.pending];
+    this.pending.clear();
+    for (const [name, cleanup] of pending) {
+      if (cleanup.untilMs <= nowMs) continue;
+      cleanup.run().catch(() => this.add(name, cleanup.untilMs - nowMs, cleanup.run));
+    }
+  }
+}

@@ -1,0 +1,156 @@
+/** A waiting Redlock claim, with its queue entries on all nodes. */
+import type { Timer } from '../../common/clock.js';
+import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
+import { handoffGrant } from '../shared/handoff.js';
+import type { Handoff } from '../shared/notification-router.js';
+import type { QuorumContext } from './quorum-request.js';
+import type { Refusal, Vote } from './voter.js';
+
+/** How long to wait for a majority of notifications after the first one. */
+const NOTIFICATION_GRACE_MS = 2;
+/** Delay after a split vote. The next waiter in the queue is notified sooner. */
+const FIRST_PAUSE_MS = 16;
+/** After this many consecutive split votes, nodes stop reserving the key for their queue head. */
+const MAX_COORDINATED_SPLITS = 3;
+const LONGEST_PAUSE_MS = 256;
+
+/** A node's last refusal: its own time, and the local time at which the request was sent. */
+interface RefusalTime {
+  readonly atUs: number;
+  readonly sentAtMs: number;
+}
+
+/** Only refusals and notifications from the current round count towards a direct handoff. */
+export class QuorumWaiter implements Place {
+  busy: Busy = {};
+  /** @internal Once the lock is acquired, late votes from failed attempts are kept too. */
+  isWon = false;
+  private wake: (() => void) | undefined;
+  /** The same on all nodes, so that their queues agree; '' until assigned. */
+  private ticket = '';
+  private readonly refusedBy = new Map<number, RefusalTime>();
+  /** Nodes that have reserved the key or handed off their vote during this round. */
+  private readonly notifiedBy = new Map<number, Handoff | undefined>();
+  private timer: Timer | undefined;
+  private splits = 0;
+
+  constructor(
+    private readonly context: QuorumContext,
+    private readonly claim: Claim,
+    private round: string,
+    private readonly acquire: (claim: Claim, place: QuorumWaiter) => Promise<Grant | Place>,
+  ) {}
+
+  onHint(wake: () => void): void {
+    this.wake = wake;
+    const { voters } = this.context.quorum;
+    voters.forEach((voter, index) => {
+      const hint = (handedOver?: Handoff): void => this.onNotification(index, handedOver);
+      voter.listen(this.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
+    });
+  }
+
+  retry(): Promise<Grant | Place> {
+    return this.acquire(this.claim, this);
+  }
+
+  /** Returns a grant if a majority handed off its votes. Each lease began after the request that its node refused. */
+  takeOver(): Grant | undefined {
+    for (const offer of this.notifiedBy.values()) {
+      const leaseStartMs = offer && this.majoritySinceMs(offer.fence);
+      if (!offer || leaseStartMs === undefined) continue;
+      const grant = handoffGrant(this.claim, offer.fence, leaseStartMs, this.context.clock.now());
+      if (grant) this.win();
+      return grant;
+    }
+    return undefined;
+  }
+
+  /** Returns the earliest possible start of the votes with this token, or undefined without a majority. */
+  private majoritySinceMs(fence: bigint): number | undefined {
+    let count = 0;
+    let sinceMs = Infinity;
+    this.notifiedBy.forEach((offer, index) => {
+      const refused = this.refusedBy.get(index);
+      // A delayed message may refer to a vote that has been lost since.
+      const counts = refused && offer?.fence === fence && (offer.aliveUntil ?? 0) > refused.atUs;
+      if (!counts) return;
+      count++;
+      sinceMs = Math.min(sinceMs, refused.sentAtMs);
+    });
+    return count >= this.context.quorum.majority ? sinceMs : undefined;
+  }
+
+  leave(): void {
+    this.wake = undefined;
+    this.timer?.clear();
+    for (const voter of this.context.quorum.voters) voter.forget(this.claim.owner);
+  }
+
+  /** @internal */
+  get queueTicket(): string | undefined {
+    return this.ticket || undefined;
+  }
+
+  /** @internal The nodes disagree on the next waiter, so random backoff must decide. */
+  get isSplitPersistent(): boolean {
+    return this.splits >= MAX_COORDINATED_SPLITS;
+  }
+
+  /** @internal */
+  win(): void {
+    this.isWon = true;
+    this.leave();
+  }
+
+  /** @internal Discards earlier responses, because the new attempt may win votes and withdraw them again. */
+  beginRound(round: string): void {
+    this.round = round;
+    this.refusedBy.clear();
+    this.notifiedBy.clear();
+    this.timer?.clear();
+  }
+
+  /** @internal Records the refusals of an attempt. */
+  refused(votes: readonly (Vote | undefined)[], round: string, sentAtMs: number): void {
+    votes.forEach((vote, index) => {
+      if (vote?.kind === 'no') this.recordRefusal(index, vote, round, sentAtMs);
+    });
+  }
+
+  /** @internal Ignores late refusals from earlier rounds. */
+  recordRefusal(index: number, { ticket, atUs }: Refusal, round: string, sentAtMs: number): void {
+    if (round !== this.round || ticket === '') return;
+    this.ticket ||= ticket;
+    this.refusedBy.set(index, { atUs, sentAtMs });
+  }
+
+  /** @internal */
+  waitForHolder(busy: Busy): this {
+    this.busy = busy;
+    this.splits = 0;
+    return this;
+  }
+
+  /** @internal */
+  backOffAfterSplit(): this {
+    const maxDelayMs = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** this.splits++);
+    this.busy = { expiresInMs: ((1 + Math.random()) * maxDelayMs) / 2 };
+    return this;
+  }
+
+  /** Wakes the waiter on a majority, or after a short delay if the other nodes chose a different waiter. */
+  private onNotification(index: number, handedOver: Handoff | undefined): void {
+    const { quorum, clock } = this.context;
+    const isNew = !this.notifiedBy.has(index);
+    this.notifiedBy.set(index, handedOver);
+    if (!isNew) return;
+    if (this.notifiedBy.size === quorum.majority) {
+      this.timer?.clear();
+      this.wake?.();
+    } else if (this.notifiedBy.size === 1) {
+      this.timer?.clear();
+      this.timer = clock.setTimer(() => this.wake?.(), NOTIFICATION_GRACE_MS * (1 + Math.random()), true);
+    }
+  }
+}

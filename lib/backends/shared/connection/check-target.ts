@@ -1,0 +1,28 @@
+import { LockConfigurationError, show } from '../../../common/errors.js';
+
+/**
+ * Rejects an undefined or empty address. Defaulting to localhost could give each instance its own server, and no mutual
+ * exclusion. Only a call without arguments selects the default.
+ *
+ * @param factory the function that received the arguments, such as `redis`
+ * @param example a well-formed URL
+ */
+export function checkTarget(factory: string, example: string, args: readonly unknown[]): void {
+  const [target] = args;
+  if (args.length === 0 || (typeof target === 'object' && target !== null)) return;
+  if (typeof target === 'string' && target.trim() !== '') return;
+  throw new LockConfigurationError(
+    `${factory}() received ${show(target)} as its address; check that the setting is defined, and pass a URL such as '${example}', options or a client.`,
+  );
+}
+
+/**
+ * Rejects a driver object that only resembles a pool.
+ *
+ * @param what its description, such as `a single connection`
+ */
+export function refuseTarget(factory: string, what: string): never {
+  throw new LockConfigurationError(
+    `${factory}() received ${what}, but locks need a pool to send concurrent requests to one server. Pass a pool, URL or options for the primary.`,
+  );
+}
