@@ -4,7 +4,7 @@ import { LockTimeoutError } from '../../lib/common/errors.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
 
 describe('acquiring', () => {
-  it('[1] a free key is acquired, by one call to the server', async () => {
+  it('[1] acquires a free key with one server call', async () => {
     const { locks, backend } = setUp();
     const lease = await locks.acquire('seat:12');
     expect(lease).toMatchObject({ key: 'seat:12', keys: ['seat:12'], held: true });
@@ -14,7 +14,7 @@ describe('acquiring', () => {
     expect(backend.calls.map(({ method }) => method)).toEqual(['start', 'claim', 'release']);
   });
 
-  it('[1] a try on a held key says null, at once, and leaves no trace', async () => {
+  it('[1] tryAcquire returns null immediately for a held key and leaves no state', async () => {
     const { locks, backend, clock } = setUp();
     const lease = await locks.acquire('k');
     const startMs = clock.now();
@@ -29,7 +29,7 @@ describe('acquiring', () => {
     await next.release();
   });
 
-  it('[1] acquire without waiting says who holds the key, and for how long', async () => {
+  it('[1] acquire without waiting reports the holder and its remaining lease', async () => {
     const rig = setUp({ identity: 'web-1' });
     const other = rig.replica({ identity: 'web-2' });
     const lease = await rig.locks.acquire('k', { ttl: '10s', renew: false });
@@ -46,7 +46,7 @@ describe('acquiring', () => {
     await lease.release();
   });
 
-  it('[2] after the release the next one gets it at once', async () => {
+  it('[2] a released key can be acquired immediately', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const next = rig.watch(rig.locks.acquire('k'));
@@ -73,7 +73,7 @@ describe('acquiring', () => {
     for (const lease of leases) await lease.release();
   });
 
-  it('[6] of 100 contenders in 4 services never two are inside, and all get in', async () => {
+  it('[6] 100 contenders in 4 services all acquire the key, one at a time', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica(), rig.replica()];
     let inside = 0;
@@ -95,7 +95,7 @@ describe('acquiring', () => {
     expect(fences).toEqual([...fences].sort((a, b) => Number(a - b)));
   });
 
-  it('[16] a holder that was killed silently is replaced at its ttl, without any message', async () => {
+  it('[16] a killed holder is replaced at its TTL without a notification', async () => {
     const rig = setUp();
     const dead = rig.replica({ plan: (call) => (call.method === 'renew' ? 'hang' : undefined) });
     await dead.locks.acquire('k', { ttl: '2s' });
@@ -107,7 +107,7 @@ describe('acquiring', () => {
     await next.value?.release();
   });
 
-  it('[26] a grant that counts by another clock is none: nobody would ever hear of its end', async () => {
+  it('[26] rejects a grant timed by another clock, which would never expire', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -123,7 +123,7 @@ describe('acquiring', () => {
     expect(await rig.replica().locks.inspect('k')).toBeNull();
   });
 
-  it('[26] an acquisition that took longer than its ttl is failed and given back', async () => {
+  it('[26] fails and releases an acquisition that took longer than its TTL', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -144,7 +144,7 @@ describe('acquiring', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[26] the validity given out is positive, less than the ttl, and counted from before the send', async () => {
+  it('[26] the validity is positive, below the TTL and counted from before sending', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -156,7 +156,7 @@ describe('acquiring', () => {
         }),
     });
     const lease = await rig.locks.acquire('k', { ttl: 1_000 });
-    // 1 % and 2 ms for clocks that do not run alike
+    // 1% plus 2 ms for clock drift
     expect(lease.expiresInMs).toBe(1_000 - 400 - 12);
     await lease.release();
   });

@@ -9,16 +9,16 @@ import { changed, count, setUp } from '../support/apps/rig.js';
 
 const CALL_TIMEOUT_MS = 1_000;
 
-/** Cleanups, and a server for them that fails as told. */
-class Bench {
+/** A cleanup queue with a server that fails on demand. */
+class Fixture {
   readonly clock = new ManualClock();
   readonly events = new LockEvents();
   readonly calls = new CallRunner(this.clock, CALL_TIMEOUT_MS);
   readonly gates = new RequestLimiters(this.clock, memory(), this.calls, () => undefined);
   readonly cleanups = new CleanupQueue(this.clock, this.gates, this.events);
   readonly told: LockEvent[] = [];
-  /** When each of them was tried. */
-  readonly tries = new Map<string, number[]>();
+  /** The attempt times of each cleanup. */
+  readonly attempts = new Map<string, number[]>();
   readonly down = new Set<string>();
   readonly hanging = new Set<string>();
   inFlight = 0;
@@ -29,12 +29,12 @@ class Bench {
   }
 
   get tried(): number {
-    return [...this.tries.values()].flat().length;
+    return [...this.attempts.values()].flat().length;
   }
 
-  owe(key: string, lastsMs = 30_000): void {
+  schedule(key: string, lastsMs = 30_000): void {
     this.cleanups.schedule(key, `server:${key}`, lastsMs, async () => {
-      this.tries.set(key, [...(this.tries.get(key) ?? []), this.clock.now()]);
+      this.attempts.set(key, [...(this.attempts.get(key) ?? []), this.clock.now()]);
       this.mostInFlight = Math.max(this.mostInFlight, ++this.inFlight);
       if (this.hanging.has(key)) await new Promise<never>(() => {});
       await Promise.resolve();
@@ -43,7 +43,7 @@ class Bench {
     });
   }
 
-  /** Cleanups and timers that are left; the watch over calls has one of its own, which stays a while. */
+  /** Remaining cleanups and timers. The call runner has its own timer, which lingers. */
   get left(): [cleanups: number, timers: number] {
     this.calls.stop();
     return [this.cleanups.size, this.clock.pendingTimers];
@@ -54,16 +54,16 @@ class Bench {
   }
 }
 
-describe('clean-up cleanups', () => {
-  const benches: Bench[] = [];
-  function bench(): Bench {
-    const made = new Bench();
-    benches.push(made);
+describe('cleanups', () => {
+  const fixtures: Fixture[] = [];
+  function fixture(): Fixture {
+    const made = new Fixture();
+    fixtures.push(made);
     return made;
   }
 
   afterEach(async () => {
-    for (const self of benches.splice(0)) {
+    for (const self of fixtures.splice(0)) {
       const drained = self.cleanups.drain(0);
       await self.clock.advance(CALL_TIMEOUT_MS);
       await drained;
@@ -71,11 +71,11 @@ describe('clean-up cleanups', () => {
     }
   });
 
-  it('[36] are paid at once while the server is well', async () => {
-    const self = bench();
+  it('[36] run immediately on a healthy server', async () => {
+    const self = fixture();
     const { cleanups, clock, told } = self;
-    self.owe('a');
-    self.owe('b');
+    self.schedule('a');
+    self.schedule('b');
     expect(cleanups.size).toBe(2);
     await clock.settle();
     expect(self.left).toEqual([0, 0]);
@@ -85,13 +85,13 @@ describe('clean-up cleanups', () => {
     ]);
   });
 
-  it('are repeated with growing pauses while the server fails, and paid when it is back', async () => {
-    const self = bench();
+  it('back off while the server fails and complete when it recovers', async () => {
+    const self = fixture();
     self.down.add('*');
-    self.owe('a');
+    self.schedule('a');
     await self.clock.advance(8_000);
-    const tries = self.tries.get('a')!;
-    const pauses = tries.slice(1).map((atMs, index) => atMs - tries[index]!);
+    const attempts = self.attempts.get('a')!;
+    const pauses = attempts.slice(1).map((atMs, index) => atMs - attempts[index]!);
     expect(pauses).toEqual([50, 100, 200, 400, 800, 1_600, 2_000, 2_000]);
     self.down.clear();
     await self.clock.advance(2_000);
@@ -99,11 +99,11 @@ describe('clean-up cleanups', () => {
     expect(self.outcomes('a').at(-1)).toBe('cleanup-paid');
   });
 
-  it('are forgiven when the ttl has done it', async () => {
-    const self = bench();
+  it('are dropped when the TTL has expired', async () => {
+    const self = fixture();
     self.down.add('*');
-    self.owe('short', 300);
-    self.owe('long', 5_000);
+    self.schedule('short', 300);
+    self.schedule('long', 5_000);
     await self.clock.advance(2_500);
     expect(self.outcomes('short').at(-1)).toBe('cleanup-expired');
     expect(self.outcomes('long').at(-1)).toBe('cleanup-owed');
@@ -112,55 +112,55 @@ describe('clean-up cleanups', () => {
     expect(self.left).toEqual([0, 0]);
   });
 
-  it('one that is forgiven leaves nobody else unpaid: not those owed with it, and not those to come', async () => {
-    const self = bench();
+  it('an expired cleanup blocks neither pending nor later ones', async () => {
+    const self = fixture();
     self.down.add('*');
-    self.owe('short', 60);
-    self.owe('long', 60_000);
+    self.schedule('short', 60);
+    self.schedule('long', 60_000);
     await self.clock.advance(200);
     self.down.clear();
     await self.clock.advance(2_000);
     expect(self.outcomes('long').at(-1)).toBe('cleanup-paid');
 
     self.down.add('*');
-    self.owe('last', 60);
+    self.schedule('last', 60);
     await self.clock.advance(1_000);
     expect(self.outcomes('last').at(-1)).toBe('cleanup-expired');
     self.down.clear();
-    self.owe('new');
+    self.schedule('new');
     await self.clock.settle();
     expect(self.outcomes('new')).toEqual(['cleanup-paid']);
   });
 
-  it('a new one is tried at once, though older ones fail', async () => {
-    const self = bench();
+  it('a new cleanup runs immediately while older ones fail', async () => {
+    const self = fixture();
     for (let n = 0; n < 100; n++) {
       self.down.add(`shard-${n}`);
-      self.owe(`shard-${n}`);
+      self.schedule(`shard-${n}`);
     }
     await self.clock.advance(5_000);
-    self.owe('well');
+    self.schedule('well');
     await self.clock.settle();
     expect(self.outcomes('well')).toEqual(['cleanup-paid']);
   });
 
-  it('one that cannot be paid does not keep the others waiting, and is no hot loop', async () => {
-    const self = bench();
+  it('a failing cleanup neither blocks others nor causes a hot loop', async () => {
+    const self = fixture();
     self.down.add('poison');
-    self.owe('poison', 60_000);
+    self.schedule('poison', 60_000);
     for (let n = 0; n < 200; n++) {
-      self.owe(`well-${n}`);
+      self.schedule(`well-${n}`);
       await self.clock.advance(5);
     }
     expect(self.cleanups.size).toBe(1);
-    // a second, at most one try each 50 ms
-    expect(self.tries.get('poison')!.length).toBeLessThanOrEqual(22);
+    // One second, with at most one attempt per 50 ms.
+    expect(self.attempts.get('poison')!.length).toBeLessThanOrEqual(22);
   });
 
-  it('of many, few are tried while the server is down, and all soon after it is back', async () => {
-    const self = bench();
+  it('few are attempted during an outage, and all soon after it', async () => {
+    const self = fixture();
     self.down.add('*');
-    for (let n = 0; n < 1_000; n++) self.owe(`k${n}`, 60_000);
+    for (let n = 0; n < 1_000; n++) self.schedule(`k${n}`, 60_000);
     await self.clock.advance(1_000);
     const before = self.tried;
     await self.clock.advance(10_000);
@@ -171,10 +171,10 @@ describe('clean-up cleanups', () => {
   });
 
   it('no more than 32 are in flight, however many hang', async () => {
-    const self = bench();
+    const self = fixture();
     for (let n = 0; n < 100; n++) {
       self.hanging.add(`k${n}`);
-      self.owe(`k${n}`, 10_000);
+      self.schedule(`k${n}`, 10_000);
     }
     await self.clock.settle();
     expect(self.mostInFlight).toBe(32);
@@ -183,31 +183,31 @@ describe('clean-up cleanups', () => {
     expect(self.left).toEqual([0, 0]);
   });
 
-  it('those that hang are one try each, until they time out', async () => {
-    const self = bench();
+  it('a hanging cleanup is not retried before it times out', async () => {
+    const self = fixture();
     self.hanging.add('a');
-    self.owe('a', 20_000);
+    self.schedule('a', 20_000);
     await self.clock.advance(CALL_TIMEOUT_MS - 1);
-    expect(self.tries.get('a')).toHaveLength(1);
+    expect(self.attempts.get('a')).toHaveLength(1);
     self.hanging.clear();
     await self.clock.advance(100);
     expect(self.outcomes('a')).toEqual(['cleanup-owed', 'cleanup-paid']);
   });
 
   it('none is dropped, however many there are', async () => {
-    const self = bench();
+    const self = fixture();
     self.down.add('*');
-    for (let n = 0; n < 10_100; n++) self.owe(`k${n}`);
+    for (let n = 0; n < 10_100; n++) self.schedule(`k${n}`);
     await self.clock.advance(20_000);
     self.down.clear();
     await self.clock.advance(2_100);
     expect(self.told.filter(({ type }) => type === 'cleanup-paid')).toHaveLength(10_100);
   });
 
-  it('[33] a shutdown pays them without waiting for the next pause', async () => {
-    const self = bench();
+  it('[33] shutdown runs them without waiting for the backoff', async () => {
+    const self = fixture();
     self.down.add('*');
-    for (let n = 0; n < 100; n++) self.owe(`k${n}`);
+    for (let n = 0; n < 100; n++) self.schedule(`k${n}`);
     await self.clock.advance(3_000);
     self.down.clear();
     const drained = self.cleanups.drain(5_000);
@@ -219,11 +219,11 @@ describe('clean-up cleanups', () => {
   });
 
   it('[33] a shutdown waits for them no longer than its limit, and leaves no timer', async () => {
-    const self = bench();
+    const self = fixture();
     self.hanging.add('hung');
-    self.owe('hung');
+    self.schedule('hung');
     self.down.add('down');
-    self.owe('down');
+    self.schedule('down');
     let drainedMs = NaN;
     const drained = self.cleanups.drain(300).then(() => (drainedMs = self.clock.now()));
     await self.clock.advance(300);
@@ -233,13 +233,13 @@ describe('clean-up cleanups', () => {
     await self.clock.advance(CALL_TIMEOUT_MS);
     expect(self.left).toEqual([0, 0]);
     const { tried } = self;
-    self.owe('late');
+    self.schedule('late');
     await self.clock.advance(60_000);
     expect([self.tried, self.cleanups.size]).toEqual([tried, 0]);
   });
 });
 
-describe('what a service owes', () => {
+describe('pending cleanups of a service', () => {
   it('[9, 36] a lost claim is cleaned up in the background, and the key is free long before its ttl', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'after' } });
     const other = rig.replica();
@@ -253,7 +253,7 @@ describe('what a service owes', () => {
     expect(rig.locks.gauges.owed).toBe(0);
   });
 
-  it('[11, 21] of a lock that is taken away, a claim that is still under way is cleaned up after', async () => {
+  it('[11, 21] include a claim still in flight for an evicted lock', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'after' } });
     const lease = await rig.within(1_000, rig.locks.acquire('k'));
     await rig.locks.forceRelease('k');
@@ -263,7 +263,7 @@ describe('what a service owes', () => {
     expect(rig.locks.gauges.owed).toBe(0);
   });
 
-  it('is repeated until the server is back, and then the key is free', async () => {
+  it('are retried until the server recovers, which frees the key', async () => {
     let down = true;
     const rig = setUp({
       plan: ({ method, nOfMethod }) => {
@@ -307,13 +307,13 @@ describe('what a service owes', () => {
     await lease.release();
   });
 
-  it('[19, 24] a claim that was retried, and arrives once more after the release, gets nothing', async () => {
+  it('[19, 24] a retried claim whose first request arrives after the release is denied', async () => {
     let claims = 0;
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
           claim: async (claim) => {
-            // the first one is long on its way
+            // Delays the first claim.
             if (++claims === 1) await rig.sleep(3_000);
             return inner.claim(claim);
           },
@@ -327,12 +327,12 @@ describe('what a service owes', () => {
     expect(await rig.locks.inspect('k')).toBeNull();
   });
 
-  it('[27] lasts as long as the longest ttl that the server may have heard of', async () => {
+  it('[27] last for the longest TTL that the server may have received', async () => {
     const rig = setUp();
     const released = await rig.locks.acquire('released', { ttl: '1s' });
     const lost = await rig.locks.acquire('lost', { ttl: '1s' });
     const renewals = count(rig.backend, 'renew');
-    // carried out, though nobody hears of it
+    // Executed, but the response is lost.
     rig.backend.plan = ({ method, nOfMethod }) =>
       method === 'renew' && nOfMethod <= renewals + 2 ? 'after' : undefined;
     await rig.failure(300, released.extend('1h'));

@@ -11,7 +11,7 @@ const nothing = (): void => undefined;
 const SILENT = { write: nothing, allWell: nothing, close: nothing };
 
 describe('events', () => {
-  it('tell of a wait, an acquisition and a release, with what they took', async () => {
+  it('report a wait, an acquisition and a release with their durations', async () => {
     const rig = setUp({ identity: 'web-1' });
     const first = await rig.locks.acquire('k');
     const next = rig.watch(rig.locks.acquire('k'));
@@ -28,7 +28,7 @@ describe('events', () => {
     ]);
   });
 
-  it('tell of a refusal, and who was in the way', async () => {
+  it('report a timeout and the holder', async () => {
     const rig = setUp({ identity: 'web-1' });
     const lease = await rig.locks.acquire('k');
     await rig.locks.tryAcquire('k');
@@ -40,7 +40,7 @@ describe('events', () => {
     await lease.release();
   });
 
-  it('tell of a wait that its caller, or the end of the service, has ended', async () => {
+  it('report a wait aborted by its caller or by shutdown', async () => {
     const rig = setUp();
     const holder = await rig.replica().locks.acquire('k');
     const gone = new AbortController();
@@ -59,7 +59,7 @@ describe('events', () => {
     await holder.release();
   });
 
-  it('reach a listener who may lock at once, while those in the line give up', async () => {
+  it('let a listener acquire synchronously while queued waiters time out', async () => {
     const rig = setUp();
     const lease = await rig.replica().locks.acquire('k');
     const again: Watched<Lease>[] = [];
@@ -67,7 +67,7 @@ describe('events', () => {
       if (type === 'busy') again.push(rig.watch(rig.locks.acquire('k', { wait: '1m' })));
     });
     const head = rig.watch(rig.locks.acquire('k', { wait: 100 }));
-    // so that its time is over before theirs is noticed
+    // Its timeout must fire before theirs are noticed.
     await rig.clock.settle();
     const behind = [1, 2].map(() => rig.watch(rig.locks.acquire('k', { wait: 100 })));
     const patient = rig.watch(rig.locks.acquire('k', { wait: '1m' }));
@@ -83,7 +83,7 @@ describe('events', () => {
     expect(again).toHaveLength(3);
   });
 
-  it('[10] reach a listener who may abort the very wait that it is told of', async () => {
+  it('[10] let a listener abort the wait being reported', async () => {
     const rig = setUp();
     const holder = await rig.replica().locks.acquire('k');
     const gone = new AbortController();
@@ -99,7 +99,7 @@ describe('events', () => {
     await holder.release();
   });
 
-  it('[10] nor does such an abort leave anybody at the head of the line who has gone', async () => {
+  it('[10] an abort from a listener leaves no stale head in the wait queue', async () => {
     const rig = setUp();
     const writer = await rig.replica().locks.acquire('k');
     const gone = new AbortController();
@@ -119,7 +119,7 @@ describe('events', () => {
     await next.release();
   });
 
-  it('reach a listener who may give back what is waited for', async () => {
+  it('let a listener release the awaited lock', async () => {
     const rig = setUp();
     const holder = await rig.locks.acquire('k');
     rig.locks.events$.subscribe(({ type }) => {
@@ -130,7 +130,7 @@ describe('events', () => {
     await next.release();
   });
 
-  it('[34] reach listeners outside of the scope of whoever caused them: what they lock is no re-entry', async () => {
+  it('[34] run listeners outside the emitting scope, so that they do not reenter its lock', async () => {
     const rig = setUp();
     const other = await rig.locks.acquire('other');
     const tries: Promise<Lease | null>[] = [];
@@ -148,7 +148,7 @@ describe('events', () => {
     });
   });
 
-  it('tell of re-entry, loss, and what nobody else would hear of', async () => {
+  it('report reentrancy, loss and background failures', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '3s' }, async () => {
       await (await rig.locks.acquire('k')).release();
@@ -162,7 +162,7 @@ describe('events', () => {
     ]);
   });
 
-  it('tell of an unavailable server, and of the clean-up behind it', async () => {
+  it('report an unavailable server and the subsequent cleanup', async () => {
     const rig = setUp({
       plan: [
         { method: 'claim', call: 1, fault: 'after' },
@@ -176,7 +176,7 @@ describe('events', () => {
     for (const event of rig.events) expect(event).toMatchObject({ key: 'k' });
   });
 
-  it('tell whether a server refused or was silent', async () => {
+  it('distinguish a denial from an unknown outcome', async () => {
     const rig = setUp({
       plan: [
         { method: 'claim', call: 1, fault: 'before' },
@@ -191,7 +191,7 @@ describe('events', () => {
     ]);
   });
 
-  it('name the pattern of the key, never a value in its place', async () => {
+  it('carry the key pattern without its values', async () => {
     const rig = setUp();
     const options = { pattern: 'seat:<id>', mode: 'shared' } as const;
     const lease = await rig.locks.acquire('seat:12', options);
@@ -210,7 +210,7 @@ describe('events', () => {
     expect(rig.locks.census).toEqual([]);
   });
 
-  it('tell of the end of a lock also when the server did not confirm its release', async () => {
+  it('report a release that the server did not confirm', async () => {
     const rig = setUp({ plan: { method: 'release', call: 1, fault: 'hang', onward: true } });
     const lease = await rig.locks.acquire('k', { ttl: '2s' });
     const release = rig.watch(lease.release());
@@ -220,7 +220,7 @@ describe('events', () => {
     expect(ends).toEqual([{ type: 'released', ...k, fence: 1n, heldMs: 1_000, wasHeld: undefined }]);
   });
 
-  it('tell of a renewal that a blocked event loop has held up, with the lag', async () => {
+  it('report a renewal delayed by a blocked event loop, with the lag', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     await rig.clock.advance(900);
@@ -237,7 +237,7 @@ describe('events', () => {
     await lease.release();
   });
 
-  it('tell once of a lock that is held for many times its ttl', async () => {
+  it('report a lock held for many TTLs once', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     await rig.clock.advance(59_000);
@@ -249,7 +249,7 @@ describe('events', () => {
     await lease.release();
   });
 
-  it('tell of a line that grows without end, at each doubling', async () => {
+  it('report a growing wait queue at each doubling', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const gone = new AbortController();
@@ -265,14 +265,14 @@ describe('events', () => {
     await lease.release();
   });
 
-  it('hand on what a backend reports', async () => {
+  it('forward errors that a backend reports', async () => {
     const error = new Error('the subscription broke');
     const rig = setUp({
       between: (inner) =>
         Object.assign(Object.create(inner) as typeof inner, {
           start: async (context: Parameters<typeof inner.start>[0]) => {
             await inner.start(context);
-            // backends may be anybody's
+            // A third-party backend may report anything.
             for (const what of [error, undefined, 'a text']) context.report(what as Error);
           },
         }),
@@ -282,7 +282,7 @@ describe('events', () => {
     expect(rig.events).toEqual(errors.map((told) => ({ type: 'backend-error', error: told })));
   });
 
-  it('end with the service, and nobody has to listen', async () => {
+  it('complete on shutdown and need no subscriber', async () => {
     const rig = setUp();
     let ended = false;
     rig.locks.events$.subscribe({ complete: () => (ended = true) });
@@ -310,7 +310,7 @@ describe('events', () => {
 });
 
 describe('a listener', () => {
-  it('that throws or rejects, itself or behind operators, harms nobody and goes on listening', async () => {
+  it('that throws or rejects, even after operators, stays subscribed and affects no other', async () => {
     const rig = setUp();
     const thrown: unknown[] = [];
     rig.locks['events'].log = { ...SILENT, listenerThrew: (error) => void thrown.push(error) };
@@ -350,7 +350,7 @@ describe('a listener', () => {
     expect(rig.events).toHaveLength(4);
   });
 
-  it('whose operators throw hears no more, and what they threw is told', async () => {
+  it('whose operator throws is unsubscribed, and the error is reported', async () => {
     const rig = setUp();
     const thrown: unknown[] = [];
     rig.locks['events'].log = { ...SILENT, listenerThrew: (error) => void thrown.push(error) };
@@ -370,19 +370,19 @@ describe('a listener', () => {
     expect(rig.events).toHaveLength(2);
   });
 
-  it('that leaves hears no more, and the others go on', async () => {
+  it('that unsubscribes does not affect the others', async () => {
     const rig = setUp();
-    let heard = 0;
-    const listening = rig.locks.events$.subscribe(() => heard++);
+    let received = 0;
+    const listening = rig.locks.events$.subscribe(() => received++);
     await rig.locks.using('k', () => undefined);
     listening.unsubscribe();
     await rig.locks.using('k', () => undefined);
-    expect([heard, rig.events.length]).toEqual([2, 4]);
+    expect([received, rig.events.length]).toEqual([2, 4]);
   });
 });
 
 describe('the diagnostics channel', () => {
-  it('has the events of all services, each with whose it is', async () => {
+  it('carries the events of all services with their origin', async () => {
     const messages: LockMessage[] = [];
     const listen = (message: unknown): void => void messages.push(message as LockMessage);
     subscribe('nestjs-interlock', listen);
@@ -401,7 +401,7 @@ describe('the diagnostics channel', () => {
     expect(messages).toHaveLength(2);
   });
 
-  it('is reason enough to make up events; without anybody who listens there is none', () => {
+  it('counts as a subscriber; without any, no events are built', () => {
     const events = new LockEvents();
     const listen = (): void => undefined;
     expect(events.observed).toBe(false);

@@ -23,7 +23,7 @@ describe('the fence guard', () => {
     expect(guard.accepts('b', 1n)).toBe(true);
   });
 
-  it('[47] refuses what is no fence: a guard that takes it for a new one guards nothing', () => {
+  it('[47] rejects a fencing token that is not a bigint', () => {
     const guard = new FenceGuard();
     guard.check('seat', 7n);
     for (const wrong of [undefined, null, NaN, 8, '8', {}] as unknown as bigint[]) {
@@ -40,7 +40,7 @@ describe('the fence guard', () => {
     expect(guard.accepts('a', 2n ** 53n)).toBe(false);
   });
 
-  it('[47] says which write to drop', () => {
+  it('[47] identifies the stale write in its error', () => {
     const guard = new FenceGuard();
     guard.check('seat:1', 9n);
     const stale = (): void => guard.check('seat:1', 8n);
@@ -52,7 +52,7 @@ describe('the fence guard', () => {
     expect(stale).toThrow(expect.objectContaining({ fence: 8n, newestFence: 9n, key: 'seat:1' }));
   });
 
-  it('[47] a holder that was frozen past its ttl is stopped at the resource', async () => {
+  it('[47] rejects a holder that was paused beyond its TTL', async () => {
     const { locks, clock } = setUp();
     const guard = new FenceGuard();
     const frozen = await locks.acquire('seat', { ttl: 1_000, renew: false });
@@ -63,7 +63,7 @@ describe('the fence guard', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('[47] fences strictly rise over release, expiry, eviction and clean-up', async () => {
+  it('[47] fencing tokens strictly increase across release, expiry, eviction and cleanup', async () => {
     const rig = setUp();
     const { locks, clock } = rig;
     const fences: bigint[] = [];

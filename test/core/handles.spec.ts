@@ -21,19 +21,19 @@ describe('a handle', () => {
     expect(await lease.release()).toBe(false);
   });
 
-  it('[31, 33] a claim of its owner that arrives after its release finds nothing to claim', async () => {
+  it('[31, 33] a late claim of its owner is denied after the release', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
     const adopted = await there.locks.adopt(lease.handle());
     await adopted.release();
     await rig.clock.settle();
-    // the handle does not tell whether one is still under way, so its owner is done with in any case
+    // The handle does not record claims in flight, so its owner is always abandoned.
     expect(count(there.backend, 'abandon')).toBe(1);
     expect(await rig.locks.inspect('seat')).toBeNull();
   });
 
-  it('[31] the one who gave it away does not take the lock back when its own lease runs out', async () => {
+  it('[31] the issuer does not release the lock when its own lease expires', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -46,7 +46,7 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
-  it('[31] the one who gave it away may shut down', async () => {
+  it('[31] survives the shutdown of its issuer', async () => {
     const rig = setUp();
     const there = rig.replica();
     const lease = await rig.locks.acquire('seat', { ttl: '1s', renew: false });
@@ -58,7 +58,7 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
-  it('[31, 43] carries several keys, every mode, and what was extended', async () => {
+  it('[31, 43] carries several keys, every mode and an extended TTL', async () => {
     const rig = setUp();
     const there = rig.replica();
     const both = await rig.locks.acquire(['b', 'a'], { renew: false, permits: 5, take: 2 });
@@ -75,7 +75,7 @@ describe('a handle', () => {
     expect(await reader.release()).toBe(true);
   });
 
-  it('[31] outlives the scope of the lease, which gives back only what nobody else goes on with', async () => {
+  it('[31] outlives the scope of its lease, which releases only untransferred locks', async () => {
     const rig = setUp();
     const there = rig.replica();
     const options = { ttl: '10s', renew: false, onLost: 'throw' } as const;
@@ -90,7 +90,7 @@ describe('a handle', () => {
     expect(adopted.held).toBe(true);
     expect(count(rig.backend, 'release', 'abandon')).toBe(0);
     expect(await adopted.release()).toBe(true);
-    // and it can be given back all the same, by whoever has the lease
+    // An explicit release still works.
     const lease = await there.locks.acquire('a', { renew: false });
     expect(lease.handle()).not.toBe('');
     expect(await lease.release()).toBe(true);
@@ -112,7 +112,7 @@ describe('a handle', () => {
     await next.release();
   });
 
-  it('[31] of a lock that is not its owner any more is refused as lost', async () => {
+  it('[31] is rejected as lost if its owner no longer holds the lock', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const handle = lease.handle();
@@ -140,7 +140,7 @@ describe('a handle', () => {
     expect(await adopted.release()).toBe(true);
   });
 
-  it('[26] is not adopted when the answer took longer than the lease', async () => {
+  it('[26] is not adopted if the response took longer than the TTL', async () => {
     const rig = setUp();
     const there = rig.replica({
       between: (inner) =>
@@ -193,13 +193,13 @@ describe('a handle', () => {
     [encode([1, ['k', 'interlock:k', 'o', 'any', 1, 1, 1_000, '1']]), NO_HANDLE],
     [encode([1, ['k', 'interlock:k', 'o p', 'exclusive', 1, 1, 1_000, '1']]), NO_HANDLE],
     [encode([1, ['k', 'interlock:k', 'o', 'exclusive', 1, 1, 1_000, '1'], 'x']), NO_HANDLE],
-  ])('[3] %j is refused', async (handle, message) => {
+  ])('[3] %j is rejected', async (handle, message) => {
     const { locks, backend } = setUp();
     await expect(locks.adopt(handle as string)).rejects.toThrow(new LockConfigurationError(message));
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3, 5] of another prefix, or of a key that is not its own, is refused', async () => {
+  it('[3, 5] is rejected for another prefix or a mismatched key', async () => {
     const rig = setUp();
     const other = rig.replica({ prefix: 'other' });
     const lease = await other.locks.acquire('k', { renew: false });
@@ -212,7 +212,7 @@ describe('a handle', () => {
     await lease.release();
   });
 
-  it('[3] adopt refuses options that are wrong', async () => {
+  it('[3] adopt rejects invalid options', async () => {
     const { locks } = setUp();
     const lease = await locks.acquire('k');
     await expect(locks.adopt(lease.handle(), { renew: 'no' } as never)).rejects.toThrow(

@@ -5,19 +5,19 @@ import { Locks } from '../../lib/core/locks.js';
 import { memory } from '../../lib/backends/memory/index.js';
 import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 
-/** A rig whose backend says what the test wants of its servers, and counts how often it is asked. */
-function withNodes(nodes: () => Promise<readonly NodeHealth[]>): Rig & Replica & { asked: () => number } {
-  let asked = 0;
+/** A fixture whose backend reports the given servers and counts the queries. */
+function withNodes(nodes: () => Promise<readonly NodeHealth[]>): Rig & Replica & { queries: () => number } {
+  let queries = 0;
   const rig = setUp({
     between: (inner) =>
       changed(inner, {
         nodes: () => {
-          asked++;
+          queries++;
           return nodes();
         },
       }),
   });
-  return Object.assign(rig, { asked: () => asked });
+  return Object.assign(rig, { asked: () => queries });
 }
 
 const up = (node: string, more: Partial<NodeHealth> = {}): NodeHealth => ({
@@ -62,7 +62,7 @@ describe('the health of locks', () => {
     else expect(health).not.toHaveProperty('error');
   });
 
-  it('is down, within the time-out, when the backend never answers', async () => {
+  it('is down within the timeout if the backend never responds', async () => {
     const rig = withNodes(() => new Promise(() => {}));
     await rig.locks.start();
     for (const [timeout, ms] of [
@@ -70,19 +70,19 @@ describe('the health of locks', () => {
       [undefined, 800],
       [50, 50],
     ] as const) {
-      const asked = rig.watch(rig.locks.health(timeout === undefined ? {} : { timeout }));
+      const queries = rig.watch(rig.locks.health(timeout === undefined ? {} : { timeout }));
       const startMs = rig.clock.now();
       await rig.clock.advance(1_000);
-      expect(asked.value).toMatchObject({
+      expect(queries.value).toMatchObject({
         status: 'down',
         nodes: [],
         error: expect.stringContaining(`${ms} ms`),
       });
-      expect(asked.atMs - startMs).toBe(ms);
+      expect(queries.atMs - startMs).toBe(ms);
     }
   });
 
-  it('is down when the backend rejects, throws, or answers rubbish', async () => {
+  it('is down if the backend rejects, throws or returns a malformed response', async () => {
     const answers: (() => Promise<never>)[] = [
       () => Promise.reject(new Error('no idea')),
       () => {
@@ -101,9 +101,9 @@ describe('the health of locks', () => {
     }
   });
 
-  it('is down before the start and after the end, without a question to the server', async () => {
-    let asked = 0;
-    const backend = changed(memory(), { nodes: () => Promise.resolve([up(`${++asked}`)]) });
+  it('is down before startup and after shutdown, without a query', async () => {
+    let queries = 0;
+    const backend = changed(memory(), { nodes: () => Promise.resolve([up(`${++queries}`)]) });
     const locks = new Locks(backend);
     expect(await locks.health()).toMatchObject({
       status: 'down',
@@ -113,7 +113,7 @@ describe('the health of locks', () => {
     expect(await locks.health()).toMatchObject({ status: 'up' });
     await locks.stop();
     expect(await locks.health()).toMatchObject({ status: 'down', error: 'The lock service is shut down.' });
-    expect(asked).toBe(1);
+    expect(queries).toBe(1);
   });
 
   it.each<[HealthOptions, RegExp]>([
@@ -122,7 +122,7 @@ describe('the health of locks', () => {
     [{ maxAge: -1 }, /maxAge is -1/],
     [{ probe: 'all' as 'lock' }, /probe is "all"; expected 'ping' or 'lock'/],
     [{ cache: 1 } as HealthOptions, /no option "cache" of health/],
-  ])('refuses %j in a sentence', async (options, message) => {
+  ])('rejects %j with a descriptive error', async (options, message) => {
     const rig = setUp();
     await rig.locks.start();
     expect(await rig.failure(0, rig.locks.health(options))).toMatchObject({
@@ -132,13 +132,13 @@ describe('the health of locks', () => {
   });
 });
 
-describe('probes are no load', () => {
+describe('health check caching', () => {
   it.each<[string, LockHealth['status'], () => Promise<readonly NodeHealth[]>]>([
     ['is well', 'up', () => Promise.resolve([up('a')])],
     ['refuses', 'down', () => Promise.reject(new Error('connection refused'))],
     ['is silent', 'down', () => new Promise(() => {})],
   ])(
-    'a thousand probes a second cause at most one question in each period to a server that %s',
+    'a thousand checks per second send at most one query per period to a server that %s',
     async (_, status, answer) => {
       const rig = withNodes(async () => {
         await rig.sleep(20);
@@ -154,12 +154,12 @@ describe('probes are no load', () => {
       await rig.clock.advance(1_000);
       const answers = await Promise.all(probes);
       expect(answers.every((found) => found.status === status)).toBe(true);
-      expect(rig.asked()).toBeLessThanOrEqual(seconds);
-      expect(rig.asked()).toBeGreaterThan(seconds - 2);
+      expect(rig.queries()).toBeLessThanOrEqual(seconds);
+      expect(rig.queries()).toBeGreaterThan(seconds - 2);
     },
   );
 
-  it('those who ask while a question is under way share it, however old an answer may be', async () => {
+  it('concurrent checks share a query, regardless of maxAge', async () => {
     const rig = withNodes(async () => {
       await rig.sleep(100);
       return [up('a')];
@@ -168,13 +168,13 @@ describe('probes are no load', () => {
     const probes = [1, 2, 3].map(() => rig.watch(rig.locks.health({ maxAge: 0 })));
     await rig.clock.advance(100);
     expect(probes.map(({ value }) => value?.status)).toEqual(['up', 'up', 'up']);
-    expect(rig.asked()).toBe(1);
+    expect(rig.queries()).toBe(1);
     rig.watch(rig.locks.health({ maxAge: 0 }));
     await rig.clock.advance(100);
-    expect(rig.asked()).toBe(2);
+    expect(rig.queries()).toBe(2);
   });
 
-  it('whoever has less time than the one who asked is answered in time', async () => {
+  it('a check that joins a query keeps its own shorter timeout', async () => {
     const rig = withNodes(async () => {
       await rig.sleep(500);
       return [up('a')];
@@ -190,7 +190,7 @@ describe('probes are no load', () => {
 });
 
 describe("the probe 'lock'", () => {
-  it('takes a lock and gives it back, once in a period', async () => {
+  it('acquires and releases a lock once per period', async () => {
     const rig = setUp({ identity: 'web-1' });
     await rig.locks.start();
     expect(await rig.locks.health({ probe: 'lock' })).toMatchObject({ status: 'up' });
@@ -200,21 +200,21 @@ describe("the probe 'lock'", () => {
   });
 
   it.each(['before', 'hang', 'rubbish', 'throw', 'after', 'hang-after'] as const)(
-    'is down in time when the server answers but takes no locks (%s), and leaves nothing behind',
+    'reports down in time if the server responds but grants no locks (%s), and leaves no state',
     async (fault) => {
       const rig = setUp({ plan: { method: 'claim', call: 1, fault } });
       await rig.locks.start();
       const startMs = rig.clock.now();
-      const asked = rig.watch(rig.locks.health({ probe: 'lock' }));
+      const queries = rig.watch(rig.locks.health({ probe: 'lock' }));
       await rig.clock.advance(2_000);
-      expect(asked.value).toMatchObject({ status: 'down', nodes: [{ node: 'memory', state: 'up' }] });
-      expect(asked.atMs - startMs).toBeLessThanOrEqual(800);
+      expect(queries.value).toMatchObject({ status: 'down', nodes: [{ node: 'memory', state: 'up' }] });
+      expect(queries.atMs - startMs).toBeLessThanOrEqual(800);
       expect(rig.locks.gauges.held).toBe(0);
       expect((await rig.locks.health({ probe: 'lock', maxAge: 0 })).status).toBe('up');
     },
   );
 
-  it('takes a lock that a probe before it left behind for proof that locks are granted', async () => {
+  it('accepts a lock left by an earlier probe as success', async () => {
     const rig = setUp({ identity: 'web-1' });
     const left = await rig.locks.acquire('health:web-1');
     expect(await rig.locks.health({ probe: 'lock' })).toMatchObject({ status: 'up' });
@@ -222,11 +222,11 @@ describe("the probe 'lock'", () => {
   });
 });
 
-describe('a server that goes and comes', () => {
-  it('is looked for when something went wrong, until it is up again, and not without a reason', async () => {
+describe('a server that fails and recovers', () => {
+  it('is polled only between an error and its recovery', async () => {
     let nodes = [up('a')];
     let report: (error: Error) => void = () => undefined;
-    let asked = 0;
+    let queries = 0;
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -235,21 +235,21 @@ describe('a server that goes and comes', () => {
             return inner.start(context);
           },
           nodes: () => {
-            asked++;
+            queries++;
             return Promise.resolve(nodes);
           },
         }),
     });
     await rig.locks.start();
     await rig.clock.advance(600_000);
-    expect(asked).toBe(0);
+    expect(queries).toBe(0);
     nodes = [down('a')];
     for (let time = 0; time < 100; time++) report(new Error('the connection broke'));
     await rig.clock.advance(1_000);
-    expect(asked).toBe(1);
+    expect(queries).toBe(1);
     await rig.clock.advance(60_000);
-    expect(asked).toBeGreaterThan(4);
-    expect(asked).toBeLessThan(9);
+    expect(queries).toBeGreaterThan(4);
+    expect(queries).toBeLessThan(9);
     nodes = [up('a')];
     await rig.clock.advance(15_000);
     const told = (): unknown[] => rig.events.filter(({ type }) => type !== 'backend-error');
@@ -257,13 +257,13 @@ describe('a server that goes and comes', () => {
       { type: 'node-down', node: 'a', role: 'primary', error: 'connection refused' },
       { type: 'node-up', node: 'a', role: 'primary' },
     ]);
-    const soFar = asked;
+    const soFar = queries;
     await rig.clock.advance(600_000);
-    expect(asked).toBe(soFar);
+    expect(queries).toBe(soFar);
     expect(rig.clock.pendingTimers).toBe(0);
   });
 
-  it('is among the events, once each time', async () => {
+  it('emits one event per state change', async () => {
     let nodes = [up('a'), up('b')];
     const rig = withNodes(() => Promise.resolve(nodes));
     await rig.locks.start();

@@ -7,8 +7,8 @@ import { changed, count, got, Rig, setUp, type Replica } from '../support/apps/r
 const KEYS = 50;
 const POLL_MS = 300;
 
-describe('signs of life', () => {
-  it('[15] of all who wait in a process are one call a poll, on however many keys', async () => {
+describe('heartbeats', () => {
+  it('[15] take one call per poll for all waiters and keys of a process', async () => {
     const rig = new Rig();
     const [holder, waiter] = [rig.replica(), rig.replica()];
     const leases = [];
@@ -18,7 +18,7 @@ describe('signs of life', () => {
     expect(waiting.some(({ settled }) => settled)).toBe(false);
     expect(count(waiter.backend, 'stay')).toBeLessThanOrEqual(30_000 / POLL_MS);
     expect(count(waiter.backend, 'stay')).toBeGreaterThan(30_000 / POLL_MS / 2);
-    // each learns anew who is in its way every ten polls
+    // Each waiter refreshes its holder information every ten polls.
     expect(count(waiter.backend, 'retry')).toBeLessThanOrEqual((KEYS * 30_000) / POLL_MS / 10);
     for (let n = 0; n < KEYS; n++) expect((await holder.locks.inspect(`k${n}`))?.waiting).toBe(1);
     for (const lease of leases) await lease.release();
@@ -27,7 +27,7 @@ describe('signs of life', () => {
     expect(waiting.every(({ settled }) => settled)).toBe(true);
   });
 
-  it('[15] come less often for each place, the more there are, where the server allows that', async () => {
+  it('[15] slow down with many waiters if the backend allows it', async () => {
     const MANY = 3_000;
     const rig = new Rig();
     const seldom = (inner: LockBackend): LockBackend =>
@@ -51,7 +51,7 @@ describe('signs of life', () => {
     expect(waiting.every(({ value }) => value !== undefined)).toBe(true);
   });
 
-  it('keep the order of the line, however long it stands', async () => {
+  it('preserve the queue order during a long wait', async () => {
     const rig = new Rig();
     const replicas = Array.from({ length: 5 }, () => rig.replica());
     const lease = await got(rig.replica().locks.tryAcquire('k'));
@@ -67,7 +67,7 @@ describe('signs of life', () => {
     expect(served).toEqual([0, 1, 2, 3, 4]);
   });
 
-  it('go on at one server while another one is silent', async () => {
+  it('continue on one server while another is unresponsive', async () => {
     const rig = new Rig();
     const [holder, waiter] = [
       rig.replica(),
@@ -94,7 +94,7 @@ describe('signs of life', () => {
     for (const { value } of waiting) await value?.release();
   });
 
-  it.each(FAULTS)('[14] that fail (%s) leave everybody to ask by himself', async (fault) => {
+  it.each(FAULTS)('[14] fall back to individual retries on failure (%s)', async (fault) => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
@@ -115,7 +115,7 @@ describe('signs of life', () => {
     ['nothing', undefined],
     ['too little', []],
     ['rubbish', 'yes'],
-  ])('that are answered with %s leave everybody to ask by himself', async (_, answer) => {
+  ])('fall back to individual retries if the response is %s', async (_, answer) => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
@@ -130,7 +130,7 @@ describe('signs of life', () => {
     await waiting.value?.release();
   });
 
-  it('rest through an outage, in which everybody asks once a second', async () => {
+  it('pause during an outage, in which each waiter retries once per second', async () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     let isOut = false;
@@ -140,7 +140,7 @@ describe('signs of life', () => {
     isOut = true;
     const calls = waiter.backend.calls.length;
     await rig.clock.advance(20_000);
-    // the first ones come sooner: the pause doubles up to a second
+    // The backoff starts shorter and doubles up to a second.
     expect(waiter.backend.calls.length - calls).toBeLessThanOrEqual(20 + 6);
     expect(waiter.backend.calls.length - calls).toBeGreaterThanOrEqual(20);
     isOut = false;
@@ -150,7 +150,7 @@ describe('signs of life', () => {
     expect(waiting.settled).toBe(true);
   });
 
-  it('[37] of the living do not keep the dead in the line: the next has the key within a second', async () => {
+  it('[37] do not keep dead waiters queued: the next acquires within a second', async () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const dead = rig.replica({ plan: ({ method, n }) => (n > 2 && method !== 'stop' ? 'hang' : undefined) });
@@ -166,7 +166,7 @@ describe('signs of life', () => {
     expect(dying.settled).toBe(false);
   });
 
-  it('end with the waiting', async () => {
+  it('stop when no waiter is left', async () => {
     const rig = setUp();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiting = rig.locks.acquire('k', { wait: '1s' });
@@ -177,7 +177,7 @@ describe('signs of life', () => {
     await lease.release();
   });
 
-  it('are shown by each for himself where the backend knows no other way', async () => {
+  it('are sent individually if the backend cannot batch them', async () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const without = (inner: LockBackend): LockBackend =>

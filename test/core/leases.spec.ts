@@ -19,16 +19,16 @@ function abortTime(rig: Rig, lease: Lease): { atMs: number | undefined; reason: 
 }
 
 describe('a lease', () => {
-  it('[17] without renewal it ends by itself, told by its signal before anybody else has the key', async () => {
+  it('[17] without renewal, aborts its signal before another caller gets the key', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const startMs = rig.clock.now();
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     const next = rig.watch(rig.replica().locks.acquire('k'));
     await rig.clock.advance(2_000);
-    expect(told.atMs! - startMs).toBe(988);
-    expect(next.atMs).toBeGreaterThanOrEqual(told.atMs!);
-    expect(told.reason).toEqual(
+    expect(loss.atMs! - startMs).toBe(988);
+    expect(next.atMs).toBeGreaterThanOrEqual(loss.atMs!);
+    expect(loss.reason).toEqual(
       new LockLostError(
         'The lock "k" (fence 1) was lost: no renewal was confirmed within its ttl of 1000 ms, so it may have another holder. Stop the work it guards.',
         { key: 'k', reason: 'silent', fence: 1n },
@@ -38,7 +38,7 @@ describe('a lease', () => {
     await next.value?.release();
   });
 
-  it('[17] the keeper holds it for as long as it takes', async () => {
+  it('[17] is renewed for as long as it is held', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const other = rig.replica();
@@ -54,19 +54,19 @@ describe('a lease', () => {
   it.each(FAULTS)('[20] one failed renewal (%s) and then a good one is not a loss', async (fault) => {
     const rig = setUp({ plan: { method: 'renew', call: 1, fault } });
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     await rig.clock.advance(3_000);
     expect(lease.held).toBe(true);
-    expect(told.atMs).toBeUndefined();
+    expect(loss.atMs).toBeUndefined();
     expect(await lease.release()).toBe(true);
   });
 
   it.each(['deleted', 'taken over'])(
-    '[21] a key that was %s on the server: told within a renewal',
+    '[21] detects within one renewal that its key was %s on the server',
     async (how) => {
       const rig = setUp({
         between: (inner) =>
-          // nobody tells: as when a key is deleted behind the back of all of us
+          // No notification, as when the key is deleted manually.
           changed(inner, {
             start: (context: Parameters<typeof inner.start>[0]) =>
               inner.start({ ...context, doubt: () => undefined }),
@@ -74,32 +74,32 @@ describe('a lease', () => {
       });
       const thief = rig.replica();
       const lease = await rig.locks.acquire('k', { ttl: '3s' });
-      const told = abortTime(rig, lease);
+      const loss = abortTime(rig, lease);
       const startMs = rig.clock.now();
       await thief.locks.forceRelease('k');
       const stolen = how === 'taken over' ? await thief.locks.acquire('k') : undefined;
       await rig.clock.advance(1_100);
-      expect(told.atMs! - startMs).toBeLessThanOrEqual(1_000);
-      expect(told.reason).toMatchObject({ name: 'LockLostError', reason: 'gone', key: 'k' });
+      expect(loss.atMs! - startMs).toBeLessThanOrEqual(1_000);
+      expect(loss.reason).toMatchObject({ name: 'LockLostError', reason: 'gone', key: 'k' });
       expect(await lease.release()).toBe(false);
       expect(stolen?.held ?? true).toBe(true);
       await stolen?.release();
     },
   );
 
-  it('[21] a backend that doubts a lease is believed nothing: a renewal finds out, at once', async () => {
+  it('[21] is renewed immediately, not lost, when the backend requests revalidation', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     const startMs = rig.clock.now();
     await rig.replica().locks.forceRelease('k');
     await rig.clock.settle();
-    expect(told.atMs).toBe(startMs);
+    expect(loss.atMs).toBe(startMs);
     expect(count(rig.backend, 'renew')).toBe(1);
   });
 
-  /** A rig whose backend can be made to doubt everything, as after a reconnection. */
-  function doubting(inspect?: LockBackend['inspect']): Rig & Replica & { doubt: () => void } {
+  /** A fixture whose backend can request revalidation of all leases, as after a reconnect. */
+  function withRevalidation(inspect?: LockBackend['inspect']): Rig & Replica & { doubt: () => void } {
     let doubt = (): void => undefined;
     const rig = setUp({
       between: (inner) =>
@@ -114,8 +114,8 @@ describe('a lease', () => {
     return Object.assign(rig, { doubt: () => doubt() });
   }
 
-  it('[17, 21] a doubt finds out about a lease that nobody renews, and does not lengthen it', async () => {
-    const rig = doubting();
+  it('[17, 21] without renewal, is revalidated without being extended', async () => {
+    const rig = withRevalidation();
     const { locks, clock } = rig;
     const lease = await locks.acquire('k', { renew: false, ttl: '10s' });
     const gone = await locks.acquire('gone', { renew: false, ttl: '10s' });
@@ -136,7 +136,7 @@ describe('a lease', () => {
     expect(await locks.inspect('k')).toBeNull();
   });
 
-  it('[22, 24] a look at a lease that nobody renews proves nothing when it fails, or answers rubbish', async () => {
+  it('[22, 24] without renewal, survives a failed or malformed ownership check', async () => {
     const answers: (() => unknown)[] = [
       () => Promise.reject(new BackendError('down', 'denied')),
       () => new Promise(() => {}),
@@ -146,7 +146,7 @@ describe('a lease', () => {
       ...[undefined, 42, {}, { holders: 1 }].map((rubbish) => () => Promise.resolve(rubbish)),
     ];
     for (const answer of answers) {
-      const rig = doubting(answer as LockBackend['inspect']);
+      const rig = withRevalidation(answer as LockBackend['inspect']);
       const lease = await rig.locks.acquire('k', { renew: false, ttl: '10s' });
       for (let n = 0; n < 5; n++) {
         rig.doubt();
@@ -157,7 +157,13 @@ describe('a lease', () => {
       expect(await lease.release()).toBe(true);
       await rig.close();
     }
-    const empty = doubting(async () => ({ key: 'k', mode: 'exclusive', of: 1, holders: [], waiting: 1 }));
+    const empty = withRevalidation(async () => ({
+      key: 'k',
+      mode: 'exclusive',
+      of: 1,
+      holders: [],
+      waiting: 1,
+    }));
     const lease = await empty.locks.acquire('k', { renew: false, ttl: '10s' });
     empty.doubt();
     await empty.clock.settle();
@@ -165,9 +171,9 @@ describe('a lease', () => {
     empty.server.evict('interlock:k');
   });
 
-  it('[22] a look that fails is repeated, so its holder is told of a lease that was taken away', async () => {
+  it('[22] retries a failed ownership check and detects the eviction', async () => {
     let isDown = true;
-    const rig = doubting(async (key) => {
+    const rig = withRevalidation(async (key) => {
       if (isDown) throw new BackendError('down', 'denied');
       return rig.server.inspect(key);
     });
@@ -181,8 +187,8 @@ describe('a lease', () => {
     expect(lease.signal.reason).toMatchObject({ reason: 'gone' });
   });
 
-  it('[27] a lease that nobody renews may be extended after a doubt, and keeps its ttl in a handle', async () => {
-    const rig = doubting();
+  it('[27] without renewal, can be extended after revalidation and keeps its TTL in a handle', async () => {
+    const rig = withRevalidation();
     const { locks, clock } = rig;
     const lease = await locks.acquire('k', { renew: false, ttl: '10s' });
     await clock.advance(8_000);
@@ -193,26 +199,26 @@ describe('a lease', () => {
     await clock.advance(5_000);
     rig.doubt();
     await clock.settle();
-    const heir = await rig.replica().locks.adopt(lease.handle());
+    const adopter = await rig.replica().locks.adopt(lease.handle());
     await clock.advance(30_000);
-    expect(heir.held).toBe(true);
-    expect(await heir.release()).toBe(true);
+    expect(adopter.held).toBe(true);
+    expect(await adopter.release()).toBe(true);
   });
 
-  it('[31] a doubt of whoever gave a lease away takes nothing from its heir', async () => {
-    const rig = doubting();
+  it('[31] revalidation by the issuer of a handle does not affect the adopter', async () => {
+    const rig = withRevalidation();
     const lease = await rig.locks.acquire('k', { renew: false, ttl: '10s' });
-    const heir = await rig.replica().locks.adopt(lease.handle());
-    await heir.extend('1h');
+    const adopter = await rig.replica().locks.adopt(lease.handle());
+    await adopter.extend('1h');
     rig.doubt();
     await rig.clock.settle();
     const snapshot = await rig.locks.inspect('k');
     expect(snapshot?.holders[0]?.expiresInMs).toBe(3_600_000);
-    expect(await heir.release()).toBe(true);
+    expect(await adopter.release()).toBe(true);
   });
 
   it.each(['at once', 'a moment later'])(
-    '[18] a backend that doubts whatever it renews, %s, is asked again, but not in a hot loop',
+    '[18] a backend that requests revalidation on every renewal, %s, causes no hot loop',
     async (when) => {
       let renewals = 0;
       let doubt = (): void => undefined;
@@ -224,7 +230,7 @@ describe('a lease', () => {
               return inner.start(context);
             },
             renew: async (grants: readonly Grant[]) => {
-              // without an end the test would not end either
+              // Ends the test if there is a hot loop.
               if (++renewals > 2_000) throw new Error('renewed too often');
               if (when === 'at once') doubt();
               const answers = await inner.renew(grants);
@@ -245,32 +251,29 @@ describe('a lease', () => {
     },
   );
 
-  it.each(FAULTS)(
-    '[22] a server that fails every renewal (%s): told by the local deadline',
-    async (fault) => {
-      const rig = setUp({ plan: ({ method }) => (method === 'renew' ? fault : undefined) });
-      const lease = await rig.locks.acquire('k', { ttl: '3s' });
-      const told = abortTime(rig, lease);
-      const startMs = rig.clock.now();
-      await rig.clock.advance(3_000);
-      expect(told.atMs! - startMs).toBe(3_000 - 32);
-      expect(told.reason).toMatchObject({ reason: 'silent' });
-      expect(() => lease.assertHeld()).toThrow(LockLostError);
-    },
-  );
+  it.each(FAULTS)('[22] is lost at the local deadline if every renewal fails (%s)', async (fault) => {
+    const rig = setUp({ plan: ({ method }) => (method === 'renew' ? fault : undefined) });
+    const lease = await rig.locks.acquire('k', { ttl: '3s' });
+    const loss = abortTime(rig, lease);
+    const startMs = rig.clock.now();
+    await rig.clock.advance(3_000);
+    expect(loss.atMs! - startMs).toBe(3_000 - 32);
+    expect(loss.reason).toMatchObject({ reason: 'silent' });
+    expect(() => lease.assertHeld()).toThrow(LockLostError);
+  });
 
-  it('[22] a holder that is lost to silence leaves the key closed for the lockDelay: it may be at work still', async () => {
+  it('[22] keeps the key unavailable for lockDelay after a local expiry', async () => {
     const rig = setUp({
       lockDelay: '2s',
       plan: ({ method, nOfMethod }) => (method === 'renew' && nOfMethod > 1 ? 'hang' : undefined),
     });
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     const startMs = rig.clock.now();
     const next = rig.watch(rig.replica().locks.acquire('k', { wait: '10s' }));
     await rig.clock.advance(6_000);
     const renewedMs = 1_000 / 3;
-    expect(told.atMs! - startMs).toBeLessThan(renewedMs + 1_000);
+    expect(loss.atMs! - startMs).toBeLessThan(renewedMs + 1_000);
     expect(next.atMs - startMs).toBeGreaterThanOrEqual(renewedMs + 1_000 + 2_000);
     expect(next.atMs - startMs).toBeLessThan(renewedMs + 1_000 + 2_000 + 100);
     await next.value?.release();
@@ -283,7 +286,7 @@ describe('a lease', () => {
         changed(inner, {
           renew: async (...args: Parameters<typeof inner.renew>) => {
             const answer = await inner.renew(...args);
-            // a slow answer
+            // A slow response.
             await new Promise<void>((resolve) => {
               rig.clock.setTimer(resolve, 200);
             });
@@ -293,13 +296,13 @@ describe('a lease', () => {
       plan: ({ method, nOfMethod }) => (method === 'renew' && nOfMethod > 1 ? 'hang' : undefined),
     });
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     const startMs = rig.clock.now();
     await rig.clock.advance(5_000);
-    expect(told.atMs! - startMs).toBe(1_000 + 3_000 - 32);
+    expect(loss.atMs! - startMs).toBe(1_000 + 3_000 - 32);
   });
 
-  it('[22] a server that is silent for good costs nobody more than the deadline of one call at the release', async () => {
+  it('[22] an unresponsive server delays the release by at most one call timeout', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '30s' });
     rig.backend.plan = () => 'hang';
@@ -312,7 +315,7 @@ describe('a lease', () => {
     });
   });
 
-  it('[23] asked for after the loss, the signal is already aborted', async () => {
+  it('[23] the signal is already aborted if first read after the loss', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     const both = await rig.locks.acquire(['a', 'b'], { ttl: '1s', renew: false });
@@ -324,7 +327,7 @@ describe('a lease', () => {
     expect(lease.signal).toBe(lease.signal);
   });
 
-  it('leaves no listener with a lock around it that goes on', async () => {
+  it('leaves no listener on an enclosing lock', async () => {
     const rig = setUp();
     await rig.locks.using('a', async (outer) => {
       for (let round = 0; round < 10; round++) {
@@ -353,16 +356,16 @@ describe('a lease', () => {
     expect([lease.signal.aborted, both.signal.aborted]).toEqual([false, false]);
   });
 
-  it('[23, 43] of several keys one loss is enough, and says which', async () => {
+  it('[23, 43] is lost with any of its keys and reports which', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(['a', 'b', 'c']);
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     await rig.locks.forceRelease('b');
     await rig.clock.settle();
-    expect(told.reason).toMatchObject({ key: 'b', reason: 'gone' });
+    expect(loss.reason).toMatchObject({ key: 'b', reason: 'gone' });
     expect(lease.held).toBe(false);
     expect(lease.expiresInMs).toBe(0);
-    expect(() => lease.assertHeld()).toThrow(told.reason);
+    expect(() => lease.assertHeld()).toThrow(loss.reason);
     expect(await lease.release()).toBe(false);
     expect(await rig.locks.inspect('a')).toBeNull();
   });
@@ -370,12 +373,12 @@ describe('a lease', () => {
   it('[25] an event loop that was blocked for longer than the ttl: assertHeld throws before any further work', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     rig.clock.skip(1_000);
     // neither a timer nor a promise has run
-    expect(told.atMs).toBeUndefined();
+    expect(loss.atMs).toBeUndefined();
     expect(() => lease.assertHeld()).toThrow(LockLostError);
-    expect(told.reason).toMatchObject({
+    expect(loss.reason).toMatchObject({
       reason: 'silent',
       message: expect.stringContaining('the event loop was blocked for 667 ms, so it was not renewed'),
     });
@@ -385,7 +388,7 @@ describe('a lease', () => {
     );
   });
 
-  it('[22, 25] a silent server is not taken for a blocked event loop', async () => {
+  it('[22, 25] does not blame the event loop for an unresponsive server', async () => {
     const rig = setUp({ plan: { method: 'renew', call: 1, onward: true, fault: 'hang' } });
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     await rig.clock.advance(1_000);
@@ -398,7 +401,7 @@ describe('a lease', () => {
     ['held', (lease: Lease) => lease.held, false],
     ['expiresInMs', (lease: Lease) => lease.expiresInMs, 0],
     ['signal', (lease: Lease) => lease.signal.aborted, true],
-  ])('[25] and so do all who ask: %s', async (_, ask, answer) => {
+  ])('[25] detects expiry after a blocked event loop on reading %s', async (_, ask, answer) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     const both = await rig.locks.acquire(['a', 'b'], { ttl: '1s' });
@@ -407,7 +410,7 @@ describe('a lease', () => {
     expect(ask(both)).toBe(answer);
   });
 
-  it('[25] blocked for less than the ttl, it is renewed at once, and goes on', async () => {
+  it('[25] is renewed immediately after a block shorter than the TTL', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     rig.clock.skip(900);
@@ -416,7 +419,7 @@ describe('a lease', () => {
     await lease.release();
   });
 
-  it('[27] extend sets the remaining time from now, and renewals to the same', async () => {
+  it('[27] extend sets the remaining time and the TTL of later renewals', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s' });
     await rig.clock.advance(200);
@@ -432,15 +435,15 @@ describe('a lease', () => {
     await lease.release();
   });
 
-  it('[27] a lease without renewal ends that much later, and a shorter time is what was asked for', async () => {
+  it('[27] extend lengthens or shortens a lease without renewal', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     await rig.clock.advance(900);
     await lease.extend('2s');
-    const told = abortTime(rig, lease);
+    const loss = abortTime(rig, lease);
     const startMs = rig.clock.now();
     await rig.clock.advance(2_000);
-    expect(told.atMs! - startMs).toBe(2_000 - 22);
+    expect(loss.atMs! - startMs).toBe(2_000 - 22);
 
     const shorter = await rig.locks.acquire('s', { ttl: '10s', renew: false });
     await shorter.extend(500);
@@ -449,7 +452,7 @@ describe('a lease', () => {
     expect(shorter.held).toBe(false);
   });
 
-  it('[3, 27] extend refuses a wrong ttl, and a lease that is released or lost', async () => {
+  it('[3, 27] extend rejects an invalid TTL and a released or lost lease', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const { calls } = rig.backend;
@@ -475,40 +478,34 @@ describe('a lease', () => {
     await expect(evicted.extend('1s')).rejects.toMatchObject({ name: 'LockLostError', reason: 'gone' });
   });
 
-  it.each(FAULTS)(
-    '[27] extend says when the server did not confirm it (%s), and the lease goes on',
-    async (fault) => {
-      const rig = setUp();
-      const lease = await rig.locks.acquire('k', { ttl: '3s' });
-      rig.backend.plan = { method: 'renew', call: count(rig.backend, 'renew') + 1, fault };
-      const error = await rig.failure(1_250, lease.extend('1h'));
-      expect(error).toMatchObject({
-        name: 'LockUnavailableError',
-        message:
-          'The lock server did not confirm the extension of "k"; the lease continues with the shorter of the old and the new ttl. Try again.',
-      });
-      await rig.clock.advance(10_000);
-      expect(lease.held).toBe(true);
-      // by the old ttl, not by one that nobody confirmed
-      expect(lease.expiresInMs).toBeLessThan(3_000);
-      await lease.extend('1h');
-      expect(lease.expiresInMs).toBeGreaterThan(3_500_000);
-      expect(await lease.release()).toBe(true);
-    },
-  );
+  it.each(FAULTS)('[27] extend rejects if unconfirmed (%s), and the lease continues', async (fault) => {
+    const rig = setUp();
+    const lease = await rig.locks.acquire('k', { ttl: '3s' });
+    rig.backend.plan = { method: 'renew', call: count(rig.backend, 'renew') + 1, fault };
+    const error = await rig.failure(1_250, lease.extend('1h'));
+    expect(error).toMatchObject({
+      name: 'LockUnavailableError',
+      message:
+        'The lock server did not confirm the extension of "k"; the lease continues with the shorter of the old and the new ttl. Try again.',
+    });
+    await rig.clock.advance(10_000);
+    expect(lease.held).toBe(true);
+    // The old TTL applies, not the unconfirmed one.
+    expect(lease.expiresInMs).toBeLessThan(3_000);
+    await lease.extend('1h');
+    expect(lease.expiresInMs).toBeGreaterThan(3_500_000);
+    expect(await lease.release()).toBe(true);
+  });
 
-  it.each(FAULTS)(
-    '[26, 27] a shorter lease that nobody confirmed (%s) is counted as shorter',
-    async (fault) => {
-      const rig = setUp();
-      const lease = await rig.locks.acquire('k', { ttl: '1h', renew: false });
-      rig.backend.plan = { method: 'renew', call: 1, fault };
-      await rig.failure(1_250, lease.extend('2s'));
-      expect(lease.expiresInMs).toBeLessThan(2_000);
-      await rig.clock.advance(2_000);
-      expect(lease.held).toBe(false);
-    },
-  );
+  it.each(FAULTS)('[26, 27] an unconfirmed shorter TTL (%s) applies locally', async (fault) => {
+    const rig = setUp();
+    const lease = await rig.locks.acquire('k', { ttl: '1h', renew: false });
+    rig.backend.plan = { method: 'renew', call: 1, fault };
+    await rig.failure(1_250, lease.extend('2s'));
+    expect(lease.expiresInMs).toBeLessThan(2_000);
+    await rig.clock.advance(2_000);
+    expect(lease.held).toBe(false);
+  });
 
   it('[29] a stale owner can neither release nor extend after a take-over; the new owner can', async () => {
     const rig = setUp();
@@ -523,19 +520,19 @@ describe('a lease', () => {
     expect(await owner.release()).toBe(true);
   });
 
-  it('[30] a release after the expiry says false; it does not throw', async () => {
+  it('[30] release returns false after expiry', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     rig.clock.skip(1_500);
     expect(await lease.release()).toBe(false);
     expect(await lease.release()).toBe(false);
-    const told = await rig.locks.acquire('k', { ttl: '1s', renew: false });
+    const loss = await rig.locks.acquire('k', { ttl: '1s', renew: false });
     await rig.clock.advance(1_500);
-    expect(await told.release()).toBe(false);
+    expect(await loss.release()).toBe(false);
   });
 
   it.each(['after', 'hang-after'] as const)(
-    '[30] a release whose reply is lost (%s) says true all the same',
+    '[30] release returns true even if its response is lost (%s)',
     async (fault) => {
       const rig = setUp({ plan: { method: 'release', call: 1, fault }, callTimeout: 500 });
       const lease = await rig.locks.acquire('k');
@@ -568,7 +565,7 @@ describe('a lease', () => {
     expect(answers).toEqual([]);
   });
 
-  it('a released lease guards nothing any more, and says so', async () => {
+  it('reports that it is not held after release', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     await lease.release();
@@ -579,7 +576,7 @@ describe('a lease', () => {
     expect(() => lease.handle()).toThrow(new LockError(message, { key: 'k' }));
   });
 
-  it('it is not held any more from the call of release on, not only from its answer', async () => {
+  it('stops being held when release is called, before the response', async () => {
     const rig = setUp({ plan: { method: 'release', call: 1, fault: 'hang' } });
     const lease = await rig.locks.acquire('k');
     const released = rig.watch(lease.release());
@@ -589,7 +586,7 @@ describe('a lease', () => {
     expect(released.settled).toBe(true);
   });
 
-  it('[26] relies on an extended lease for no longer than its first claim, still on its way, would leave of it', async () => {
+  it('[26] relies only on the original TTL while its first claim may still arrive', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'hang' } });
     const waiting = rig.watch(rig.locks.acquire('k', { ttl: '1s' }));
     await rig.clock.advance(1_100);
@@ -601,7 +598,7 @@ describe('a lease', () => {
     await lease.release();
   });
 
-  it('an unconfirmed release is owed while it is repeated', async () => {
+  it('counts an unconfirmed release as a pending cleanup during retries', async () => {
     const rig = setUp({ plan: { method: 'release', call: 1, fault: 'before' } });
     const lease = await rig.locks.acquire('k');
     const released = rig.watch(lease.release());
@@ -614,7 +611,7 @@ describe('a lease', () => {
 });
 
 describe('minHold', () => {
-  it('[54] keeps the key busy from its acquisition on, though the work was done sooner', async () => {
+  it('[54] keeps the key busy, counted from acquisition, after an early release', async () => {
     const rig = setUp();
     const startMs = rig.clock.now();
     await rig.locks.using('k', { minHold: '2s', ttl: '5s' }, () => rig.clock.advance(300));
@@ -626,7 +623,7 @@ describe('minHold', () => {
     await next.value?.release();
   });
 
-  it('[54] keeps the key busy also when the lease is over before', async () => {
+  it('[54] keeps the key busy even if the lease ends earlier', async () => {
     const rig = setUp();
     const other = rig.replica();
     const lease = await rig.locks.acquire('k', { ttl: '10s', minHold: '8s', renew: false });

@@ -13,8 +13,8 @@ import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { changed, count, DEADLINE_GRACE_MS, Rig, setUp } from '../support/apps/rig.js';
 
-describe('the start', () => {
-  it('is done once, by whoever comes first, and all verbs wait for it', async () => {
+describe('startup', () => {
+  it('runs once on first use, and all operations wait for it', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -39,33 +39,36 @@ describe('the start', () => {
     expect(count(rig.backend, 'start')).toBe(1);
   });
 
-  it.each(FAULTS)('[56] that fails (%s): nothing is locked, nothing runs, in a sentence', async (fault) => {
-    const rig = setUp({
-      plan: { method: 'start', call: 1, fault, onward: true },
-      startTimeout: '2s',
-      wait: '10s',
-    });
-    let ran = false;
-    for (const call of [
-      () => rig.locks.using('k', () => (ran = true)),
-      () => rig.locks.acquire('k'),
-      () => rig.locks.inspect('k'),
-      () => rig.locks.start(),
-    ]) {
-      const startMs = rig.clock.now();
-      const failed = rig.watch<unknown>(call());
-      await rig.clock.advance(3_000);
-      expect(failed.error).toMatchObject({
-        name: 'LockUnavailableError',
-        message: expect.stringMatching(/^The lock backend "memory" did not start: /),
+  it.each(FAULTS)(
+    '[56] failure (%s) locks nothing, runs nothing and throws a descriptive error',
+    async (fault) => {
+      const rig = setUp({
+        plan: { method: 'start', call: 1, fault, onward: true },
+        startTimeout: '2s',
+        wait: '10s',
       });
-      expect(failed.atMs - startMs).toBeLessThanOrEqual(2_000 + DEADLINE_GRACE_MS);
-    }
-    expect(ran).toBe(false);
-    expect(count(rig.backend, 'claim')).toBe(0);
-  });
+      let ran = false;
+      for (const call of [
+        () => rig.locks.using('k', () => (ran = true)),
+        () => rig.locks.acquire('k'),
+        () => rig.locks.inspect('k'),
+        () => rig.locks.start(),
+      ]) {
+        const startMs = rig.clock.now();
+        const failed = rig.watch<unknown>(call());
+        await rig.clock.advance(3_000);
+        expect(failed.error).toMatchObject({
+          name: 'LockUnavailableError',
+          message: expect.stringMatching(/^The lock backend "memory" did not start: /),
+        });
+        expect(failed.atMs - startMs).toBeLessThanOrEqual(2_000 + DEADLINE_GRACE_MS);
+      }
+      expect(ran).toBe(false);
+      expect(count(rig.backend, 'claim')).toBe(0);
+    },
+  );
 
-  it.each(FAULTS)('that failed (%s) is tried again by the next who needs it', async (fault) => {
+  it.each(FAULTS)('is retried by the next caller after a failure (%s)', async (fault) => {
     let isDown = true;
     const rig = setUp({ plan: () => (isDown ? fault : undefined), startTimeout: 500 });
     const first = rig.watch(rig.locks.tryAcquire('k'));
@@ -76,7 +79,7 @@ describe('the start', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('waits for a server that is not there yet, and says so once', async () => {
+  it('waits for an unreachable server and reports it once', async () => {
     let tries = 0;
     const away = new BackendError('nobody listens', 'unknown');
     const rig = setUp({
@@ -91,14 +94,14 @@ describe('the start', () => {
     await lease.release();
   });
 
-  it('hands on a sentence about the configuration as it is', async () => {
+  it('propagates a configuration error unchanged', async () => {
     const error = new LockConfigurationError('replicas is 9, but the server has 1; give at most 1.');
     const rig = setUp({ between: (inner) => changed(inner, { start: () => Promise.reject(error) }) });
     expect(await rig.failure(0, rig.locks.start())).toBe(error);
     expect(await rig.failure(0, rig.locks.acquire('k'))).toBe(error);
   });
 
-  it('services that are given clocks that differ are told so', async () => {
+  it('rejects services with different clocks', async () => {
     const rig = setUp();
     const backend = memory({ server: rig.server });
     const one = new Locks(backend, { clock: rig.clock });
@@ -110,8 +113,8 @@ describe('the start', () => {
   });
 });
 
-describe('the shutdown', () => {
-  it('[24, 33] with 100 holders and 100 waiters: all told, all given back, at once', async () => {
+describe('shutdown', () => {
+  it('[24, 33] immediately notifies 100 holders and 100 waiters and releases all locks', async () => {
     const rig = setUp();
     const other = rig.replica();
     const leases = [];
@@ -129,7 +132,7 @@ describe('the shutdown', () => {
     const before = rig.backend.calls.length;
     await rig.within(0, rig.locks.stop());
     expect(rig.clock.now()).toBe(startMs);
-    // a release for each that was held, an abandonment for each key that was waited for, and the end
+    // One release per held key, one abandonment per awaited key, and the stop.
     expect(rig.backend.calls.length - before).toBeLessThanOrEqual(100 + 51 + 1);
     for (const { error } of waiters) {
       expect(error).toMatchObject({
@@ -154,7 +157,7 @@ describe('the shutdown', () => {
     await elsewhere.release();
   });
 
-  it('[33] hands the keys to those who wait in other services', async () => {
+  it('[33] frees the keys for waiters in other services', async () => {
     const rig = setUp();
     const other = rig.replica();
     await rig.locks.acquire('k');
@@ -166,7 +169,7 @@ describe('the shutdown', () => {
     await waiting.value?.release();
   });
 
-  it('[56] nothing is locked or run after it, and all who ask are told', async () => {
+  it('[56] rejects all later calls without running them', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     await rig.locks.stop();
@@ -191,7 +194,7 @@ describe('the shutdown', () => {
     expect(rig.backend.calls).toHaveLength(calls);
   });
 
-  it('is done once, whoever asks for it', async () => {
+  it('runs once, however often it is called', async () => {
     const rig = setUp();
     await rig.locks.acquire('k');
     await Promise.all([rig.locks.stop(), rig.locks.stop()]);
@@ -206,7 +209,7 @@ describe('the shutdown', () => {
     expect(await rig.failure(0, rig.locks.acquire('k'))).toMatchObject({ name: 'LockUnavailableError' });
   });
 
-  it('of a service that never started takes a shared backend from nobody', async () => {
+  it('of a service that never started leaves a shared backend running', async () => {
     const shared = memory();
     const one = new Locks(shared);
     const other = new Locks(shared);
@@ -216,7 +219,7 @@ describe('the shutdown', () => {
     await one.stop();
   });
 
-  it('closes a backend that comes up after it was given up', async () => {
+  it('stops a backend whose start completes after the timeout', async () => {
     const rig = setUp({
       startTimeout: '1s',
       between: (inner) =>
@@ -236,7 +239,7 @@ describe('the shutdown', () => {
   });
 
   it.each(['comes up', 'fails'])(
-    'does not take the backend from a later start that %s, when an earlier one comes up too late',
+    'does not stop the backend under a later start that %s when an earlier start completes late',
     async (later) => {
       let starts = 0;
       let stops = 0;
@@ -254,7 +257,7 @@ describe('the shutdown', () => {
           await inner.start(context);
           isOpen = true;
         },
-        // like many a backend, it does not count those who use it
+        // Like many backends, it keeps no reference count.
         stop: async () => {
           stops++;
           isOpen = false;
@@ -277,7 +280,7 @@ describe('the shutdown', () => {
     },
   );
 
-  it('while it is starting ends the start for all', async () => {
+  it('during startup fails the start for all callers', async () => {
     const rig = setUp();
     const starting = rig.watch(rig.locks.start());
     const waiting = rig.watch(rig.locks.acquire('k'));
@@ -288,7 +291,7 @@ describe('the shutdown', () => {
     expect(await rig.failure(0, rig.locks.acquire('k'))).toMatchObject({ name: 'LockUnavailableError' });
   });
 
-  it('[33] rejects at once who waits for a start that hangs', async () => {
+  it('[33] immediately rejects callers that wait for a hanging start', async () => {
     const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
     const waiting = rig.watch(rig.locks.acquire('k', { wait: Infinity }));
     await rig.clock.settle();
@@ -312,7 +315,7 @@ describe('the shutdown', () => {
     const startMs = rig.clock.now();
     const stopped = rig.watch(rig.locks.stop());
     await rig.clock.advance(20_000);
-    // releases, then what is owed for them, then the backend
+    // Releases, then their cleanups, then the backend's stop.
     expect(stopped.atMs - startMs).toBeLessThanOrEqual(500 + 2_000 + 500 + DEADLINE_GRACE_MS);
     expect(stopped.error).toBeUndefined();
     expect(waiting.error).toMatchObject({ name: 'LockUnavailableError' });
@@ -341,7 +344,7 @@ describe('the shutdown', () => {
     const lease = await rig.locks.acquire('k', { ttl: '1h' });
     const released = rig.watch(lease.release());
     await rig.clock.settle();
-    // now in the pause before its second try
+    // The release is now backing off before its second attempt.
     await rig.within(1_000, rig.locks.stop());
     expect(released.value).toBe(true);
     expect(await other.locks.inspect('k')).toBeNull();
@@ -367,7 +370,7 @@ describe('the shutdown', () => {
     expect(await other.locks.inspect('k')).toBeNull();
   });
 
-  it('[19, 33] settles a renewal in flight before it gives the key back', async () => {
+  it('[19, 33] awaits a renewal in flight before releasing', async () => {
     let inFlight = 0;
     const atRelease: number[] = [];
     const rig = setUp({
@@ -395,19 +398,19 @@ describe('the shutdown', () => {
     expect({ stopped: stopped.settled, atRelease }).toEqual({ stopped: true, atRelease: [0] });
   });
 
-  it('[33] leaves nothing of a lease whose first claim may still be on its way', async () => {
+  it('[33] cleans up a lease whose first claim may still be in flight', async () => {
     const rig = setUp({ plan: { method: 'claim', call: 1, fault: 'hang' } });
     const other = rig.replica();
     const waiting = rig.watch(rig.locks.acquire('k', { ttl: '1h' }));
     await rig.clock.advance(1_100);
     expect(waiting.value?.held).toBe(true);
     await rig.locks.stop();
-    // the release frees it, and the abandonment refuses what arrives late
+    // The release frees the key, and the abandonment denies late claims.
     expect(rig.backend.calls.slice(-3).map(({ method }) => method)).toEqual(['release', 'abandon', 'stop']);
     expect(await other.locks.inspect('k')).toBeNull();
   });
 
-  it('[33] at any step of an acquisition: nothing is left, and nobody hangs', async () => {
+  it('[33] at any step of an acquisition leaves no state and no hanging caller', async () => {
     for (let steps = 0; steps < 30; steps++) {
       const rig = setUp();
       const other = rig.replica();
@@ -428,7 +431,7 @@ describe('the shutdown', () => {
     }
   });
 
-  it('[33] gives each lock back once, also when one holder who is told gives back the locks of another', async () => {
+  it('[33] releases each lock once, even if a loss listener releases other locks', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('a');
     const second = await rig.locks.acquire('b');
@@ -437,7 +440,7 @@ describe('the shutdown', () => {
     expect(count(rig.backend, 'release')).toBe(2);
   });
 
-  it('a backend that is shared goes on for the others', async () => {
+  it('leaves a shared backend running for other services', async () => {
     const rig = setUp();
     const backend = memory({ server: rig.server });
     const one = new Locks(backend, { clock: rig.clock });
@@ -450,7 +453,7 @@ describe('the shutdown', () => {
     expect(await backend.nodes()).toMatchObject([{ state: 'down' }]);
   });
 
-  it('a backend that is shared tells and keeps those alone who are still there', async () => {
+  it('a shared backend neither notifies nor retains stopped services', async () => {
     const backend = new MemoryBackend(new MemoryServer());
     const told: unknown[] = [];
     const listen = (message: unknown): void => void told.push((message as LockMessage).locks.identity);
@@ -466,7 +469,7 @@ describe('the shutdown', () => {
     await here.stop();
   });
 
-  it('a server of its own is all that a service needs by default', async () => {
+  it('a service needs only its own server by default', async () => {
     const server = new MemoryServer();
     const locks = new Locks(memory({ server }));
     await locks.using('k', (lease) => expect(lease.held).toBe(true));
@@ -483,7 +486,7 @@ async function startAndStop(...args: ConstructorParameters<typeof Locks>): Promi
 }
 
 async function collectGarbage(): Promise<void> {
-  // what a WeakRef was made of lives until the end of the turn
+  // A WeakRef target survives until the end of the tick.
   await new Promise<void>((resolve) => {
     setImmediate(resolve);
   });

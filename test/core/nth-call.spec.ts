@@ -17,17 +17,17 @@ const CALL_TIMEOUT_MS = 400;
 const START_TIMEOUT_MS = 600;
 const SHUTDOWN_TIMEOUT_MS = 1_000;
 const TTL_MS = 2_000;
-/** What a release may take: a renewal that is in flight, and the call itself. */
+/** A release may await a renewal in flight before its own call. */
 const RELEASE_MS = 2 * CALL_TIMEOUT_MS;
 const ABORTED = new Error('aborted by the test');
 
-/** A stage for one scenario, of which one call fails. */
-class Stage {
+/** Runs one scenario in which one call fails. */
+class Fixture {
   readonly rig = new Rig();
   readonly witness = new LeaseWitness();
   readonly problems: string[] = [];
-  /** The one whose calls fail. */
-  readonly us: Replica;
+  /** The service whose calls fail. */
+  readonly subject: Replica;
   readonly them: Replica;
 
   constructor(plan: FaultPlan, between: (inner: LockBackend) => LockBackend = (inner) => inner) {
@@ -38,12 +38,12 @@ class Stage {
       ttl: TTL_MS,
       wait: 1_000,
     };
-    this.us = this.rig.replica({ ...settings, plan, between });
+    this.subject = this.rig.replica({ ...settings, plan, between });
     this.them = this.rig.replica(settings);
   }
 
-  /** Expects a public call to settle in time, with a value or an error that is meant for people. */
-  async timely<T>(what: string, limitMs: number, call: Promise<T>): Promise<T | undefined> {
+  /** Expects a public call to settle in time with a value or a descriptive error. */
+  async timed<T>(what: string, limitMs: number, call: Promise<T>): Promise<T | undefined> {
     const startMs = this.rig.clock.now();
     try {
       return await call;
@@ -64,9 +64,9 @@ class Stage {
     share: Share = EXCLUSIVE,
   ): Promise<Lease | undefined> {
     const { wait = 1_000 } = options;
-    // a start that fails says so by its own limit
+    // A failing start has its own timeout.
     const limitMs = Math.max(wait || CALL_TIMEOUT_MS, START_TIMEOUT_MS);
-    const lease = await this.timely(`acquire ${String(keys)}`, limitMs, locks.acquire(keys, options));
+    const lease = await this.timed(`acquire ${String(keys)}`, limitMs, locks.acquire(keys, options));
     if (lease) this.witness.hold(lease, share);
     return lease;
   }
@@ -74,17 +74,17 @@ class Stage {
   async release(lease: Lease | undefined): Promise<boolean | undefined> {
     if (!lease) return undefined;
     this.witness.end(lease);
-    return this.timely('release', RELEASE_MS, lease.release());
+    return this.timed('release', RELEASE_MS, lease.release());
   }
 
   sleep(ms: number): Promise<void> {
     return this.rig.sleep(ms);
   }
 
-  /** Nothing is left on the server, and nothing is going on, after the ttl. */
-  async expectRest(): Promise<void> {
+  /** Expects no server state and no activity after the TTL. */
+  async expectIdle(): Promise<void> {
     await this.rig.clock.advance(TTL_MS + 4_000);
-    for (const { locks } of [this.us, this.them]) {
+    for (const { locks } of [this.subject, this.them]) {
       const { held, waiting, owed } = locks.gauges;
       if (held + waiting + owed > 0)
         this.problems.push(`left: ${held} held, ${waiting} waiting, ${owed} owed`);
@@ -99,172 +99,172 @@ class Stage {
   }
 }
 
-type Scenario = (stage: Stage) => Promise<void>;
+type Scenario = (fixture: Fixture) => Promise<void>;
 
 const SCENARIOS: Record<string, Scenario> = {
-  'acquire and release': async (stage) => {
-    const lease = await stage.acquire(stage.us, 'k');
-    await stage.sleep(10);
-    await stage.release(lease);
-    await stage.release(await stage.acquire(stage.us, 'k', { wait: 0 }));
+  'acquire and release': async (fixture) => {
+    const lease = await fixture.acquire(fixture.subject, 'k');
+    await fixture.sleep(10);
+    await fixture.release(lease);
+    await fixture.release(await fixture.acquire(fixture.subject, 'k', { wait: 0 }));
   },
 
-  'wait and hand-off': async (stage) => {
-    const { us, them } = stage;
-    const first = await stage.acquire(them, 'k');
-    const turns = [us, us, them, us].map(async (replica) => {
-      const lease = await stage.acquire(replica, 'k', { wait: 3_000 });
-      await stage.sleep(20);
-      await stage.release(lease);
+  'wait and hand-off': async (fixture) => {
+    const { subject, them } = fixture;
+    const first = await fixture.acquire(them, 'k');
+    const turns = [subject, subject, them, subject].map(async (replica) => {
+      const lease = await fixture.acquire(replica, 'k', { wait: 3_000 });
+      await fixture.sleep(20);
+      await fixture.release(lease);
     });
-    await stage.sleep(350);
-    await stage.release(first);
+    await fixture.sleep(350);
+    await fixture.release(first);
     await Promise.all(turns);
   },
 
-  'abort and time-out': async (stage) => {
-    const { us, them } = stage;
-    const first = await stage.acquire(them, 'k');
+  'abort and time-out': async (fixture) => {
+    const { subject, them } = fixture;
+    const first = await fixture.acquire(them, 'k');
     const abort = new AbortController();
     const waits = [
-      stage.acquire(us, 'k', { signal: abort.signal, wait: 5_000 }),
-      stage.acquire(us, 'k', { wait: 100 }),
-      stage.acquire(us, 'k', { wait: 1_500 }),
-    ].map(async (lease) => stage.release(await lease));
-    await stage.sleep(400);
+      fixture.acquire(subject, 'k', { signal: abort.signal, wait: 5_000 }),
+      fixture.acquire(subject, 'k', { wait: 100 }),
+      fixture.acquire(subject, 'k', { wait: 1_500 }),
+    ].map(async (lease) => fixture.release(await lease));
+    await fixture.sleep(400);
     abort.abort(ABORTED);
-    await stage.sleep(100);
-    await stage.release(first);
+    await fixture.sleep(100);
+    await fixture.release(first);
     await Promise.all(waits);
   },
 
-  're-entry': async (stage) => {
-    const { us } = stage;
+  're-entry': async (fixture) => {
+    const { subject } = fixture;
     const limitMs = 1_000 + RELEASE_MS + 60;
-    const nested = us.locks.using('k', { wait: 1_000 }, async (outer) => {
-      stage.witness.hold(outer);
-      await stage.sleep(10);
-      await stage.timely(
+    const nested = subject.locks.using('k', { wait: 1_000 }, async (outer) => {
+      fixture.witness.hold(outer);
+      await fixture.sleep(10);
+      await fixture.timed(
         'inner',
         10,
-        us.locks.using('k', { wait: 0 }, async (inner) => {
-          stage.witness.hold(inner);
-          await stage.sleep(10);
-          stage.witness.end(inner);
+        subject.locks.using('k', { wait: 0 }, async (inner) => {
+          fixture.witness.hold(inner);
+          await fixture.sleep(10);
+          fixture.witness.end(inner);
         }),
       );
-      stage.witness.end(outer);
+      fixture.witness.end(outer);
     });
-    await stage.timely('using', limitMs, nested);
+    await fixture.timed('using', limitMs, nested);
   },
 
-  'several keys': async (stage) => {
-    const { us, them } = stage;
-    const busy = await stage.acquire(them, 'c');
-    const refused = stage.acquire(us, ['a', 'b', 'c'], { wait: 200 });
-    await stage.release(await refused);
+  'several keys': async (fixture) => {
+    const { subject, them } = fixture;
+    const busy = await fixture.acquire(them, 'c');
+    const refused = fixture.acquire(subject, ['a', 'b', 'c'], { wait: 200 });
+    await fixture.release(await refused);
     const turns = [
-      [us, ['a', 'b']],
+      [subject, ['a', 'b']],
       [them, ['b', 'a']],
-      [us, ['b', 'c']],
+      [subject, ['b', 'c']],
     ] as const;
     const work = turns.map(async ([replica, keys]) => {
-      const lease = await stage.acquire(replica, [...keys], { wait: 2_000 });
-      await stage.sleep(15);
-      await stage.release(lease);
+      const lease = await fixture.acquire(replica, [...keys], { wait: 2_000 });
+      await fixture.sleep(15);
+      await fixture.release(lease);
     });
-    await stage.sleep(100);
-    await stage.release(busy);
+    await fixture.sleep(100);
+    await fixture.release(busy);
     await Promise.all(work);
   },
 
-  'a long hold that is extended': async (stage) => {
-    const { us, them } = stage;
-    const lease = await stage.acquire(us, 'k');
-    const rival = stage.acquire(them, 'k', { wait: 9_000 });
-    await stage.sleep(1_500);
-    if (lease) await stage.timely('extend', RELEASE_MS, lease.extend(3_000));
-    await stage.sleep(2_500);
-    if (lease) await stage.timely('shorten', RELEASE_MS, lease.extend(1_000));
-    await stage.sleep(2_000);
-    await stage.release(lease);
-    await stage.release(await rival);
+  'a long hold that is extended': async (fixture) => {
+    const { subject, them } = fixture;
+    const lease = await fixture.acquire(subject, 'k');
+    const rival = fixture.acquire(them, 'k', { wait: 9_000 });
+    await fixture.sleep(1_500);
+    if (lease) await fixture.timed('extend', RELEASE_MS, lease.extend(3_000));
+    await fixture.sleep(2_500);
+    if (lease) await fixture.timed('shorten', RELEASE_MS, lease.extend(1_000));
+    await fixture.sleep(2_000);
+    await fixture.release(lease);
+    await fixture.release(await rival);
   },
 
-  'a lock that is taken away': async (stage) => {
-    const { us, them } = stage;
-    const lease = await stage.acquire(us, 'k');
-    // whoever takes a lock away answers for the holder, who hears of it a little later
-    if (lease) stage.witness.end(lease);
-    await stage.timely('forceRelease', CALL_TIMEOUT_MS + START_TIMEOUT_MS, us.locks.forceRelease('k'));
-    await stage.sleep(50);
-    const next = await stage.acquire(them, 'k', { wait: 4_000 });
-    await stage.sleep(1_000);
-    await stage.release(lease);
-    await stage.release(next);
+  'a lock that is taken away': async (fixture) => {
+    const { subject, them } = fixture;
+    const lease = await fixture.acquire(subject, 'k');
+    // An evicted holder learns of it slightly later, so that overlap is not a violation.
+    if (lease) fixture.witness.end(lease);
+    await fixture.timed('forceRelease', CALL_TIMEOUT_MS + START_TIMEOUT_MS, subject.locks.forceRelease('k'));
+    await fixture.sleep(50);
+    const next = await fixture.acquire(them, 'k', { wait: 4_000 });
+    await fixture.sleep(1_000);
+    await fixture.release(lease);
+    await fixture.release(next);
   },
 
-  'readers, a writer, and permits': async (stage) => {
-    const { us, them } = stage;
+  'readers, a writer, and permits': async (fixture) => {
+    const { subject, them } = fixture;
     const shared: Share = { mode: 'shared', take: 1, of: 0 };
     const take = (n: number): Share => ({ mode: 'permits', take: n, of: 3 });
     const wait = 3_000;
     const turns = [
-      stage.acquire(us, 'k', { wait, mode: 'shared' }, shared),
-      stage.acquire(them, 'k', { wait, mode: 'shared' }, shared),
-      stage.acquire(us, 'k', { wait }),
-      stage.acquire(us, 'k', { wait, mode: 'shared', minHold: 100 }, shared),
-      stage.acquire(them, 'p', { wait, permits: 3, take: 2 }, take(2)),
-      stage.acquire(us, 'p', { wait, permits: 3, take: 2 }, take(2)),
-      stage.acquire(us, 'p', { wait, permits: 3, take: 1 }, take(1)),
+      fixture.acquire(subject, 'k', { wait, mode: 'shared' }, shared),
+      fixture.acquire(them, 'k', { wait, mode: 'shared' }, shared),
+      fixture.acquire(subject, 'k', { wait }),
+      fixture.acquire(subject, 'k', { wait, mode: 'shared', minHold: 100 }, shared),
+      fixture.acquire(them, 'p', { wait, permits: 3, take: 2 }, take(2)),
+      fixture.acquire(subject, 'p', { wait, permits: 3, take: 2 }, take(2)),
+      fixture.acquire(subject, 'p', { wait, permits: 3, take: 1 }, take(1)),
     ].map(async (turn) => {
       const lease = await turn;
-      await stage.sleep(60);
-      await stage.release(lease);
+      await fixture.sleep(60);
+      await fixture.release(lease);
     });
     await Promise.all(turns);
   },
 
-  'a handle that is adopted': async (stage) => {
-    const { us, them } = stage;
-    const given = await stage.acquire(them, 'k', { renew: false });
+  'a handle that is adopted': async (fixture) => {
+    const { subject, them } = fixture;
+    const given = await fixture.acquire(them, 'k', { renew: false });
     if (!given) return;
-    const adopted = us.locks.adopt(given.handle());
-    const lease = await stage.timely('adopt', CALL_TIMEOUT_MS + START_TIMEOUT_MS, adopted);
-    if (lease) stage.witness.hold(lease);
-    await stage.sleep(3_000);
-    await stage.release(lease);
-    await stage.release(given);
+    const adopted = subject.locks.adopt(given.handle());
+    const lease = await fixture.timed('adopt', CALL_TIMEOUT_MS + START_TIMEOUT_MS, adopted);
+    if (lease) fixture.witness.hold(lease);
+    await fixture.sleep(3_000);
+    await fixture.release(lease);
+    await fixture.release(given);
   },
 
-  'a shutdown with holders and waiters': async (stage) => {
-    const { us, them } = stage;
-    const elsewhere = await stage.acquire(them, 'elsewhere');
-    const leases = [await stage.acquire(us, 'a'), await stage.acquire(us, ['b', 'c'])];
+  'a shutdown with holders and waiters': async (fixture) => {
+    const { subject, them } = fixture;
+    const elsewhere = await fixture.acquire(them, 'elsewhere');
+    const leases = [await fixture.acquire(subject, 'a'), await fixture.acquire(subject, ['b', 'c'])];
     const waits = [
-      stage.acquire(us, 'elsewhere', { wait: 5_000 }),
-      stage.acquire(us, 'a', { wait: 5_000 }),
-      stage.acquire(them, 'b', { wait: 5_000 }),
+      fixture.acquire(subject, 'elsewhere', { wait: 5_000 }),
+      fixture.acquire(subject, 'a', { wait: 5_000 }),
+      fixture.acquire(them, 'b', { wait: 5_000 }),
     ];
-    await stage.sleep(300);
+    await fixture.sleep(300);
     const limitMs = CALL_TIMEOUT_MS + SHUTDOWN_TIMEOUT_MS + CALL_TIMEOUT_MS;
-    await stage.timely('stop', limitMs, us.locks.stop());
-    for (const lease of leases) await stage.release(lease);
-    for (const wait of waits) await stage.release(await wait);
-    await stage.release(elsewhere);
+    await fixture.timed('stop', limitMs, subject.locks.stop());
+    for (const lease of leases) await fixture.release(lease);
+    for (const wait of waits) await fixture.release(await wait);
+    await fixture.release(elsewhere);
   },
 };
 
-/** What no backend may answer, in the place of a grant, an outcome or a list of them. */
-const RUBBISH: readonly unknown[] = [undefined, 42, {}, [], 'renewed', { fence: 1 }];
+/** Malformed backend responses. */
+const MALFORMED: readonly unknown[] = [undefined, 42, {}, [], 'renewed', { fence: 1 }];
 
-/** Carries out the n-th call, and answers it with rubbish. */
-function answering(n: number, rubbish: unknown): (inner: LockBackend) => LockBackend {
+/** Executes the n-th call and returns a malformed response. */
+function respondingWith(n: number, malformed: unknown): (inner: LockBackend) => LockBackend {
   let calls = 0;
   const step = async <T>(answer: Promise<T>): Promise<T> => {
     const isHit = ++calls === n;
     const real = await answer;
-    return isHit ? (rubbish as T) : real;
+    return isHit ? (malformed as T) : real;
   };
   const placed = (answer: Grant | Place): Grant | Place =>
     isGrant(answer)
@@ -283,30 +283,30 @@ function answering(n: number, rubbish: unknown): (inner: LockBackend) => LockBac
     });
 }
 
-async function play(
+async function runScenario(
   scenario: Scenario,
   plan: FaultPlan,
   healAfterMs?: number,
   between?: (inner: LockBackend) => LockBackend,
-): Promise<Stage> {
-  const stage = new Stage(plan, between);
+): Promise<Fixture> {
+  const fixture = new Fixture(plan, between);
   if (healAfterMs !== undefined) {
-    stage.rig.clock.setTimer(() => {
-      stage.us.backend.plan = [];
+    fixture.rig.clock.setTimer(() => {
+      fixture.subject.backend.plan = [];
     }, healAfterMs);
   }
-  await stage.rig.within(60_000, scenario(stage), 200);
-  await stage.expectRest();
-  return stage;
+  await fixture.rig.within(60_000, scenario(fixture), 200);
+  await fixture.expectIdle();
+  return fixture;
 }
 
 describe('the n-th call fails', () => {
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
     it(`[9, 24, 26, 56] ${name}: for every n, in every way, nothing leaks, hangs or is held twice`, async () => {
-      const undisturbed = await play(scenario, []);
+      const undisturbed = await runScenario(scenario, []);
       expect([...undisturbed.witness.violations, ...undisturbed.problems]).toEqual([]);
       expect(undisturbed.witness.seen).toBeGreaterThan(0);
-      const calls = undisturbed.us.backend.calls.length;
+      const calls = undisturbed.subject.backend.calls.length;
       const found: Record<string, string[]> = {};
       for (let n = 1; n <= calls; n++) {
         for (const fault of FAULTS) await note(`${fault} at ${n}`, { call: n, fault });
@@ -315,10 +315,10 @@ describe('the n-th call fails', () => {
         }
       }
       for (let n = 1; n <= calls; n++) {
-        for (const rubbish of RUBBISH) {
-          await look(
-            `${JSON.stringify(rubbish)} at ${n}`,
-            await play(scenario, [], undefined, answering(n, rubbish)),
+        for (const malformed of MALFORMED) {
+          await checkInvariants(
+            `${JSON.stringify(malformed)} at ${n}`,
+            await runScenario(scenario, [], undefined, respondingWith(n, malformed)),
           );
         }
       }
@@ -329,18 +329,18 @@ describe('the n-th call fails', () => {
         plan: FaultPlan & { fault: Fault },
         healAfterMs?: number,
       ): Promise<void> {
-        await look(what, await play(scenario, plan, healAfterMs));
+        await checkInvariants(what, await runScenario(scenario, plan, healAfterMs));
       }
 
-      async function look(what: string, stage: Stage): Promise<void> {
-        const problems = [...stage.witness.violations, ...stage.problems];
+      async function checkInvariants(what: string, fixture: Fixture): Promise<void> {
+        const problems = [...fixture.witness.violations, ...fixture.problems];
         if (problems.length > 0) found[what] = problems;
-        await stage.rig.close();
+        await fixture.rig.close();
       }
     });
   }
 
-  it('the witness of these would notice two holders, and a fence that falls', async () => {
+  it('the invariant checker detects two holders and a decreasing fencing token', async () => {
     const rig = new Rig();
     const witness = new LeaseWitness();
     const one = await rig.replica({ prefix: 'one' }).locks.acquire('k');

@@ -104,7 +104,7 @@ const WRONG_SETTINGS: [unknown, string][] = [
 
 describe('the options of a call', () => {
   it.each(WRONG_OPTIONS)(
-    '[3] %j are refused in a sentence, and nothing is sent',
+    '[3] rejects %j with a descriptive error and sends nothing',
     async (options, message) => {
       const { locks, backend } = setUp();
       const wrong = options as GuardOptions;
@@ -116,7 +116,7 @@ describe('the options of a call', () => {
     },
   );
 
-  it('[3] tryAcquire never waits, and refuses to be asked for it', async () => {
+  it('[3] tryAcquire rejects the wait option', async () => {
     const { locks, backend } = setUp();
     await expect(locks.tryAcquire('k', { wait: 5 } as LockOptions)).rejects.toThrow(
       new LockConfigurationError('tryAcquire never waits, so it has no option wait; use acquire.'),
@@ -127,7 +127,7 @@ describe('the options of a call', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3] a body that is no function is refused before the key is locked', async () => {
+  it('[3] rejects a body that is not a function before locking', async () => {
     const { locks, backend } = setUp();
     await expect(locks.using('k', {}, undefined as unknown as () => void)).rejects.toThrow(
       new LockConfigurationError('using has nothing to run; pass a function as its last argument.'),
@@ -138,7 +138,7 @@ describe('the options of a call', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[3] a mode that the backend does not have is refused, with those that it has', async () => {
+  it('[3] rejects an unsupported mode and lists the supported ones', async () => {
     const { locks, backend } = setUp({
       between: (inner) =>
         changed(inner, {
@@ -154,7 +154,7 @@ describe('the options of a call', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('says what is meant by the limits: the smallest and largest of all pass', async () => {
+  it('accepts the minimum and maximum of every option', async () => {
     const { locks } = setUp();
     for (const options of [
       { ttl: 20 },
@@ -171,7 +171,7 @@ describe('the options of a call', () => {
     }
   });
 
-  it('the defaults of the service apply, unless the call says otherwise', async () => {
+  it("the service's defaults apply unless the call overrides them", async () => {
     const rig = setUp({ ttl: '2s', wait: 70 });
     const { locks } = rig;
     const lease = await locks.acquire('k', { renew: false });
@@ -185,11 +185,11 @@ describe('the options of a call', () => {
 });
 
 describe('the settings of a service', () => {
-  it.each(WRONG_SETTINGS)('[3] %j are refused in a sentence', (settings, message) => {
+  it.each(WRONG_SETTINGS)('[3] rejects %j with a descriptive error', (settings, message) => {
     expect(() => new Locks(memory(), settings as LockSettings)).toThrow(new LockConfigurationError(message));
   });
 
-  it('[32] an identity is part of every owner, so that people see who holds what', async () => {
+  it('[32] the identity is part of every owner ID', async () => {
     const { locks } = setUp({ identity: 'shop-3:web@eu' });
     const lease = await locks.acquire('k');
     const snapshot = await locks.inspect('k');
@@ -197,7 +197,7 @@ describe('the settings of a service', () => {
     await lease.release();
   });
 
-  it('[32] without one, the identity is made of host and process, in plain characters', async () => {
+  it('[32] the identity defaults to the sanitized host name and process ID', async () => {
     const backend = faulty(memory());
     const locks = new Locks(backend);
     await (await locks.acquire('k')).release();

@@ -7,7 +7,7 @@ import { ManualClock } from '../../lib/testing/manual-clock.js';
 import { changed, count, setUp, type Replica, type Rig } from '../support/apps/rig.js';
 import { until } from '../support/until.js';
 
-/** Watches the renewals of a backend, and answers them when told. */
+/** Records and delays the renewals of a backend. */
 class Renewals {
   /** Owners that have a renewal in flight. */
   readonly inFlight = new Set<string>();
@@ -50,11 +50,11 @@ function watched(latencyMs: number): Rig & Replica & { renewals: Renewals } {
 }
 
 describe('renewals', () => {
-  it('[18, 28] of 1,000 leases go out in at most 10 calls a tick, all of them in time', async () => {
+  it('[18, 28] of 1,000 leases take at most 10 calls per interval and are all on time', async () => {
     const rig = setUp();
     for (let n = 0; n < 1_000; n++) {
       await rig.locks.acquire(`k${n}`, { ttl: '30s' });
-      // taken over the whole of a tick
+      // Spreads the acquisitions over one interval.
       if (n % 10 === 0) rig.clock.skip(100);
     }
     await rig.clock.advance(30_000);
@@ -83,17 +83,17 @@ describe('renewals', () => {
     await made.within(1_000, Promise.all(leases.map((lease) => lease.release())));
   });
 
-  it.each([20, 21, 50, 100])('[18] a ttl of %i ms is no hot loop', async (ttl) => {
+  it.each([20, 21, 50, 100])('[18] cause no hot loop with a TTL of %i ms', async (ttl) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl });
     await rig.clock.advance(1_000);
-    // one each third of the ttl, and as many again for the grain of timers
+    // One per third of the TTL, with a margin for timer resolution.
     expect(count(rig.backend, 'renew')).toBeLessThanOrEqual((1_000 / ttl) * 3 * 1.5);
     expect(lease.held).toBe(true);
     await lease.release();
   });
 
-  it('[18] nor is it one while the server fails', async () => {
+  it('[18] cause no hot loop while the server fails', async () => {
     const rig = setUp();
     rig.backend.plan = ({ method }) => (method === 'renew' ? 'before' : undefined);
     const lease = await rig.locks.acquire('k', { ttl: 20 });
@@ -115,7 +115,7 @@ describe('renewals', () => {
     expect(rig.backend.calls).toHaveLength(before);
   });
 
-  it('[19] none after a release by whoever heard of the loss of another lease in the same tick', async () => {
+  it('[19] none after a release by the loss listener of another lease in the same tick', async () => {
     const rig = setUp();
     const renewed = await rig.locks.acquire('renewed', { ttl: '3s' });
     const ending = await rig.locks.acquire('ending', { ttl: '1s', renew: false });
@@ -125,7 +125,7 @@ describe('renewals', () => {
     expect(count(rig.backend, 'renew')).toBe(0);
   });
 
-  it('are made in nobody’s request, and so in nobody’s trace', async () => {
+  it("run outside any caller's async context", async () => {
     const requests = new AsyncLocalStorage<string>();
     const seen: unknown[] = [];
     const inner = memory();
@@ -159,7 +159,7 @@ describe('renewals', () => {
     await lease.release();
   });
 
-  it('[19] a release waits for the one in flight, which cannot bring the key back to life', async () => {
+  it('[19] a release awaits the renewal in flight, so that it cannot revive the key', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '3s' });
@@ -174,7 +174,7 @@ describe('renewals', () => {
     expect(await made.locks.inspect('k')).toBeNull();
   });
 
-  it('[22] on a server that is silent hold up nothing on another one', async () => {
+  it('[22] on an unresponsive server do not delay those on another', async () => {
     const made = setUp({
       between: (inner) =>
         changed(inner, {
@@ -192,7 +192,7 @@ describe('renewals', () => {
     await made.within(1, lease.release());
   });
 
-  it('[22] a release does not wait for one that hangs longer than a call may take', async () => {
+  it('[22] a release awaits a hanging renewal for at most one call timeout', async () => {
     const rig = setUp({ plan: { method: 'renew', call: 1, fault: 'hang' }, callTimeout: 500 });
     const lease = await rig.locks.acquire('k', { ttl: '30s' });
     await rig.clock.advance(10_000);
@@ -203,7 +203,7 @@ describe('renewals', () => {
     expect(released.atMs - startMs).toBeLessThanOrEqual(500);
   });
 
-  it('[27] two extensions at once are never in flight together, and the later one decides', async () => {
+  it('[27] concurrent extensions are serialized, and the later one wins', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '3s' });
@@ -244,7 +244,7 @@ describe('renewals', () => {
     expect(renewals.overlaps).toBe(0);
   });
 
-  it('[21] a doubt while a renewal is in flight is not forgotten: its answer may be older', async () => {
+  it('[21] a revalidation requested during a renewal runs after it', async () => {
     const made = watched(100);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '30s' });
@@ -256,8 +256,8 @@ describe('renewals', () => {
     expect(signal.reason).toMatchObject({ reason: 'gone' });
   });
 
-  it('[22] an answer that comes later than we waited for it still counts from when it was asked for', async () => {
-    // longer than a call may take by this ttl
+  it('[22] a response after the timeout still counts from when its request was sent', async () => {
+    // Longer than the call timeout for this TTL.
     const made = watched(300);
     const lease = await made.locks.acquire('k', { ttl: '1s' });
     await made.clock.advance(10_000);
@@ -267,7 +267,7 @@ describe('renewals', () => {
     await made.clock.advance(300);
   });
 
-  it('[26, 27] an answer that comes late does not lengthen a lease that was shortened meanwhile', async () => {
+  it('[26, 27] a late response does not lengthen a lease that was since shortened', async () => {
     const made = watched(600);
     const { renewals } = made;
     const lease = await made.locks.acquire('k', { ttl: '2s' });
@@ -281,7 +281,7 @@ describe('renewals', () => {
     expect(shortened.error).toBeDefined();
   });
 
-  it('[26, 27] one that was given up may arrive late, so its shorter ttl is all that is relied on', async () => {
+  it('[26, 27] a timed-out renewal may still arrive, so only its shorter TTL is relied on', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '3s' });
     rig.backend.plan = ({ method }) => (method === 'renew' ? 'hang' : undefined);
@@ -294,13 +294,13 @@ describe('renewals', () => {
     const before = count(rig.backend, 'renew');
     await rig.clock.advance(60_000);
     expect(lease.held).toBe(true);
-    // each second, by the shorter one, and no hot loop
+    // One per second, according to the shorter TTL.
     expect(count(rig.backend, 'renew') - before).toBeGreaterThanOrEqual(55);
     expect(count(rig.backend, 'renew') - before).toBeLessThanOrEqual(80);
     await lease.release();
   });
 
-  it('[24] rubbish for an answer is an unknown outcome, and harms nobody', async () => {
+  it('[24] treat a malformed response as an unknown outcome', async () => {
     for (const rubbish of [undefined, null, [], 'renewed', {}, ['maybe'], [undefined]]) {
       let calls = 0;
       const rig = setUp({

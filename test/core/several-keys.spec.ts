@@ -77,7 +77,7 @@ describe('several keys', () => {
     expect(count(rig.backend, 'claim')).toBe(2);
   });
 
-  it('[9, 43] they have one wait in common', async () => {
+  it('[9, 43] share one wait timeout', async () => {
     const rig = setUp();
     const other = rig.replica();
     const a = await other.locks.acquire('a');
@@ -95,7 +95,7 @@ describe('several keys', () => {
   });
 
   it.each(FAULTS)(
-    '[9, 43] a server that fails (%s) when the wait is used up costs no further time',
+    '[9, 43] a server failure (%s) after the wait is exhausted adds no delay',
     async (fault) => {
       const rig = setUp({
         plan: ({ method, key }) => (method === 'claim' && key === 'interlock:b' ? fault : undefined),
@@ -112,7 +112,7 @@ describe('several keys', () => {
   );
 
   it.each(FAULTS)(
-    '[9, 43] nor when it was used up by an answer that came in the last moment (%s)',
+    '[9, 43] a server failure (%s) after a last-moment response adds no delay',
     async (fault) => {
       const rig = setUp({
         between: (inner) =>
@@ -128,12 +128,12 @@ describe('several keys', () => {
       const refused = rig.watch(rig.locks.acquire(['a', 'b'], { wait: 500 }));
       await rig.clock.advance(5_000);
       expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'b' });
-      // each of the two calls has its grace
+      // Each of the two calls has a grace period.
       expect(refused.atMs - startMs).toBeLessThanOrEqual(600 + DEADLINE_GRACE_MS);
     },
   );
 
-  it('[56, 43] none of them may be lost by the time the last one is there', async () => {
+  it('[56, 43] fail if one is lost before the last is acquired', async () => {
     const rig = setUp();
     const other = rig.replica();
     const b = await other.locks.acquire('b');
@@ -154,7 +154,7 @@ describe('several keys', () => {
     expect(await other.locks.inspect('b')).toBeNull();
   });
 
-  it('[25, 56, 43] nor may one have run out while the event loop was blocked', async () => {
+  it('[25, 56, 43] fail if one expired while the event loop was blocked', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -171,7 +171,7 @@ describe('several keys', () => {
     expect(rig.locks.gauges.held).toBe(0);
   });
 
-  it('[10, 43] an abort in the middle gives back what was taken', async () => {
+  it('[10, 43] an abort releases the keys acquired so far', async () => {
     const rig = setUp();
     const b = await rig.replica().locks.acquire('b');
     const abort = new AbortController();
@@ -197,27 +197,24 @@ describe('several keys', () => {
     await waiting.value?.release();
   });
 
-  it.each(FAULTS)(
-    '[24] a roll-back that fails (%s) delays the refusal only a little, and is cleaned up',
-    async (fault) => {
-      const rig = setUp();
-      const c = await rig.replica().locks.acquire('c');
-      await rig.locks.start();
-      rig.backend.plan = ({ method, nOfMethod }) =>
-        method === 'release' && nOfMethod <= 2 ? fault : undefined;
-      const startMs = rig.clock.now();
-      const refused = rig.watch(rig.locks.tryAcquire(['a', 'b', 'c']));
-      await rig.clock.advance(5_000);
-      expect(refused.value).toBeNull();
-      expect(refused.atMs - startMs).toBeLessThanOrEqual(DEADLINE_GRACE_MS);
-      await rig.clock.advance(5_000);
-      expect(await rig.locks.inspect('a')).toBeNull();
-      expect(await rig.locks.inspect('b')).toBeNull();
-      await c.release();
-    },
-  );
+  it.each(FAULTS)('[24] a failing rollback (%s) barely delays the error and is cleaned up', async (fault) => {
+    const rig = setUp();
+    const c = await rig.replica().locks.acquire('c');
+    await rig.locks.start();
+    rig.backend.plan = ({ method, nOfMethod }) =>
+      method === 'release' && nOfMethod <= 2 ? fault : undefined;
+    const startMs = rig.clock.now();
+    const refused = rig.watch(rig.locks.tryAcquire(['a', 'b', 'c']));
+    await rig.clock.advance(5_000);
+    expect(refused.value).toBeNull();
+    expect(refused.atMs - startMs).toBeLessThanOrEqual(DEADLINE_GRACE_MS);
+    await rig.clock.advance(5_000);
+    expect(await rig.locks.inspect('a')).toBeNull();
+    expect(await rig.locks.inspect('b')).toBeNull();
+    await c.release();
+  });
 
-  it('a release goes on to the others when one is not confirmed, and says so', async () => {
+  it('an unconfirmed release is reported and does not stop the others', async () => {
     const rig = setUp({
       plan: ({ method, key }) => (method === 'release' && key === 'interlock:b' ? 'before' : undefined),
     });
@@ -230,7 +227,7 @@ describe('several keys', () => {
     expect(await rig.locks.inspect('c')).toBeNull();
   });
 
-  it('[22] a server that is silent at the release of many costs no more than at the release of one', async () => {
+  it('[22] releasing many on an unresponsive server takes no longer than releasing one', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(['a', 'b', 'c', 'd', 'e'], { ttl: '1h' });
     rig.backend.plan = ({ method }) => (method === 'release' ? 'hang' : undefined);

@@ -5,7 +5,7 @@ import { changed, count, got, setUp } from '../support/apps/rig.js';
 const SHARED = { mode: 'shared' } as const;
 
 describe('shared and exclusive', () => {
-  it('[39] many readers together, a writer alone', async () => {
+  it('[39] admits many readers or one writer', async () => {
     const rig = setUp();
     const other = rig.replica();
     const readers = [];
@@ -41,7 +41,7 @@ describe('shared and exclusive', () => {
     },
   );
 
-  it('[39] neither starves: readers and writers in turn', async () => {
+  it('[39] readers and writers alternate without starvation', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica()];
     let readers = 0;
@@ -74,7 +74,7 @@ describe('shared and exclusive', () => {
     expect(done.reads).toBeGreaterThan(80);
   });
 
-  it('[39] readers do not queue behind readers: their claims go out side by side', async () => {
+  it('[39] readers send their claims concurrently', async () => {
     const rig = setUp();
     const answers: (() => void)[] = [];
     const slow = rig.replica({
@@ -98,7 +98,7 @@ describe('shared and exclusive', () => {
     for (const { value } of reading) await value?.release();
   });
 
-  it('[15, 39] once one of them waits, the others are one contender at the server', async () => {
+  it('[15, 39] once a reader waits, all local readers share one entry on the server', async () => {
     const rig = setUp();
     const writer = await rig.replica().locks.acquire('k');
     const readers = [rig.watch(rig.locks.acquire('k', SHARED))];
@@ -175,7 +175,7 @@ describe('permits', () => {
     await one.release();
   });
 
-  it('[42] and is not starved by small ones', async () => {
+  it('[42] a weighted request is not starved by small ones', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica()];
     const endMs = rig.clock.now() + 3_000;

@@ -6,22 +6,22 @@ import { Locks } from '../../lib/core/locks.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
 
 const ROUNDS = 20_000;
-/** A server refuses late claims of those who gave up for a minute. */
+/** Long enough for the server to drop its one-minute tombstones. */
 const FORGOTTEN_MS = 120_000;
-/** What a leak would keep of each round at least: an entry of a map or a listener takes more. */
+/** The smallest leak per round to detect. A map entry or a listener is larger. */
 const LEAK_BYTES = 40;
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
-/** What is kept for a while is let go. */
+/** Measures the heap after temporary state has expired. */
 async function heapInUse(clock: ManualClock): Promise<number> {
   await clock.advance(FORGOTTEN_MS);
   collectGarbage();
   return process.memoryUsage().heapUsed;
 }
 
-/** All ways in which a wish for a lock ends, on a key of its own. */
+/** Exercises every outcome of an acquisition on a new key. */
 async function round(locks: Locks, nth: number): Promise<void> {
   const key = `k${nth}`;
   const lease = await locks.acquire(key);
@@ -35,7 +35,7 @@ async function round(locks: Locks, nth: number): Promise<void> {
   await next;
 }
 
-it('[10, 19] nothing is left in memory of locks that were had, refused, waited for and given up', async () => {
+it('[10, 19] granted, busy, awaited and aborted acquisitions leak no memory', async () => {
   const clock = new ManualClock();
   const locks = new Locks(memory({ server: new MemoryServer({ clock }) }), { clock });
   for (let nth = 0; nth < ROUNDS; nth++) await round(locks, nth);

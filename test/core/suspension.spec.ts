@@ -6,7 +6,7 @@ import { Host } from '../faults/simulator/host.js';
 import { Random } from '../faults/simulator/random.js';
 import { VirtualTime } from '../faults/simulator/virtual-time.js';
 
-/** Lets virtual time go by until the promise has settled. */
+/** Advances virtual time until the promise has settled. */
 async function settled<T>(time: VirtualTime, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const done = (): void => void (isSettled = true);
@@ -26,7 +26,7 @@ it('[17, 22] a lease that was acquired after a suspension does not wait for a ti
         host.setTimer(resolve, ms);
       }),
     );
-  // its timer is due 10 s later by a clock that stands still meanwhile
+  // Its timer is due in 10 s on the monotonic clock, which stops during the suspend.
   await settled(time, locks.acquire('long', { ttl: '30s' }));
   host.suspend(60_000);
   await sleep(1);

@@ -10,7 +10,7 @@ function raise(thrown: unknown): never {
 }
 
 describe('using', () => {
-  it("[7] returns the body's value, the same object, and gives the key back", async () => {
+  it("[7] returns the body's value unchanged and releases the key", async () => {
     const { locks } = setUp();
     const value = { seat: 12 };
     expect(await locks.using('k', async () => value)).toBe(value);
@@ -93,7 +93,7 @@ describe('using', () => {
     expect(await rig.failure(0, blocked)).toMatchObject({ name: 'LockLostError', reason: 'silent' });
   });
 
-  it("[7, 21] with onLost: 'throw', a loss that only the release brings to light is an error", async () => {
+  it("[7, 21] with onLost: 'throw', a loss discovered on release is an error", async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -110,7 +110,7 @@ describe('using', () => {
     expect(lost).toBeInstanceOf(LockLostError);
     expect(lost).toMatchObject({ key: 'a', reason: 'gone' });
     expect(await rig.locks.using('k', () => 'done')).toBe('done');
-    // whoever gave it away has not lost it
+    // A transfer with a handle is not a loss.
     const handOver = (lease: Lease): string => lease.handle();
     const options = { onLost: 'throw', renew: false } as const;
     const adopted = await rig.locks.adopt(await rig.locks.using('k', options, handOver));
@@ -129,7 +129,7 @@ describe('using', () => {
     expect(runs).toBe(0);
   });
 
-  it('[25, 56] never begins when the lease was over by then, because another body has blocked the event loop', async () => {
+  it('[25, 56] does not run the body if the lease expired while another body blocked the event loop', async () => {
     const rig = setUp();
     let runs = 0;
     const blocking = rig.locks.using('a', { ttl: '1s' }, () => rig.clock.skip(1_500));
@@ -146,7 +146,7 @@ describe('using', () => {
     expect(runs).toBe(0);
   });
 
-  it('[8] await using releases once; a second release or dispose is harmless, and says the same', async () => {
+  it('[8] await using releases once; further releases return the same result', async () => {
     const rig = setUp();
     let leaked;
     {
@@ -161,7 +161,7 @@ describe('using', () => {
     expect(count(rig.backend, 'release')).toBe(1);
   });
 
-  it('[8] a dispose never throws: what fails is an event', async () => {
+  it('[8] disposal never throws and reports failures as events', async () => {
     const rig = setUp({ plan: (call) => (call.method === 'release' ? 'before' : undefined) });
     const lease = await rig.locks.acquire('k');
     await rig.within(1_250, lease[Symbol.asyncDispose]());
@@ -171,7 +171,7 @@ describe('using', () => {
     );
   });
 
-  it('a release that failed gives the reason of its first try, not the silence that cut its last one short', async () => {
+  it('a failed release reports its first error, not the timeout of its last attempt', async () => {
     let tries = 0;
     const rig = setUp({
       plan: ({ method }) => (method !== 'release' ? undefined : ++tries === 1 ? 'before' : 'hang'),
@@ -181,7 +181,7 @@ describe('using', () => {
     await expect(released).rejects.toThrow('was not confirmed: Planned: the release call no.');
   });
 
-  it('wrap locks by a key made of the arguments, and hands the arguments on', async () => {
+  it('wrap derives the key from the arguments and forwards them', async () => {
     const rig = setUp();
     const sell = rig.locks.wrap(
       async (seat: string, buyer: string) => `${buyer} has ${seat}, ${(await rig.locks.inspect(seat))?.mode}`,
@@ -193,7 +193,7 @@ describe('using', () => {
     expect(await fixed()).toBe(2);
   });
 
-  it('[3] wrap rejects, and runs nothing, when its key function throws or makes no key', async () => {
+  it('[3] wrap rejects without running if its key function throws or returns an invalid key', async () => {
     const rig = setUp();
     let runs = 0;
     const broken = rig.locks.wrap(

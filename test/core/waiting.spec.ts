@@ -9,8 +9,8 @@ import { FAULTS } from '../../lib/testing/faulty-backend.js';
 import { deaf } from '../support/network/deaf.js';
 import { changed, count, DEADLINE_GRACE_MS, Rig, setUp, type Watched } from '../support/apps/rig.js';
 
-/** The same backend, but for what its places do with the callback for hints. */
-function hinting(inner: LockBackend, onHint: () => unknown): LockBackend {
+/** Wraps a backend and replaces `onHint` on its queue entries. */
+function withOnHint(inner: LockBackend, onHint: () => unknown): LockBackend {
   const changedPlace = (answer: Grant | Place): Grant | Place =>
     isGrant(answer)
       ? answer
@@ -18,13 +18,13 @@ function hinting(inner: LockBackend, onHint: () => unknown): LockBackend {
   return changed(inner, { claim: async (claim) => changedPlace(await inner.claim(claim)) });
 }
 
-/** Of each key with which somebody has business. */
-function linesOf(locks: Locks): ReadonlyMap<string, unknown> {
+/** The service's local wait queues, by key. */
+function waitQueuesOf(locks: Locks): ReadonlyMap<string, unknown> {
   return (locks as unknown as { acquirer: { lines: { byKey: Map<string, unknown> } } }).acquirer.lines.byKey;
 }
 
 describe('waiting', () => {
-  it.each([1, 10, 70, 1_000, 12_345])('[9] a wait of %i ms is kept', async (wait) => {
+  it.each([1, 10, 70, 1_000, 12_345])('[9] times out after a wait of %i ms', async (wait) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const startMs = rig.clock.now();
@@ -40,7 +40,7 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[9] says how long it was, who was in the way, and what to do', async () => {
+  it('[9] the timeout error gives the duration, the holder and a remedy', async () => {
     const rig = setUp({ identity: 'web-1' });
     const lease = await rig.locks.acquire('k');
     const refused = rig.watch(rig.locks.acquire('k', { wait: '2s' }));
@@ -54,14 +54,14 @@ describe('waiting', () => {
       waitedMs: 2_000,
       holder: expect.stringMatching(/^web-1~/),
     });
-    // those behind the head of our own line know what it was told
+    // Waiters behind the local head share its status.
     expect(behind.error).toMatchObject({
       message: expect.stringMatching(/^Could not lock "k" within 1000 ms: it is held by web-1 /),
     });
     await lease.release();
   });
 
-  it('[9] a wait without end ends when the key is freed', async () => {
+  it('[9] an unlimited wait ends when the key is released', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k', { ttl: '24h' });
     const waiting = rig.watch(rig.replica().locks.acquire('k', { wait: Infinity }));
@@ -74,7 +74,7 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it('[10] a signal that is aborted beforehand: nothing is sent, and nothing is kept', async () => {
+  it('[10] an already aborted signal sends nothing and leaves no state', async () => {
     const rig = setUp();
     await rig.locks.start();
     const calls = rig.backend.calls.length;
@@ -90,21 +90,21 @@ describe('waiting', () => {
     ).toBe(reason);
     expect(rig.backend.calls).toHaveLength(calls);
     expect(getEventListeners(signal, 'abort')).toEqual([]);
-    expect(linesOf(rig.locks).size).toBe(0);
+    expect(waitQueuesOf(rig.locks).size).toBe(0);
   });
 
-  it('of the keys that nobody wants any more, a few are remembered', async () => {
+  it('only a few idle wait queues are cached', async () => {
     const rig = setUp();
     const keys = Array.from({ length: 200 }, (_, index) => `k${index}`);
     const leases = await Promise.all(keys.map((key) => rig.locks.acquire(key)));
-    expect(linesOf(rig.locks).size).toBe(200);
+    expect(waitQueuesOf(rig.locks).size).toBe(200);
     for (const lease of leases) await lease.release();
-    expect(linesOf(rig.locks).size).toBe(64);
+    expect(waitQueuesOf(rig.locks).size).toBe(64);
     for (const key of ['k3', 'k3', ...keys, 'k4', 'k3']) await (await rig.locks.acquire(key)).release();
-    expect(linesOf(rig.locks).size).toBe(64);
+    expect(waitQueuesOf(rig.locks).size).toBe(64);
   });
 
-  it('what went wrong with a key is forgotten with the last who wanted it', async () => {
+  it("a key's last failure is forgotten with its last waiter", async () => {
     const rig = setUp();
     rig.backend.plan = ({ method }) => (method === 'claim' ? 'before' : undefined);
     await rig.failure(500, rig.locks.acquire('k', { wait: 100 }));
@@ -120,7 +120,7 @@ describe('waiting', () => {
   });
 
   it.each(['the head of the line', 'behind the head'])(
-    '[10] aborted while waiting, %s: prompt, and without a trace',
+    '[10] an abort while waiting, %s, is prompt and leaves no state',
     async (where) => {
       const rig = setUp();
       const holder = rig.replica();
@@ -148,7 +148,7 @@ describe('waiting', () => {
     },
   );
 
-  it('[10] no listener stays on a signal after a grant, a refusal or a failure', async () => {
+  it('[10] no listener stays on a signal after a grant, a timeout or a failure', async () => {
     const rig = setUp();
     const { signal } = new AbortController();
     const lease = await rig.locks.acquire('k', { signal });
@@ -161,7 +161,7 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[10] aborted while the service is starting: prompt too', async () => {
+  it('[10] an abort during startup is prompt', async () => {
     const rig = setUp({ plan: { method: 'start', call: 1, fault: 'hang' } });
     const abort = new AbortController();
     const waiting = rig.watch(rig.locks.acquire('k', { signal: abort.signal }));
@@ -193,7 +193,7 @@ describe('waiting', () => {
     },
   );
 
-  it('[9] what the start took is taken from the wait', async () => {
+  it('[9] startup time counts towards the wait', async () => {
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
@@ -230,14 +230,14 @@ describe('waiting', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[12] a release between the failed try and the start of listening is not missed', async () => {
+  it('[12] a release between the busy response and the subscription is not missed', async () => {
     const held: Lease[] = [];
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
           claim: async (claim: Parameters<LockBackend['claim']>[0]) => {
             const answer = await inner.claim(claim);
-            // now the answer is on its way
+            // The response is now in flight.
             await held.pop()?.release();
             return answer;
           },
@@ -252,25 +252,25 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it('[12] nor is one that is hinted while an older answer is on its way', async () => {
+  it('[12] a release notified while a stale response is in flight is not missed', async () => {
     let retries = 0;
     let hint: (() => void) | undefined;
     const rig = setUp({
       between: (inner) =>
         changed(inner, {
-          // it asks by itself then
+          // Forces individual polling.
           stay: undefined as never,
           claim: async (claim) => {
             const answer = await inner.claim(claim);
             if ('fence' in answer) return answer;
-            // each hint is given once, to whoever listens in that moment
+            // Each notification is delivered once, to the current listener.
             answer.onHint(() => hint?.());
             const onHint = (wake: () => void): void => {
               hint = wake;
             };
             const retry = async (): Promise<Grant | Place> => {
               const stale = await answer.retry();
-              // the first answer is on its way for a while
+              // Delays the first response.
               if (++retries === 1) await rig.sleep(100);
               return 'fence' in stale ? stale : { busy: stale.busy, onHint, retry };
             };
@@ -295,7 +295,7 @@ describe('waiting', () => {
     ['timeout', 'another service'],
     ['abort', 'same service'],
     ['abort', 'another service'],
-  ])("[13] one waiter's %s does not deafen the others: %s", async (how, where) => {
+  ])("[13] one waiter's %s does not stop notifications for others: %s", async (how, where) => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     const abort = new AbortController();
@@ -320,7 +320,7 @@ describe('waiting', () => {
     for (const other of others) if (other !== first) await other.value?.release();
   });
 
-  it('[14] without any hint, waiters have the key within a poll', async () => {
+  it('[14] without notifications, waiters acquire within one poll', async () => {
     const rig = setUp();
     const waiter = rig.replica({ between: deaf });
     const lease = await rig.locks.acquire('k');
@@ -333,7 +333,7 @@ describe('waiting', () => {
     await waiting.value?.release();
   });
 
-  it('a hint is never trusted: spurious ones change nothing, and are no hot loop', async () => {
+  it('spurious notifications grant nothing and cause no hot loop', async () => {
     const hints: (() => void)[] = [];
     const rig = setUp();
     const waiter = rig.replica({
@@ -359,7 +359,7 @@ describe('waiting', () => {
     for (let n = 0; n < 100; n++) for (const wake of hints) wake();
     await rig.clock.settle();
     expect(waiting.settled).toBe(false);
-    // one that was in flight, and one for all hints that came meanwhile
+    // One retry in flight, and one for all notifications during it.
     expect(count(waiter.backend, 'retry')).toBeLessThanOrEqual(2);
     await lease.release();
     await rig.clock.settle();
@@ -371,7 +371,7 @@ describe('waiting', () => {
     expect(waiter.locks.gauges).toEqual({ held: 0, waiting: 0, owed: 0 });
   });
 
-  it('[15] 10,000 who wait in one service cost the server one place, and O(1) calls a hand-off', async () => {
+  it('[15] 10,000 local waiters cost one server entry and O(1) calls per handoff', async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k', { ttl: '1h' });
@@ -391,7 +391,7 @@ describe('waiting', () => {
       await rig.clock.settle();
     }
     expect(rig.backend.calls.length - before).toBeLessThanOrEqual(500 * 2);
-    // those who stay give up, without a call for each of them
+    // The remaining waiters give up without a call each.
     const calls = rig.backend.calls.length;
     const stopped = rig.locks.stop();
     await rig.within(10, stopped);
@@ -400,7 +400,7 @@ describe('waiting', () => {
     expect(waiting.every(({ settled }) => settled)).toBe(true);
   });
 
-  it('[15] 10,000 who time out together do not all ask the server for it', async () => {
+  it('[15] 10,000 waiters that time out together do not each contact the server', async () => {
     const rig = setUp();
     const holder = rig.replica();
     const lease = await holder.locks.acquire('k');
@@ -415,14 +415,14 @@ describe('waiting', () => {
     await lease.release();
   });
 
-  it('[15] a hand-off inside one service is two calls: the release, and the next claim right behind it', async () => {
+  it('[15] a handoff within a service is one release and one pipelined claim', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('k');
     const [next, last] = [rig.watch(rig.locks.acquire('k')), rig.watch(rig.locks.acquire('k'))];
     await first.release();
     await rig.clock.settle();
     const before = rig.backend.calls.length;
-    // the work is done sooner than a place in the line would pay off
+    // Releases before the next waiter joins the server's queue.
     await next.value?.release();
     await rig.clock.settle();
     expect(last.settled).toBe(true);
@@ -443,7 +443,7 @@ describe('waiting', () => {
     expect(order).toEqual(Array.from({ length: 1_000 }, (_, n) => n));
   });
 
-  it('[36] across services nobody is overtaken more than once by each of the others', async () => {
+  it('[36] no service is overtaken more than once by each other service', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica(), rig.replica()];
     const order: number[] = [];
@@ -460,7 +460,7 @@ describe('waiting', () => {
     order.forEach((n, index) => expect(Math.abs(n - index)).toBeLessThanOrEqual(4));
   });
 
-  it('[37] a dead head of the line is skipped within a second of its last sign of life', async () => {
+  it('[37] a dead queue head is skipped within a second of its last heartbeat', async () => {
     const rig = setUp();
     const dead = rig.replica();
     const lease = await rig.locks.acquire('k');
@@ -482,7 +482,7 @@ describe('waiting', () => {
     await ghost.value?.release();
   });
 
-  it('[38] taking the key again at once starves nobody', async () => {
+  it('[38] reacquiring immediately starves no waiter', async () => {
     const rig = setUp();
     const replicas = [rig, rig.replica(), rig.replica()];
     const turns = [0, 0, 0];
@@ -501,52 +501,46 @@ describe('waiting', () => {
     expect(Math.max(...turns) / Math.min(...turns)).toBeLessThanOrEqual(1.5);
   });
 
-  it.each(FAULTS)(
-    'a server that fails for a while (%s) costs a waiter nothing but that time',
-    async (fault) => {
-      const rig = setUp({ callTimeout: 500 });
-      const lease = await rig.replica().locks.acquire('k', { ttl: '1h' });
-      const waiting = rig.watch(rig.locks.acquire('k', { wait: '1m' }));
-      await rig.clock.advance(1_000);
-      rig.backend.plan = () => fault;
-      await rig.clock.advance(10_000);
-      expect(waiting.settled).toBe(false);
-      rig.backend.plan = [];
-      const healedMs = rig.clock.now();
-      await lease.release();
-      await rig.clock.advance(3_000);
-      expect(waiting.atMs - healedMs).toBeLessThanOrEqual(2_000);
-      await waiting.value?.release();
-    },
-  );
+  it.each(FAULTS)('a temporary server failure (%s) only delays a waiter', async (fault) => {
+    const rig = setUp({ callTimeout: 500 });
+    const lease = await rig.replica().locks.acquire('k', { ttl: '1h' });
+    const waiting = rig.watch(rig.locks.acquire('k', { wait: '1m' }));
+    await rig.clock.advance(1_000);
+    rig.backend.plan = () => fault;
+    await rig.clock.advance(10_000);
+    expect(waiting.settled).toBe(false);
+    rig.backend.plan = [];
+    const healedMs = rig.clock.now();
+    await lease.release();
+    await rig.clock.advance(3_000);
+    expect(waiting.atMs - healedMs).toBeLessThanOrEqual(2_000);
+    await waiting.value?.release();
+  });
 
-  it.each(FAULTS)(
-    '[9] a server that fails all the time (%s): refused in time, and with the reason',
-    async (fault) => {
-      const rig = setUp();
-      await rig.locks.start();
-      rig.backend.plan = () => fault;
-      for (const wait of [0, 30, 500, 3_000]) {
-        const startMs = rig.clock.now();
-        const refused = rig.watch(rig.locks.acquire('k', { wait }));
-        await rig.clock.advance(5_000);
-        expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'k' });
-        const deadlineMs = wait === 0 ? 1_000 : wait;
-        expect(refused.atMs - startMs).toBeLessThanOrEqual(deadlineMs + DEADLINE_GRACE_MS);
-      }
-      await rig.clock.advance(40_000);
-      expect(rig.locks.gauges.owed).toBe(0);
-    },
-  );
+  it.each(FAULTS)('[9] a persistent server failure (%s) rejects in time with the cause', async (fault) => {
+    const rig = setUp();
+    await rig.locks.start();
+    rig.backend.plan = () => fault;
+    for (const wait of [0, 30, 500, 3_000]) {
+      const startMs = rig.clock.now();
+      const refused = rig.watch(rig.locks.acquire('k', { wait }));
+      await rig.clock.advance(5_000);
+      expect(refused.error).toMatchObject({ name: 'LockUnavailableError', key: 'k' });
+      const deadlineMs = wait === 0 ? 1_000 : wait;
+      expect(refused.atMs - startMs).toBeLessThanOrEqual(deadlineMs + DEADLINE_GRACE_MS);
+    }
+    await rig.clock.advance(40_000);
+    expect(rig.locks.gauges.owed).toBe(0);
+  });
 
-  it('[24] rubbish for an answer to a claim is an unknown outcome, and harms nobody', async () => {
+  it('[24] a malformed claim response is an unknown outcome', async () => {
     const halfAPlace = {
       busy: {},
       retry: () => Promise.reject(new Error('never asked')),
       onHint: () => undefined,
     };
     const answers = [undefined, null, 'granted', 42, [], {}, { busy: {} }, { ...halfAPlace, fence: 1 }];
-    for (const rubbish of [
+    for (const malformed of [
       ...answers,
       { fence: 1n },
       { fence: 1n, claim: {} },
@@ -554,7 +548,7 @@ describe('waiting', () => {
     ]) {
       const rig = new Rig();
       const backend = changed(memory({ server: rig.server }), {
-        claim: async () => rubbish as unknown as Grant,
+        claim: async () => malformed as unknown as Grant,
       });
       const locks = new Locks(backend, { clock: rig.clock });
       const refused = rig.watch(locks.acquire('k', { wait: 300 }));
@@ -575,7 +569,7 @@ describe('waiting', () => {
     ],
     ['brings no grant', () => 'yours'],
     ['brings one without a fence', () => ({ claim: { ttlMs: 1 }, sentAtMs: 0 })],
-  ])('[24] a lock that is to come with a hint, which %s, is asked for', async (_, takeOver) => {
+  ])('[24] retries on the server if a direct handoff %s', async (_, takeOver) => {
     const rig = setUp();
     const inner = memory({ server: rig.server });
     const backend = changed(inner, {
@@ -604,41 +598,38 @@ describe('waiting', () => {
         throw new TypeError('no door');
       },
     ],
-  ])(
-    '[10] a place that %s, is left by who gives up, also when no abandonment gets through',
-    async (_, told) => {
-      const rig = setUp();
-      const inner = memory({ server: rig.server });
-      let left = 0;
-      const leave = (): void => {
-        left++;
-        told();
-      };
-      const backend = changed(inner, {
-        claim: async (claim) => {
-          const answer = await inner.claim(claim);
-          return isGrant(answer) ? answer : Object.assign(answer, { leave });
-        },
-        abandon: () => new Promise<never>(() => {}),
-      });
-      const locks = new Locks(backend, { clock: rig.clock });
-      const lease = await rig.locks.acquire('k', { ttl: '1m' });
-      // more than are cleaned up side by side
-      const waits = Array.from({ length: 50 }, () => rig.watch(locks.acquire('k', { wait: 500 })));
-      await rig.clock.advance(1_000);
-      expect(waits.every(({ settled }) => settled)).toBe(true);
-      expect(left).toBe(1);
-      const waiting = rig.watch(locks.acquire('k', { wait: Infinity }));
-      await rig.clock.advance(1_000);
-      await lease.release();
-      await rig.clock.advance(1_000);
-      expect(waiting.value?.held).toBe(true);
-      expect(left).toBe(1);
-      const stopped = rig.watch(locks.stop());
-      await rig.clock.advance(60_000);
-      expect(stopped.settled).toBe(true);
-    },
-  );
+  ])('[10] a waiter that gives up leaves a queue entry that %s, even if abandon fails', async (_, told) => {
+    const rig = setUp();
+    const inner = memory({ server: rig.server });
+    let left = 0;
+    const leave = (): void => {
+      left++;
+      told();
+    };
+    const backend = changed(inner, {
+      claim: async (claim) => {
+        const answer = await inner.claim(claim);
+        return isGrant(answer) ? answer : Object.assign(answer, { leave });
+      },
+      abandon: () => new Promise<never>(() => {}),
+    });
+    const locks = new Locks(backend, { clock: rig.clock });
+    const lease = await rig.locks.acquire('k', { ttl: '1m' });
+    // More than the cleanup concurrency.
+    const waits = Array.from({ length: 50 }, () => rig.watch(locks.acquire('k', { wait: 500 })));
+    await rig.clock.advance(1_000);
+    expect(waits.every(({ settled }) => settled)).toBe(true);
+    expect(left).toBe(1);
+    const waiting = rig.watch(locks.acquire('k', { wait: Infinity }));
+    await rig.clock.advance(1_000);
+    await lease.release();
+    await rig.clock.advance(1_000);
+    expect(waiting.value?.held).toBe(true);
+    expect(left).toBe(1);
+    const stopped = rig.watch(locks.stop());
+    await rig.clock.advance(60_000);
+    expect(stopped.settled).toBe(true);
+  });
 
   describe.each<[string, () => unknown]>([
     [
@@ -648,14 +639,14 @@ describe('waiting', () => {
       },
     ],
     ['rejects', () => Promise.reject(new TypeError('no ears'))],
-  ])('[24] a place that %s when it is given the callback for hints', (_, onHint) => {
+  ])('[24] a queue entry whose onHint %s', (_, onHint) => {
     it('is polled, not too often, and gets the key when it is free', async () => {
       const rig = setUp();
-      const { locks, backend } = rig.replica({ between: (inner) => hinting(inner, onHint) });
+      const { locks, backend } = rig.replica({ between: (inner) => withOnHint(inner, onHint) });
       const lease = await rig.locks.acquire('k', { ttl: '1m' });
       const waiters = ['k', 'k'].map((key) => rig.watch(locks.acquire(key, { wait: Infinity })));
       await rig.clock.advance(20_000);
-      // nobody polls more often than four times a second, but at the beginning
+      // At most four polls per second after the initial backoff.
       expect(count(backend, 'claim', 'retry', 'stay')).toBeLessThan(90);
       await lease.release();
       for (const waiter of waiters) {
@@ -665,9 +656,9 @@ describe('waiting', () => {
       }
     });
 
-    it('ends with a typed error when its wait is over', async () => {
+    it('times out with a typed error', async () => {
       const rig = setUp();
-      const { locks } = rig.replica({ between: (inner) => hinting(inner, onHint) });
+      const { locks } = rig.replica({ between: (inner) => withOnHint(inner, onHint) });
       const lease = await rig.locks.acquire('k');
       const refused = rig.watch(locks.acquire('k', { wait: '2s' }));
       await rig.clock.advance(2_000 + DEADLINE_GRACE_MS);
@@ -679,9 +670,9 @@ describe('waiting', () => {
   });
 
   it.each(['when it is given the callback', 'while it is asked'])(
-    '[18] a place that hints %s each time is asked again, but does not hold up the process',
+    '[18] a queue entry that always notifies %s is retried without starving the event loop',
     async (when) => {
-      let asked = 0;
+      let attempts = 0;
       let hint = (): void => undefined;
       const place: Place = {
         busy: {},
@@ -690,8 +681,8 @@ describe('waiting', () => {
           if (when === 'when it is given the callback') wake();
         },
         retry: async () => {
-          // without an end the test would not end either
-          if (++asked > 10_000) throw new Error('asked too often');
+          // Ends the test if there is a hot loop.
+          if (++attempts > 10_000) throw new Error('asked too often');
           if (when === 'while it is asked') hint();
           return place;
         },
@@ -699,26 +690,27 @@ describe('waiting', () => {
       const rig = setUp({ between: (inner) => changed(inner, { claim: () => Promise.resolve(place) }) });
       const refused = rig.watch(rig.locks.acquire('k', { wait: '1s' }));
       await rig.clock.advance(1_100);
-      expect(asked).toBeGreaterThan(5);
+      expect(attempts).toBeGreaterThan(5);
       expect(refused.error).toMatchObject({ name: 'LockTimeoutError' });
-      // 200 times a second are as often as anybody is asked without a reason
-      expect(asked).toBeLessThan(250);
+      // The minimum delay allows 200 retries per second.
+      expect(attempts).toBeLessThan(250);
     },
   );
 
-  it('[18] an expiry that is no number is no reason to ask again and again', async () => {
-    let asked = 0;
+  it('[18] a non-numeric expiry causes no hot loop', async () => {
+    let attempts = 0;
     const place: Place = {
       busy: { expiresInMs: NaN },
       onHint: () => undefined,
-      // without an end the test would not end either
-      retry: () => (++asked > 1_000 ? Promise.reject(new Error('asked too often')) : Promise.resolve(place)),
+      // Ends the test if there is a hot loop.
+      retry: () =>
+        ++attempts > 1_000 ? Promise.reject(new Error('asked too often')) : Promise.resolve(place),
     };
     const rig = setUp({ between: (inner) => changed(inner, { claim: () => Promise.resolve(place) }) });
     const refused = rig.watch(rig.locks.acquire('k', { wait: '3s' }));
     await rig.clock.advance(3_000);
     expect(refused.error).toMatchObject({ name: 'LockTimeoutError' });
     // a second has about three polls
-    expect(asked).toBeLessThanOrEqual(10);
+    expect(attempts).toBeLessThanOrEqual(10);
   });
 });

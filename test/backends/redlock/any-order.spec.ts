@@ -60,8 +60,8 @@ class Play {
   }
 
   private async disturb({ roads }: SimulatedClient): Promise<void> {
-    const road = roads[this.random.whole(0, this.size - 1)]!;
-    const dice = this.random.whole(0, 99);
+    const road = roads[this.random.integer(0, this.size - 1)]!;
+    const dice = this.random.integer(0, 99);
     if (this.random.chance(0.1)) road.holdMessages();
     else if (this.random.chance(0.3)) road.letMessagesGo();
     if (dice < 5) road.freeze();
@@ -70,9 +70,9 @@ class Play {
     else if (dice < 45) road.letAnswersGo();
     else if (dice < 60) road.isDown = dice < 49;
     else if (dice < 61)
-      this.quorum.nodes[this.random.whole(0, this.size - 1)]!.restartEmpty(this.abstainsForMs);
-    else if (dice < 63) this.clock.skip(this.random.whole(0, TTL_MS));
-    else await this.clock.advance(this.random.whole(0, 59));
+      this.quorum.nodes[this.random.integer(0, this.size - 1)]!.restartEmpty(this.abstainsForMs);
+    else if (dice < 63) this.clock.skip(this.random.integer(0, TTL_MS));
+    else await this.clock.advance(this.random.integer(0, 59));
   }
 
   private async act(backend: LockBackend): Promise<void> {
@@ -113,7 +113,7 @@ class Play {
   private hintFor(place: Place): Promise<void> {
     return new Promise((resolve) => {
       place.onHint(resolve);
-      this.clock.setTimer(resolve, this.random.whole(1, 400));
+      this.clock.setTimer(resolve, this.random.integer(1, 400));
     });
   }
 

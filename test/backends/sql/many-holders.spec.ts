@@ -110,12 +110,12 @@ describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past
       const { backend } = await trial.connect();
       const key = 'trial:key';
       let inside: Grant[] = [];
-      const any = (): Grant => inside.splice(random.whole(0, inside.length - 1), 1)[0]!;
+      const any = (): Grant => inside.splice(random.integer(0, inside.length - 1), 1)[0]!;
       const randomClaim = (): Claim =>
         trial.claim({
           mode: 'permits',
           ttlMs: 600_000,
-          take: random.whole(1, 3),
+          take: random.integer(1, 3),
           of: random.chance(0.02) ? 100 : PERMITS,
         });
       const taken = (): number => inside.reduce((sum, { claim }) => sum + claim.take, 0);

@@ -100,20 +100,20 @@ describe('the search for an order', () => {
 function randomHistory(random: Random): Operation[] {
   const history: Operation[] = [];
   let [atMs, fence] = [0, 0];
-  const holds = random.whole(1, 7);
+  const holds = random.integer(1, 7);
   const spoil = random.chance(0.5) ? 0.25 : 0;
-  const jitter = (): number => random.whole(0, 4);
+  const jitter = (): number => random.integer(0, 4);
   for (let n = 0; n < holds; n++) {
     const owner = `o${n}`;
     if (!random.chance(spoil)) atMs += jitter();
-    fence += random.chance(spoil) ? random.whole(-2, 0) : random.whole(1, 2);
+    fence += random.chance(spoil) ? random.integer(-2, 0) : random.integer(1, 2);
     const [inv, ret] = [atMs - jitter(), atMs + jitter()];
     history.push(op('acquire', owner, inv, ret, { fence: BigInt(fence + 100) }));
     const kind = random.next();
     const calledAt = ret + jitter();
     if (kind < 0.6) history.push(op('release', owner, calledAt, calledAt + jitter()));
     else if (kind < 0.8) history.push(op('release', owner, calledAt, calledAt + 1, { result: 'unknown' }));
-    if (kind > 0.5) history.push(expiryOf(owner, inv, random.whole(1, 9)));
+    if (kind > 0.5) history.push(expiryOf(owner, inv, random.integer(1, 9)));
     atMs = random.chance(spoil) ? atMs : Math.max(atMs, calledAt);
   }
   return history;

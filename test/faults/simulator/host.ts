@@ -1,12 +1,12 @@
 import type { Clock, Timer } from '../../../lib/common/clock.js';
 import type { Random } from './random.js';
-import type { Planned, VirtualTime } from './virtual-time.js';
+import type { ScheduledEvent, VirtualTime } from './virtual-time.js';
 
 /** Timers of Node fire a little late. */
 const LATENESS_MS = 0.5;
 
 class HostTimer implements Timer {
-  planned: Planned | undefined;
+  event: ScheduledEvent | undefined;
   private over = false;
 
   /** @param dueMs by the host's monotonic clock */
@@ -20,7 +20,7 @@ class HostTimer implements Timer {
 
   clear(): void {
     this.over = true;
-    if (this.planned) this.planned.isOff = true;
+    if (this.event) this.event.isCancelled = true;
     this.timers.delete(this);
   }
 
@@ -36,23 +36,22 @@ class HostTimer implements Timer {
 }
 
 /**
- * A process with a clock of its own, of which the rate differs a little from real time. It can be frozen, which it
- * does not notice, suspended together with its machine, during which its monotonic clock stands still, and killed.
- * Its clock reads what the library's `SystemClock` would: the monotonic time, and whatever the wall clock gained.
+ * The clock and event loop of one process, with slight drift. It can be paused, suspended (which stops its monotonic
+ * clock) and killed. `now` matches `SystemClock`: monotonic time plus any gain of the wall clock.
  */
 export class Host implements Clock {
-  /** Called after each thing that happened in here, as soon as all that follows from it has run. */
-  afterTurn: (() => void) | undefined;
+  /** Called after each event, once its microtasks have run. */
+  afterEvent: (() => void) | undefined;
   isDead = false;
-  /** When it was last frozen or suspended, and until when; real time. */
-  thawedAtMs = -Infinity;
-  thawsAtMs = -Infinity;
-  /** When its clock last leapt ahead of its timers: after a suspension, or a correction of the wall clock. */
-  leaptAtMs = -Infinity;
-  frozenMs = 0;
-  private isFrozen = false;
+  /** When its last pause or suspend ended, in simulation time. */
+  resumedAtMs = -Infinity;
+  resumesAtMs = -Infinity;
+  /** When its clock last jumped ahead of its timers, after a suspend or a wall-clock correction. */
+  jumpedAtMs = -Infinity;
+  pausedMs = 0;
+  private isPaused = false;
   private suspendedMs = 0;
-  private leapsMs = 0;
+  private jumpsMs = 0;
   private readonly timers = new Set<HostTimer>();
   private readonly lateTimers: HostTimer[] = [];
   private readonly lateMessages: (() => void)[] = [];
@@ -66,7 +65,7 @@ export class Host implements Clock {
   ) {}
 
   now(): number {
-    return this.originMs + this.time.nowMs * this.rate + this.leapsMs;
+    return this.originMs + this.time.nowMs * this.rate + this.jumpsMs;
   }
 
   get pendingTimers(): number {
@@ -74,50 +73,50 @@ export class Host implements Clock {
   }
 
   get isAwake(): boolean {
-    return !this.isDead && !this.isFrozen;
+    return !this.isDead && !this.isPaused;
   }
 
-  /** How long it has been running, without the time that it was frozen. */
+  /** Its running time, excluding pauses. */
   get awakeMs(): number {
-    return this.time.nowMs - this.frozenMs;
+    return this.time.nowMs - this.pausedMs;
   }
 
   setTimer(callback: () => void, delayMs: number): Timer {
-    // as Node's do: whole milliseconds, at least one
+    // As in Node: integer milliseconds, at least one.
     const dueMs = this.monotonicMs() + Math.max(1, Math.ceil(delayMs));
     const timer = new HostTimer(dueMs, callback, this.timers);
     this.arm(timer, this.random.next() * LATENESS_MS);
     return timer;
   }
 
-  /** Lets a message in; later when it is frozen, never when it is dead. */
+  /** Delivers a message, after any pause. A dead host drops it. */
   receive(message: () => void): void {
     if (this.isDead) return;
-    if (this.isFrozen) this.lateMessages.push(message);
-    else this.turn(message);
+    if (this.isPaused) this.lateMessages.push(message);
+    else this.runEvent(message);
   }
 
-  freeze(forMs: number): void {
-    if (this.isFrozen || this.isDead) return;
-    this.isFrozen = true;
-    this.thawsAtMs = this.time.nowMs + forMs;
-    this.time.after(forMs, () => this.thaw(forMs));
+  pause(forMs: number): void {
+    if (this.isPaused || this.isDead) return;
+    this.isPaused = true;
+    this.resumesAtMs = this.time.nowMs + forMs;
+    this.time.after(forMs, () => this.resume(forMs));
   }
 
-  /** With its machine: the monotonic clock stands still meanwhile. */
+  /** Pauses the host and its monotonic clock. */
   suspend(forMs: number): void {
-    if (this.isFrozen || this.isDead) return;
-    this.freeze(forMs);
+    if (this.isPaused || this.isDead) return;
+    this.pause(forMs);
     this.suspendedMs += forMs * this.rate;
-    this.leaptAtMs = this.time.nowMs + forMs;
+    this.jumpedAtMs = this.time.nowMs + forMs;
   }
 
   /** The wall clock is set forward. */
-  leap(byMs: number): void {
+  jumpClock(byMs: number): void {
     if (!this.isAwake) return;
-    this.leapsMs += byMs;
-    this.leaptAtMs = this.time.nowMs;
-    this.turn(() => undefined);
+    this.jumpsMs += byMs;
+    this.jumpedAtMs = this.time.nowMs;
+    this.runEvent(() => undefined);
   }
 
   kill(): void {
@@ -130,28 +129,28 @@ export class Host implements Clock {
 
   private arm(timer: HostTimer, lateMs: number): void {
     const leftMs = Math.max(0, timer.dueMs - this.monotonicMs());
-    timer.planned = this.time.after(leftMs / this.rate + lateMs, () => this.ring(timer));
+    timer.event = this.time.after(leftMs / this.rate + lateMs, () => this.onDue(timer));
   }
 
-  private ring(timer: HostTimer): void {
+  private onDue(timer: HostTimer): void {
     if (timer.isOver || this.isDead) return;
-    if (this.isFrozen) this.lateTimers.push(timer);
+    if (this.isPaused) this.lateTimers.push(timer);
     else if (timer.dueMs > this.monotonicMs() + 1e-6) this.arm(timer, 0);
-    else this.turn(() => timer.fire());
+    else this.runEvent(() => timer.fire());
   }
 
-  /** As in Node's event loop: the timers that are due, in their order, and then what came in. */
-  private thaw(forMs: number): void {
-    this.isFrozen = false;
-    this.frozenMs += forMs;
-    this.thawedAtMs = this.time.nowMs;
+  /** As in Node's event loop: due timers in order, then I/O. */
+  private resume(forMs: number): void {
+    this.isPaused = false;
+    this.pausedMs += forMs;
+    this.resumedAtMs = this.time.nowMs;
     const timers = this.lateTimers.splice(0).sort((one, other) => one.dueMs - other.dueMs);
-    for (const timer of timers) this.time.after(0, () => this.ring(timer));
+    for (const timer of timers) this.time.after(0, () => this.onDue(timer));
     for (const message of this.lateMessages.splice(0)) this.time.after(0, () => this.receive(message));
   }
 
-  private turn(action: () => void): void {
+  private runEvent(action: () => void): void {
     action();
-    if (this.afterTurn) this.time.whenSettled(this.afterTurn);
+    if (this.afterEvent) this.time.whenSettled(this.afterEvent);
   }
 }

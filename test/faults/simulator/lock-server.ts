@@ -15,7 +15,7 @@ import type {
 import type { Handoff } from '../../../lib/backends/shared/notification-router.js';
 import type { Host } from './host.js';
 
-/** What the server gets wrong on purpose. */
+/** A bug injected into the server. */
 export type ServerFlaw =
   'release without compare' | 'claim forgets its owner' | 'no mark of the abandoned' | 'renew revives';
 
@@ -27,38 +27,38 @@ export interface Holder {
   released: boolean;
 }
 
-/** A place in a line, by the server's clock. */
+/** A wait queue entry, timed by the server's clock. */
 interface Waiter {
   readonly claim: Claim;
   seenAtMs: number;
   wake: Wake | undefined;
 }
 
-/** @param handedOver when the lock comes with the hint */
+/** The argument is set for a direct handoff. */
 type Wake = (handedOver?: Handoff) => void;
 
-/** What the server of the simulator says beyond the contract, as one that hands locks over with the hint. */
-export interface HandingOver extends LockBackend {
-  /** Until when the place of that claim counts as alive. */
-  standsUntil(claim: Claim): number | undefined;
-  readonly silenceMs: number;
+/** Extends the backend contract with the data that direct handoff needs. */
+export interface HandoffBackend extends LockBackend {
+  /** When the claim's queue entry expires. */
+  entryExpiry(claim: Claim): number | undefined;
+  readonly entryTtlMs: number;
 }
 
 interface Key {
   holders: Holder[];
-  line: Waiter[];
-  /** Since when nobody holds it; by the server's clock. */
+  queue: Waiter[];
+  /** When it became free, by the server's clock. */
   freeSinceMs: number;
 }
 
 const MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
 
 /**
- * A lock server written down from the contract of the seam alone, in the plainest way: a second opinion to
- * `lib/backends/memory`. Steps are synchronous. Fences are those of a server that may forget everything but the time.
+ * A minimal lock server written from the backend contract alone, as an independent check on `lib/backends/memory`.
+ * Operations are synchronous. Fencing tokens derive from the clock, so they survive data loss.
  */
 export class LockServer {
-  /** Called right before a grant, with how long nobody had held the key. */
+  /** Called before a grant, with how long the key was free. */
   onGrant: ((key: string, freeForMs: number) => void) | undefined;
   /** Called when a lock is handed over. */
   onHandOver: ((claim: Claim, fence: bigint) => void) | undefined;
@@ -66,23 +66,23 @@ export class LockServer {
   private readonly lastFences = new Map<string, bigint>();
   private readonly abandoned = new Set<string>();
   private readonly released = new Set<string>();
-  private readonly doubters = new Set<(owner: string) => void>();
+  private readonly evictionListeners = new Set<(owner: string) => void>();
 
   constructor(
     private readonly host: Host,
     readonly pollMs: number,
-    /** Gives a lock to the head of the line when it is released, and says so with the hint. */
-    private readonly handsOver: boolean,
+    /** Grants a released lock to the first waiter and delivers it with the notification. */
+    private readonly directHandoff: boolean,
     private readonly flaw?: ServerFlaw,
   ) {}
 
   /** The server as one client sees it. */
-  session(): HandingOver {
+  session(): HandoffBackend {
     return new Session(this);
   }
 
   connect(doubt: (owner: string) => void): void {
-    this.doubters.add(doubt);
+    this.evictionListeners.add(doubt);
   }
 
   /** Loses all state but the time. */
@@ -91,22 +91,22 @@ export class LockServer {
     for (const set of [this.abandoned, this.released]) set.clear();
   }
 
-  /** After a restart nobody is listening any more, until they ask again. */
-  hangUp(): void {
-    for (const key of this.keys.values()) for (const waiter of key.line) waiter.wake = undefined;
+  /** Drops all subscriptions, as a restart does. */
+  dropSubscriptions(): void {
+    for (const key of this.keys.values()) for (const waiter of key.queue) waiter.wake = undefined;
   }
 
-  /** All who hold a key as of now. */
+  /** The current holders of all keys. */
   *holders(): Generator<Holder> {
     for (const name of this.keys.keys()) yield* this.at(name).holders;
   }
 
-  /** The owners of all places in lines, as of now. */
+  /** The current waiters of all keys. */
   *waiters(): Generator<Claim> {
-    for (const name of this.keys.keys()) for (const { claim } of this.at(name).line) yield claim;
+    for (const name of this.keys.keys()) for (const { claim } of this.at(name).queue) yield claim;
   }
 
-  /** For how long nobody has held it; 0 when somebody does. */
+  /** How long the key has been free; 0 if it is held. */
   freeForMs(name: string): number {
     if (!this.keys.has(name)) return Infinity;
     const { holders, freeSinceMs } = this.at(name);
@@ -125,34 +125,34 @@ export class LockServer {
       own.endsAtMs = nowMs + claim.ttlMs;
       return own;
     }
-    const place = key.line.findIndex(({ claim: { owner } }) => owner === claim.owner);
-    const before = place < 0 ? key.line : key.line.slice(0, place);
+    const position = key.queue.findIndex(({ claim: { owner } }) => owner === claim.owner);
+    const before = position < 0 ? key.queue : key.queue.slice(0, position);
     const others = [...key.holders, ...before].map((other) => other.claim);
-    if (fit([...others, claim])) return this.grant(key, claim, nowMs);
-    if (claim.queue && place < 0) key.line.push({ claim, seenAtMs: nowMs, wake: undefined });
-    const waiter = key.line[place];
+    if (areCompatible([...others, claim])) return this.grant(key, claim, nowMs);
+    if (claim.queue && position < 0) key.queue.push({ claim, seenAtMs: nowMs, wake: undefined });
+    const waiter = key.queue[position];
     if (waiter) waiter.seenAtMs = nowMs;
     return { busy: this.busy(key, claim, before, nowMs) };
   }
 
-  /** A sign of life; false for those who need not ask. */
+  /** Records a heartbeat and returns whether the waiter should retry. */
   stay(claim: Claim): boolean {
     const key = this.at(claim.key);
-    const place = key.line.findIndex(({ claim: { owner } }) => owner === claim.owner);
-    const waiter = key.line[place];
+    const position = key.queue.findIndex(({ claim: { owner } }) => owner === claim.owner);
+    const waiter = key.queue[position];
     if (!waiter) return true;
     waiter.seenAtMs = this.host.now();
-    const others = [...key.holders, ...key.line.slice(0, place)].map((other) => other.claim);
-    return fit([...others, claim]);
+    const others = [...key.holders, ...key.queue.slice(0, position)].map((other) => other.claim);
+    return areCompatible([...others, claim]);
   }
 
-  standsUntil({ key, owner }: Claim): number | undefined {
-    const waiter = this.keys.get(key)?.line.find(({ claim }) => claim.owner === owner);
-    return waiter && waiter.seenAtMs + this.silenceMs;
+  entryExpiry({ key, owner }: Claim): number | undefined {
+    const waiter = this.keys.get(key)?.queue.find(({ claim }) => claim.owner === owner);
+    return waiter && waiter.seenAtMs + this.entryTtlMs;
   }
 
   listen({ key, owner }: Claim, wake: Wake): void {
-    const waiter = this.keys.get(key)?.line.find(({ claim }) => claim.owner === owner);
+    const waiter = this.keys.get(key)?.queue.find(({ claim }) => claim.owner === owner);
     if (waiter) waiter.wake = wake;
   }
 
@@ -162,7 +162,7 @@ export class LockServer {
     const isOthers = (one: { claim: Claim; released?: boolean }): boolean =>
       one.claim.owner !== claim.owner || one.released === true;
     key.holders = key.holders.filter(isOthers);
-    key.line = key.line.filter(isOthers);
+    key.queue = key.queue.filter(isOthers);
     this.changed(key);
   }
 
@@ -195,7 +195,7 @@ export class LockServer {
     return first;
   }
 
-  /** @param quietly as if somebody had deleted the key by hand: nobody is told */
+  /** @param quietly sends no notifications, as after a manual deletion */
   evict(name: string, quietly = false): Holder[] {
     const key = this.at(name);
     const evicted = key.holders;
@@ -203,14 +203,14 @@ export class LockServer {
     if (quietly) key.freeSinceMs = this.host.now();
     else this.changed(key);
     for (const { claim, released } of evicted) {
-      if (!released && !quietly) for (const doubt of this.doubters) doubt(claim.owner);
+      if (!released && !quietly) for (const doubt of this.evictionListeners) doubt(claim.owner);
     }
     return evicted;
   }
 
   inspect(name: string): LockSnapshot | null {
-    const { holders, line } = this.at(name);
-    const claims = holders.length > 0 ? holders.map(({ claim }) => claim) : line.map(({ claim }) => claim);
+    const { holders, queue } = this.at(name);
+    const claims = holders.length > 0 ? holders.map(({ claim }) => claim) : queue.map(({ claim }) => claim);
     const [first] = claims;
     if (!first) return null;
     return {
@@ -223,7 +223,7 @@ export class LockServer {
         fence,
         expiresInMs: endsAtMs - this.host.now(),
       })),
-      waiting: line.length,
+      waiting: queue.length,
     };
   }
 
@@ -231,35 +231,35 @@ export class LockServer {
     return [...this.keys.keys()].filter((name) => name.startsWith(prefix));
   }
 
-  get silenceMs(): number {
+  get entryTtlMs(): number {
     return 3 * this.pollMs + 100;
   }
 
-  /** The state as of now: without leases that are over and waiters that show no life. */
+  /** Returns the key's state after removing expired holders and waiters. */
   private at(name: string): Key {
     const nowMs = this.host.now();
-    const key = this.keys.get(name) ?? { holders: [], line: [], freeSinceMs: nowMs };
+    const key = this.keys.get(name) ?? { holders: [], queue: [], freeSinceMs: nowMs };
     this.keys.set(name, key);
     const holders = key.holders.filter(({ endsAtMs }) => endsAtMs > nowMs);
-    const line = key.line.filter(({ seenAtMs }) => seenAtMs + this.silenceMs > nowMs);
-    if (holders.length < key.holders.length || line.length < key.line.length) {
+    const queue = key.queue.filter(({ seenAtMs }) => seenAtMs + this.entryTtlMs > nowMs);
+    if (holders.length < key.holders.length || queue.length < key.queue.length) {
       if (holders.length === 0 && key.holders.length > 0) {
         key.freeSinceMs = Math.max(...key.holders.map(({ endsAtMs }) => endsAtMs));
       }
       key.holders = holders;
-      key.line = line;
+      key.queue = queue;
       this.wakeNext(key);
     }
     return key;
   }
 
   private handOver(key: Key): boolean {
-    const [head] = key.line;
-    if (!this.handsOver || !head?.wake || key.holders.length > 0) return false;
+    const [head] = key.queue;
+    if (!this.directHandoff || !head?.wake || key.holders.length > 0) return false;
     const { claim, seenAtMs, wake } = head;
     const nowMs = this.host.now();
-    const aliveUntil = seenAtMs + this.silenceMs;
-    if (claim.mode !== 'exclusive' || claim.firm || claim.ttlMs < this.silenceMs) return false;
+    const aliveUntil = seenAtMs + this.entryTtlMs;
+    if (claim.mode !== 'exclusive' || claim.firm || claim.ttlMs < this.entryTtlMs) return false;
     if (aliveUntil - nowMs < 1 || this.abandoned.has(nameOf(claim))) return false;
     key.freeSinceMs = nowMs;
     head.wake = undefined;
@@ -285,7 +285,7 @@ export class LockServer {
     this.lastFences.set(claim.key, fence);
     const holder: Holder = { claim, fence, endsAtMs: nowMs + claim.ttlMs, released: false };
     key.holders.push(holder);
-    key.line = key.line.filter((waiter) => waiter.claim.owner !== claim.owner);
+    key.queue = key.queue.filter((waiter) => waiter.claim.owner !== claim.owner);
     this.wakeNext(key);
     return holder;
   }
@@ -293,8 +293,8 @@ export class LockServer {
   private busy(key: Key, claim: Claim, before: readonly Waiter[], nowMs: number): Busy {
     const ahead = before.length;
     const [head] = before;
-    if (fit([...key.holders.map((holder) => holder.claim), claim])) {
-      return { ahead, ...(head && { expiresInMs: head.seenAtMs + this.silenceMs - nowMs }) };
+    if (areCompatible([...key.holders.map((holder) => holder.claim), claim])) {
+      return { ahead, ...(head && { expiresInMs: head.seenAtMs + this.entryTtlMs - nowMs }) };
     }
     const ends = key.holders.map(({ endsAtMs }) => endsAtMs);
     const [holder] = key.holders;
@@ -307,19 +307,19 @@ export class LockServer {
     this.wakeNext(key);
   }
 
-  /** All who could come in now, were those before them in already. */
-  private wakeNext({ holders, line }: Key): void {
+  /** Wakes every waiter that is compatible with the holders and its predecessors. */
+  private wakeNext({ holders, queue }: Key): void {
     const claims = holders.map(({ claim }) => claim);
-    for (const waiter of line) {
+    for (const waiter of queue) {
       claims.push(waiter.claim);
-      if (!fit(claims)) return;
+      if (!areCompatible(claims)) return;
       waiter.wake?.();
     }
   }
 }
 
 /** Whether all of these may hold one key together. */
-function fit(claims: readonly Claim[]): boolean {
+function areCompatible(claims: readonly Claim[]): boolean {
   const [first, ...others] = claims;
   if (!first || others.some(({ mode }) => mode !== first.mode)) return !first;
   switch (first.mode) {
@@ -336,7 +336,7 @@ function nameOf({ key, owner }: Claim): string {
   return `${key} ${owner}`;
 }
 
-class Session implements HandingOver {
+class Session implements HandoffBackend {
   readonly traits: BackendTraits;
 
   constructor(private readonly server: LockServer) {
@@ -356,11 +356,11 @@ class Session implements HandingOver {
   }
 
   async claim(claim: Claim): Promise<Grant | Place> {
-    const answer = this.server.claim(claim);
-    // when it was asked for is the client's to say
-    if ('fence' in answer) return { claim, fence: answer.fence, sentAtMs: NaN };
+    const response = this.server.claim(claim);
+    // The client sets `sentAtMs`.
+    if ('fence' in response) return { claim, fence: response.fence, sentAtMs: NaN };
     return {
-      busy: answer.busy,
+      busy: response.busy,
       onHint: (wake) => this.server.listen(claim, wake),
       retry: () => this.claim(claim),
     };
@@ -374,12 +374,12 @@ class Session implements HandingOver {
     return claims.map((claim) => this.server.stay(claim));
   }
 
-  standsUntil(claim: Claim): number | undefined {
-    return this.server.standsUntil(claim);
+  entryExpiry(claim: Claim): number | undefined {
+    return this.server.entryExpiry(claim);
   }
 
-  get silenceMs(): number {
-    return this.server.silenceMs;
+  get entryTtlMs(): number {
+    return this.server.entryTtlMs;
   }
 
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {

@@ -1,10 +1,10 @@
 /**
- * `npm run simulate -- --seeds 100000` plays that many worlds; `--first N` begins elsewhere, `--for 240` stops after
- * so many seconds. `--seed N` plays one again and prints what happened in it. `--mutant NAME` plants a bug first.
- * `--processes N` counts instead what a server does for so many processes that want the same hundred keys.
+ * `npm run simulate -- --seeds 100000` runs that many simulations. `--first N` sets the first seed and `--for 240` a
+ * time limit in seconds. `--seed N` replays one with a trace. `--mutant NAME` injects a bug. `--processes N` instead
+ * measures the server load of N processes contending for 100 keys.
  */
 import { parseArgs } from 'node:util';
-import { simulate, tell, type Failure } from './farm.js';
+import { simulate, formatFailure, type Failure } from './worker-pool.js';
 import { HARMLESS, MUTANTS, plant } from './mutants.js';
 
 const { values } = parseArgs({
@@ -17,51 +17,52 @@ const { values } = parseArgs({
     processes: { type: 'string' },
   },
 });
-const planted = [...MUTANTS, ...HARMLESS].map(({ name }) => name);
-if (values.mutant !== undefined && !planted.includes(values.mutant)) {
-  throw new Error(`There is no mutant "${values.mutant}"; there are ${planted.join(', ')}.`);
+const mutantNames = [...MUTANTS, ...HARMLESS].map(({ name }) => name);
+if (values.mutant !== undefined && !mutantNames.includes(values.mutant)) {
+  throw new Error(`There is no mutant "${values.mutant}"; there are ${mutantNames.join(', ')}.`);
 }
 if (values.processes !== undefined) await countSteps(Number(values.processes));
-else process.exitCode = values.seed === undefined ? await playMany() : await playOne(Number(values.seed));
+else process.exitCode = values.seed === undefined ? await runMany() : await runOne(Number(values.seed));
 
 async function countSteps(processes: number): Promise<void> {
-  const { crowd, HOT_KEYS } = await import('./crowd.js');
+  const { measureContention, HOT_KEYS } = await import('./contention.js');
   if (!(processes >= 20 * HOT_KEYS)) {
     throw new Error(`--processes is ${values.processes}; give at least ${20 * HOT_KEYS}.`);
   }
   for (const count of [Math.round(processes / 10), processes]) {
     for (const server of ['plain', 'memory'] as const) {
-      const { aHandOff, aWaitingSecond } = await crowd(count, server);
-      const steps = `${aHandOff.toFixed(2)} steps a hand-off, ${aWaitingSecond.toFixed(2)} a second for each that waits`;
+      const { perHandoff, perWaiterSecond } = await measureContention(count, server);
+      const steps = `${perHandoff.toFixed(2)} steps a hand-off, ${perWaiterSecond.toFixed(2)} a second for each that waits`;
       console.log(`${count} processes, ${server} server: ${steps}`);
     }
   }
 }
 
-async function playOne(seed: number): Promise<number> {
+async function runOne(seed: number): Promise<number> {
   const flaws = values.mutant === undefined ? {} : await plant(values.mutant);
-  const { play } = await import('./play.js');
-  const { trace, problems, acquired } = await play(seed, flaws, true);
+  const { runSeed } = await import('./run-seed.js');
+  const { trace, problems, acquired } = await runSeed(seed, flaws, true);
   for (const line of trace) console.log(line);
   console.log(problems.length > 0 ? `\n${problems.join('\n')}` : `\n${acquired} leases, nothing wrong`);
   return problems.length > 0 ? 1 : 0;
 }
 
-async function playMany(): Promise<number> {
+async function runMany(): Promise<number> {
   const startMs = performance.now();
-  let told = startMs;
+  let loggedAtMs = startMs;
   let shown = 0;
   const { failures, seeds, acquired, writes, cpuMs } = await simulate({
     firstSeed: Number(values.first),
     seeds: Number(values.seeds),
     mutant: values.mutant,
-    mostFailures: 20,
+    maxFailures: 20,
     ...(values.for === undefined ? {} : { forMs: Number(values.for) * 1_000 }),
-    onProgress: (harvest) => {
-      for (; shown < harvest.failures.length; shown++) console.log(tell(harvest.failures[shown] as Failure));
-      if (performance.now() - told < 10_000) return;
-      told = performance.now();
-      console.log(`${harvest.seeds} worlds, ${harvest.failures.length} with problems`);
+    onProgress: (summary) => {
+      for (; shown < summary.failures.length; shown++)
+        console.log(formatFailure(summary.failures[shown] as Failure));
+      if (performance.now() - loggedAtMs < 10_000) return;
+      loggedAtMs = performance.now();
+      console.log(`${summary.seeds} worlds, ${summary.failures.length} with problems`);
     },
   });
   const seconds = ((performance.now() - startMs) / 1_000).toFixed(1);

@@ -1,5 +1,5 @@
 import { plantPatches, type Patch } from '../patching.js';
-import type { Flaws } from './world.js';
+import type { Flaws } from './simulation.js';
 
 /** A bug that a lock library may have, planted to see that it is found. */
 export interface Mutant {

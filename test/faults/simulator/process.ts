@@ -2,38 +2,38 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import type { Lease } from '../../../lib/core/lease/lease.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Share } from '../judges/share.js';
-import { Holding } from './holding.js';
+import { LeaseRecord } from './lease-record.js';
 import type { Host } from './host.js';
 import type { Plan } from './plan.js';
-import type { Proof, Wire } from './wire.js';
+import type { Confirmation, NetworkLink } from './network-link.js';
 
 export const SHUTDOWN_TIMEOUT_MS = 1_000;
 
-/** One process of a world: the real core on a clock and a wire that are not. */
+/** One application instance: the real core on a simulated clock and network. */
 export class Process {
   readonly locks: Locks;
-  /** All leases that callers in here have had. */
-  readonly holdings: Holding[] = [];
-  /** A clean-up was given up: the ttl does it. */
+  /** Every lease that its callers have held. */
+  readonly records: LeaseRecord[] = [];
+  /** A cleanup was dropped and its entry left to expire. */
   gaveUp = false;
   /** Calls of the library that have not returned. */
   calling = 0;
   stopped: Promise<void> | undefined;
   stoppedAtMs: number | undefined;
-  /** When the last step that had to wait for its turn was sent, or given up; real time. */
+  /** When the request limiter last had a queue, in simulation time. */
   congestedUntilMs = -Infinity;
   private isCongested = false;
-  /** How many callers want each key, and have no answer yet. */
+  /** The number of pending acquisitions per key. */
   private readonly wanted = new Map<string, number>();
-  private believed: Holding[] = [];
+  private active: LeaseRecord[] = [];
 
   constructor(
     readonly host: Host,
-    readonly wire: Wire,
-    private readonly proofs: ReadonlyMap<string, Proof>,
+    readonly link: NetworkLink,
+    private readonly confirmations: ReadonlyMap<string, Confirmation>,
     plan: Plan,
   ) {
-    const backend: LockBackend = wire;
+    const backend: LockBackend = link;
     this.locks = new Locks(backend, {
       clock: host,
       identity: host.name,
@@ -47,19 +47,19 @@ export class Process {
         if (event.type === 'cleanup-expired' || event.type === 'cleanups-left') this.gaveUp = true;
       });
     }
-    host.afterTurn = () => this.look();
+    host.afterEvent = () => this.sample();
   }
 
   get name(): string {
     return this.host.name;
   }
 
-  hold(lease: Lease, share: Share, calledAtMs: number, isFirm: boolean): Holding {
-    for (const [key, fence] of lease.fences) this.wire.proveTurn(key, fence);
-    const holding = new Holding(this.host, lease, share, calledAtMs, this.proofs, isFirm);
-    this.holdings.push(holding);
-    this.believed.push(holding);
-    return holding;
+  hold(lease: Lease, share: Share, calledAtMs: number, isFirm: boolean): LeaseRecord {
+    for (const [key, fence] of lease.fences) this.link.confirmLocalFence(key, fence);
+    const record = new LeaseRecord(this.host, lease, share, calledAtMs, this.confirmations, isFirm);
+    this.records.push(record);
+    this.active.push(record);
+    return record;
   }
 
   sleep(ms: number): Promise<void> {
@@ -83,14 +83,14 @@ export class Process {
     for (const key of keys) this.wanted.set(key, (this.wanted.get(key) ?? 0) + more);
   }
 
-  private look(): void {
+  private sample(): void {
     const wasCongested = this.isCongested;
     this.isCongested = this.locks.unsent > 0;
     if (wasCongested || this.isCongested) this.congestedUntilMs = this.host.time.nowMs;
-    if (this.believed.length === 0) return;
-    for (const holding of this.believed) holding.look();
-    if (this.believed.some(({ isOver }) => isOver)) {
-      this.believed = this.believed.filter(({ isOver }) => !isOver);
+    if (this.active.length === 0) return;
+    for (const record of this.active) record.sample();
+    if (this.active.some(({ isOver }) => isOver)) {
+      this.active = this.active.filter(({ isOver }) => !isOver);
     }
   }
 }

@@ -1,64 +1,64 @@
 import { describe, expect, it } from '@jest/globals';
-import { crowd } from './crowd.js';
-import { simulate, tell } from './farm.js';
+import { measureContention } from './contention.js';
+import { simulate, formatFailure } from './worker-pool.js';
 import { HARMLESS, MUTANTS } from './mutants.js';
-import { play } from './play.js';
+import { runSeed } from './run-seed.js';
 
-/** So many worlds are one run: about a second of one core. */
+/** Simulations per run: about one second of CPU. */
 const RUN = 200;
-/** A rig that finds a planted bug less often than once in so many runs proves little. */
+/** Each mutant must be detected within this many runs. */
 const RUNS = 20;
-/** CI plays tens of thousands more. */
-const WORLDS = 2_000;
-/** All of them are far quicker; but a machine may be busy. */
+/** CI runs tens of thousands more. */
+const SEEDS = 2_000;
+/** Generous, for a loaded machine. */
 const LIMIT_MS = 1_800_000;
 
 describe('the simulator', () => {
   it(
-    '[6, 11, 12, 16, 22, 24, 26, 33, 47] finds nothing wrong in thousands of worlds',
+    '[6, 11, 12, 16, 22, 24, 26, 33, 47] finds no violation in thousands of simulations',
     async () => {
-      const { failures, seeds, acquired, writes } = await simulate({ firstSeed: 1, seeds: WORLDS });
-      expect(failures.map(tell)).toEqual([]);
-      expect(seeds).toBe(WORLDS);
-      expect(acquired).toBeGreaterThan(10 * WORLDS);
-      expect(writes).toBeGreaterThan(3 * WORLDS);
+      const { failures, seeds, acquired, writes } = await simulate({ firstSeed: 1, seeds: SEEDS });
+      expect(failures.map(formatFailure)).toEqual([]);
+      expect(seeds).toBe(SEEDS);
+      expect(acquired).toBeGreaterThan(10 * SEEDS);
+      expect(writes).toBeGreaterThan(3 * SEEDS);
     },
     LIMIT_MS,
   );
 
   it.each(MUTANTS.map(({ name }) => name))(
-    'finds this, when it is planted: %s',
+    'detects the mutant: %s',
     async (mutant) => {
-      const { failures } = await simulate({ firstSeed: 1, seeds: RUN * RUNS, mutant, mostFailures: 1 });
+      const { failures } = await simulate({ firstSeed: 1, seeds: RUN * RUNS, mutant, maxFailures: 1 });
       expect(failures).not.toEqual([]);
     },
     LIMIT_MS,
   );
 
   it.each(HARMLESS.map(({ name }) => name))(
-    'finds nothing in what the core makes up for: %s',
+    'finds no violation for a flaw that the core tolerates: %s',
     async (mutant) => {
       const { failures } = await simulate({ firstSeed: 1, seeds: 1_000, mutant });
-      expect(failures.map(tell)).toEqual([]);
+      expect(failures.map(formatFailure)).toEqual([]);
     },
     LIMIT_MS,
   );
 
   it.each(['plain', 'memory'] as const)(
-    'counts that ten times as many processes at the same keys cost a server no more for each: %s',
+    'measures the same server load per process with ten times the contention: %s',
     async (kind) => {
-      const [few, many] = [await crowd(200, kind), await crowd(2_000, kind)];
-      expect(few.aHandOff).toBeLessThanOrEqual(2);
-      expect(few.aWaitingSecond).toBeLessThan(4);
-      expect(many.aHandOff).toBeLessThan(1.1 * few.aHandOff);
-      expect(many.aWaitingSecond).toBeLessThan(1.1 * few.aWaitingSecond);
+      const [few, many] = [await measureContention(200, kind), await measureContention(2_000, kind)];
+      expect(few.perHandoff).toBeLessThanOrEqual(2);
+      expect(few.perWaiterSecond).toBeLessThan(4);
+      expect(many.perHandoff).toBeLessThan(1.1 * few.perHandoff);
+      expect(many.perWaiterSecond).toBeLessThan(1.1 * few.perWaiterSecond);
     },
     LIMIT_MS,
   );
 
-  it('plays the same seed in the same way', async () => {
+  it('is deterministic for a seed', async () => {
     for (const seed of [3, 9, 27, 51]) {
-      const [one, again] = [await play(seed, {}, true), await play(seed, {}, true)];
+      const [one, again] = [await runSeed(seed, {}, true), await runSeed(seed, {}, true)];
       expect(one.trace.length).toBeGreaterThan(20);
       expect(again.trace).toEqual(one.trace);
     }

@@ -1,47 +1,44 @@
-/** Taken before a test can replace it by a fake one. */
+/** Captured before a test can install fake timers. */
 const immediately = setImmediate;
 
-/** Something that will happen. */
-export interface Planned {
+export interface ScheduledEvent {
   readonly atMs: number;
   readonly order: number;
   readonly run: () => void;
-  /** It will not happen after all. */
-  isOff: boolean;
+  isCancelled: boolean;
 }
 
 /**
- * The time of a simulated world. What is planned happens in the order of its time, and what was planned first first.
- * Each of it is a turn of the real event loop, so everything that waits for promises gets to run in between, and a
- * rejection that nobody handles is noticed as in real life.
+ * A discrete-event scheduler. Events run in time order, FIFO on ties. Each takes one tick of the real event loop, so
+ * microtasks run in between and unhandled rejections are detected.
  */
 export class VirtualTime {
   nowMs = 0;
-  /** How many things have happened. */
+  /** The number of events run. */
   steps = 0;
-  private readonly heap: Planned[] = [];
+  private readonly heap: ScheduledEvent[] = [];
   private order = 0;
   private readonly onceSettled: (() => void)[] = [];
 
-  at(atMs: number, run: () => void): Planned {
-    const planned = { atMs: Math.max(atMs, this.nowMs), order: this.order++, run, isOff: false };
-    this.rise(this.heap.push(planned) - 1, planned);
-    return planned;
+  at(atMs: number, run: () => void): ScheduledEvent {
+    const event = { atMs: Math.max(atMs, this.nowMs), order: this.order++, run, isOff: false };
+    this.siftUp(this.heap.push(event) - 1, event);
+    return event;
   }
 
-  after(delayMs: number, run: () => void): Planned {
+  after(delayMs: number, run: () => void): ScheduledEvent {
     return this.at(this.nowMs + delayMs, run);
   }
 
-  /** Calls back when all that follows from the present step by promises has run, at the same time. */
+  /** Calls back after the microtasks of the current event, before time advances. */
   whenSettled(run: () => void): void {
     this.onceSettled.push(run);
   }
 
-  /** Goes on until it is done, or nothing is planned any more; `false` in the latter case, and after `mostSteps`. */
-  run(isDone: () => boolean, mostSteps: number): Promise<boolean> {
+  /** Runs until `isDone`. Resolves with false if the events run out or `maxSteps` is reached first. */
+  run(isDone: () => boolean, maxSteps: number): Promise<boolean> {
     const { promise, resolve, reject } = withResolvers<boolean>();
-    const last = this.steps + mostSteps;
+    const last = this.steps + maxSteps;
     const step = (): void => {
       try {
         for (const settled of this.onceSettled.splice(0)) settled();
@@ -59,23 +56,23 @@ export class VirtualTime {
     return promise;
   }
 
-  private take(): Planned | undefined {
+  private take(): ScheduledEvent | undefined {
     const { heap } = this;
     for (;;) {
       const first = heap[0];
       const last = heap.pop();
-      if (last && heap.length > 0) this.sink(last);
-      if (!first?.isOff) return first;
+      if (last && heap.length > 0) this.siftDown(last);
+      if (!first?.isCancelled) return first;
     }
   }
 
-  private rise(index: number, planned: Planned): void {
+  private siftUp(index: number, event: ScheduledEvent): void {
     const { heap } = this;
     for (let at = index; ;) {
       const above = (at - 1) >> 1;
       const other = heap[above];
-      if (at === 0 || !other || isBefore(other, planned)) {
-        heap[at] = planned;
+      if (at === 0 || !other || isBefore(other, event)) {
+        heap[at] = event;
         return;
       }
       heap[at] = other;
@@ -83,15 +80,15 @@ export class VirtualTime {
     }
   }
 
-  private sink(planned: Planned): void {
+  private siftDown(event: ScheduledEvent): void {
     const { heap } = this;
     for (let at = 0; ;) {
       let below = 2 * at + 1;
       const [left, right] = [heap[below], heap[below + 1]];
       if (left && right && isBefore(right, left)) below++;
       const other = heap[below];
-      if (!other || isBefore(planned, other)) {
-        heap[at] = planned;
+      if (!other || isBefore(event, other)) {
+        heap[at] = event;
         return;
       }
       heap[at] = other;
@@ -100,11 +97,11 @@ export class VirtualTime {
   }
 }
 
-function isBefore(one: Planned, other: Planned): boolean {
+function isBefore(one: ScheduledEvent, other: ScheduledEvent): boolean {
   return one.atMs < other.atMs || (one.atMs === other.atMs && one.order < other.order);
 }
 
-/** Of newer versions of the language. */
+/** `Promise.withResolvers`, which Node 20 lacks. */
 function withResolvers<T>(): {
   promise: Promise<T>;
   resolve: (value: T) => void;

@@ -3,7 +3,7 @@ import { SystemClock } from '../../lib/common/clock.js';
 
 const HOUR_MS = 3_600_000;
 
-/** Both clocks of the machine, to be moved by hand from what they really show. */
+/** Mocks the monotonic and wall clocks, starting at their real values. */
 function machine(): { monotonicMs: number; wallMs: number } {
   const time = { monotonicMs: performance.now(), wallMs: Date.now() };
   jest.spyOn(performance, 'now').mockImplementation(() => time.monotonicMs);
@@ -21,7 +21,7 @@ describe('the system clock', () => {
     jest.restoreAllMocks();
   });
 
-  it('goes as the machine does', () => {
+  it('advances with real time', () => {
     const time = machine();
     const clock = new SystemClock();
     const startMs = clock.now();
@@ -33,7 +33,7 @@ describe('the system clock', () => {
     expect(Math.abs(clock.now() - startMs - 1_000)).toBeLessThan(2);
   });
 
-  it('[25] counts the time in which the machine was suspended, as the monotonic clock does not', () => {
+  it('[25] includes time spent in system suspend', () => {
     const time = machine();
     const clock = new SystemClock();
     const startMs = clock.now();
@@ -41,7 +41,7 @@ describe('the system clock', () => {
     expect(clock.now() - startMs).toBeGreaterThan(HOUR_MS - 10);
   });
 
-  it('[38] goes on when the wall clock is set back', () => {
+  it('[38] keeps advancing when the wall clock is set back', () => {
     const time = machine();
     const clock = new SystemClock();
     const startMs = clock.now();
@@ -50,7 +50,7 @@ describe('the system clock', () => {
     expect(Math.abs(clock.now() - startMs - 1_000)).toBeLessThan(10);
   });
 
-  it('[38] never stands still: not when the wall clock was set forward by mistake, and back again', () => {
+  it('[38] keeps advancing after the wall clock jumps forward and back', () => {
     const time = machine();
     const clock = new SystemClock();
     time.wallMs += HOUR_MS;
@@ -76,7 +76,7 @@ describe('the system clock', () => {
     expect(clock.now() - startMs).toBeLessThan(1_010);
   });
 
-  it('agrees with all others of the process, also after a jump that only one of them saw', () => {
+  it('agrees across instances, even after a jump that only one observed', () => {
     const time = machine();
     const one = new SystemClock();
     const two = new SystemClock();
@@ -102,7 +102,7 @@ describe('the system clock', () => {
     expect(fired.sort()).toEqual(['at once', 'background']);
   });
 
-  it('waits for longer than Node can in one go', () => {
+  it('supports delays above the setTimeout maximum', () => {
     jest.useFakeTimers();
     try {
       let fired = 0;

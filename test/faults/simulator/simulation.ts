@@ -2,39 +2,37 @@ import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { worstOverlap, type Belief } from '../judges/belief.js';
 import { fencedViolation, type FencedHold } from '../judges/fenced-holds.js';
-import { Caller, type Audience } from './caller.js';
-import type { Holding } from './holding.js';
+import { Caller, type CallerObserver } from './caller.js';
+import type { LeaseRecord } from './lease-record.js';
 import { Host } from './host.js';
 import { LockServer, type ServerFlaw } from './lock-server.js';
-import { fair, planOf, type Plan } from './plan.js';
+import { withoutFaults, planOf, type Plan } from './plan.js';
 import { Process, SHUTDOWN_TIMEOUT_MS } from './process.js';
 import { Random } from './random.js';
 import { Resource } from './resource.js';
 import { VirtualTime } from './virtual-time.js';
-import { plain, proofOf, Wire, type Proof, type WireFlaw } from './wire.js';
+import { unprefixed, confirmationId, NetworkLink, type Confirmation, type LinkFlaw } from './network-link.js';
 
-/** Clocks of clients and server run at rates that differ by less than the library allows for. */
-const MOST_DRIFT = 0.004;
-/** More than any of these worlds needs: it hangs, or spins. */
-const MOST_STEPS = 60_000;
+/** Less clock drift than the library tolerates. */
+const MAX_DRIFT = 0.004;
+/** A simulation that needs more events is hanging or spinning. */
+const MAX_STEPS = 60_000;
 const SAMPLE_MS = 20;
-/** The longest pause of a caller who asks again after failures. */
-const LONGEST_BACKOFF_MS = 1_000;
-/** What a free key may stay free for while somebody waits, apart from the way of the messages. */
+/** The maximum retry delay of a waiter. */
+const MAX_BACKOFF_MS = 1_000;
+/** How long a key with waiters may stay free, excluding network latency. */
 const PROMPT_MS = 100;
-const PATIENCE_MS = 250;
-/** So many callers come to one process at once, at most. */
-const MOST_AT_ONCE = 40;
+const TOLERANCE_MS = 250;
+const MAX_BURST_SIZE = 40;
 
 export interface Flaws {
   readonly server?: ServerFlaw | undefined;
-  readonly wire?: WireFlaw | undefined;
-  /** Leases are timed by the wall clock, which people set back now and then. */
+  readonly wire?: LinkFlaw | undefined;
+  /** Times leases by the wall clock, which is occasionally set back. */
   readonly wallClock?: boolean;
 }
 
-/** What one world came to. */
-export interface Finding {
+export interface SimulationResult {
   readonly problems: readonly string[];
   readonly acquired: number;
   readonly writes: number;
@@ -42,8 +40,10 @@ export interface Finding {
   readonly trace: readonly string[];
 }
 
-/** Processes, a lock server and all that may go wrong between them, in a time of their own, decided by one seed. */
-export class World implements Audience {
+/**
+ * Runs processes and a lock server under faults in virtual time and checks the invariants. Deterministic for a seed.
+ */
+export class Simulation implements CallerObserver {
   readonly resource: Resource;
   private readonly problems: string[] = [];
   private readonly lines: string[] = [];
@@ -55,11 +55,11 @@ export class World implements Audience {
   private readonly memoryServer: MemoryServer | undefined;
   private readonly processes: Process[] = [];
   private readonly running = new Map<Promise<void>, Process>();
-  private readonly proofs = new Map<string, Proof>();
+  private readonly confirmations = new Map<string, Confirmation>();
   private readonly fences = new Map<string, bigint>();
-  /** When a lease was taken away on the server, by key and fence. */
-  private readonly takenAtMs = new Map<string, number>();
-  /** Key and fence, and the owner, of leases that are in other hands. */
+  /** When a lease was evicted, by key and fencing token. */
+  private readonly evictedAtMs = new Map<string, number>();
+  /** Leases transferred with a handle, by key and token and by owner. */
   private readonly handedOver = new Set<string>();
   private readonly waiting = new Map<string, Map<Caller, number>>();
   private wasWiped = false;
@@ -74,26 +74,26 @@ export class World implements Audience {
     this.random = new Random(seed ^ 0x5eed);
     this.resource = new Resource(this.time, this.random);
     this.serverHost = this.host('server');
-    const { pollMs, handsOver } = this.plan;
+    const { pollMs, directHandoff } = this.plan;
     if (this.plan.server === 'plain') {
-      this.server = new LockServer(this.serverHost, pollMs, handsOver, this.serverFlaw);
-      this.server.onHandOver = (claim, fence) => this.give(claim, fence);
-      this.server.onGrant = (key, freeForMs) => this.checkPrompt(key, freeForMs);
+      this.server = new LockServer(this.serverHost, pollMs, directHandoff, this.serverFlaw);
+      this.server.onHandOver = (claim, fence) => this.recordHandoff(claim, fence);
+      this.server.onGrant = (key, freeForMs) => this.checkLiveness(key, freeForMs);
     } else {
       this.memoryServer = new MemoryServer({ clock: this.serverHost });
     }
     for (let n = 1; n <= this.plan.processes; n++) this.processes.push(this.process(`p${n}`));
   }
 
-  async run(): Promise<Finding> {
+  async run(): Promise<SimulationResult> {
     try {
-      await this.live();
+      await this.runPhases();
     } catch (error) {
-      this.complain(`I7: something threw: ${error instanceof Error ? error.stack : String(error)}`);
+      this.reportViolation(`I7: something threw: ${error instanceof Error ? error.stack : String(error)}`);
     }
     return {
       problems: this.problems,
-      acquired: this.processes.reduce((sum, { holdings }) => sum + holdings.length, 0),
+      acquired: this.processes.reduce((sum, { records }) => sum + records.length, 0),
       writes: this.resource.accepted,
       steps: this.time.steps,
       trace: this.lines,
@@ -104,7 +104,7 @@ export class World implements Audience {
     return this.fences.get(key) ?? -1n;
   }
 
-  acquired({ lease, host }: Holding): void {
+  acquired({ lease, host }: LeaseRecord): void {
     for (const [key, fence] of lease.fences) {
       if (fence > this.newestFence(key)) this.fences.set(key, fence);
       this.trace(`${host.name} holds ${key} with fence ${fence} for ${lease.expiresInMs.toFixed(1)} ms`);
@@ -116,27 +116,27 @@ export class World implements Audience {
     this.waiting.set(key, waiting.set(caller, this.time.nowMs));
   }
 
-  refused(what: string, calledAtMs: number, error: Error): void {
-    if (calledAtMs < this.wellFromMs || this.plan.troubles.evictions > 0) return;
-    this.complain(`I6: ${what} came to this, though nothing was wrong: ${error.message}`);
+  unavailable(what: string, calledAtMs: number, error: Error): void {
+    if (calledAtMs < this.recoveredAtMs || this.plan.faults.evictions > 0) return;
+    this.reportViolation(`I6: ${what} came to this, though nothing was wrong: ${error.message}`);
   }
 
   waitEnds(key: string, caller: Caller, timedOut: boolean): void {
-    if (timedOut && this.server) this.checkPrompt(key, this.server.freeForMs(`sim:${key}`));
+    if (timedOut && this.server) this.checkLiveness(key, this.server.freeForMs(`sim:${key}`));
     this.waiting.get(key)?.delete(caller);
   }
 
-  post(holding: Holding, from: Process): void {
+  transfer(record: LeaseRecord, from: Process): void {
     const others = this.processes.filter((process) => process !== from && !process.stopped);
     const [first, ...more] = others;
-    const { lease, share } = holding;
+    const { lease, share } = record;
     const handle = lease.handle();
     for (const [key, fence] of lease.fences) {
       const name = `${key} ${fence}`;
-      this.handedOver.add(name).add(this.proofs.get(name)?.owner ?? name);
+      this.handedOver.add(name).add(this.confirmations.get(name)?.owner ?? name);
     }
-    // it is the other's from here on
-    holding.end();
+    // The adopter owns it from now on.
+    record.end();
     if (!first) return;
     const to = this.random.pick([first, ...more]);
     this.trace(`${from.name} hands ${lease.key} (fence ${lease.fence}) over to ${to.name}`);
@@ -145,7 +145,7 @@ export class World implements Audience {
     );
   }
 
-  complain(problem: string): void {
+  reportViolation(problem: string): void {
     this.trace(`PROBLEM ${problem}`);
     this.problems.push(`${this.time.nowMs.toFixed(3)} ms: ${problem}`);
   }
@@ -154,25 +154,25 @@ export class World implements Audience {
     if (this.traces) this.lines.push(`${this.time.nowMs.toFixed(3).padStart(10)}  ${line}`);
   }
 
-  private async live(): Promise<void> {
+  private async runPhases(): Promise<void> {
     const { forMs, callers } = this.plan;
     for (const process of this.processes) {
       process.host.receive(() => {
         for (let n = 0; n < callers; n++) this.start(process, this.caller(process).run(forMs));
       });
     }
-    this.planTroubles();
-    this.planBursts();
+    this.scheduleFaults();
+    this.scheduleBursts();
     this.sample();
     await this.until('all callers have come to an end', () => this.callersAreDone);
     await this.shutDown();
-    this.judge();
+    this.checkInvariants();
   }
 
-  /** A server may revive what is renewed, as long as no renewal is under way when it is released: in fair weather. */
+  /** Reviving renewals are tolerated only without faults, when none can be in flight during a release. */
   private get serverFlaw(): ServerFlaw | undefined {
     const { server } = this.flaws;
-    return server === 'renew revives' && this.plan.calmAtMs > 0 ? undefined : server;
+    return server === 'renew revives' && this.plan.healAtMs > 0 ? undefined : server;
   }
 
   private get callersAreDone(): boolean {
@@ -190,14 +190,14 @@ export class World implements Audience {
       () => this.running.delete(work),
       (error: unknown) => {
         this.running.delete(work);
-        this.complain(`a caller failed: ${error instanceof Error ? error.stack : String(error)}`);
+        this.reportViolation(`a caller failed: ${error instanceof Error ? error.stack : String(error)}`);
       },
     );
   }
 
   private async until(what: string, isDone: () => boolean): Promise<void> {
-    if (await this.time.run(isDone, MOST_STEPS)) return;
-    this.complain(`I8: it never came to this: ${what}`);
+    if (await this.time.run(isDone, MAX_STEPS)) return;
+    this.reportViolation(`I8: it never came to this: ${what}`);
   }
 
   private async shutDown(): Promise<void> {
@@ -209,51 +209,51 @@ export class World implements Audience {
     await this.until('all services have stopped', () => stopping === 0);
     const tookMs = this.time.nowMs - startMs;
     const limitMs = SHUTDOWN_TIMEOUT_MS + 2 * this.plan.callTimeoutMs;
-    if (tookMs > limitMs + PATIENCE_MS)
-      this.complain(`I8: stopping took ${tookMs} ms instead of ${limitMs} ms`);
+    if (tookMs > limitMs + TOLERANCE_MS)
+      this.reportViolation(`I8: stopping took ${tookMs} ms instead of ${limitMs} ms`);
     this.isOver = true;
     await this.expectNothingLeft('when all had stopped');
-    const endMs = this.time.nowMs + this.plan.callTimeoutMs + this.plan.weather.strayMs + 50;
+    const endMs = this.time.nowMs + this.plan.callTimeoutMs + this.plan.network.strayMs + 50;
     this.time.at(endMs, () => undefined);
     await this.until('the end', () => this.time.nowMs >= endMs);
     await this.expectNothingLeft('at the end');
     for (const { host, locks } of this.alive) {
-      if (host.pendingTimers > 0) this.complain(`I5: ${host.name} left ${host.pendingTimers} timers`);
-      if (locks.unsent > 0) this.complain(`I5: ${host.name} left ${locks.unsent} steps unsent`);
+      if (host.pendingTimers > 0) this.reportViolation(`I5: ${host.name} left ${host.pendingTimers} timers`);
+      if (locks.unsent > 0) this.reportViolation(`I5: ${host.name} left ${locks.unsent} steps unsent`);
     }
   }
 
-  /** Those who were killed leave what they had to its ttl; so does whoever had to give up cleaning. */
+  /** Exempts killed processes and dropped cleanups, whose entries are left to expire. */
   private async expectNothingLeft(when: string): Promise<void> {
     if (this.wasWiped) return;
     const ours = this.alive.filter(
-      ({ gaveUp, stoppedAtMs = 0 }) => !gaveUp && stoppedAtMs >= this.plan.calmAtMs,
+      ({ gaveUp, stoppedAtMs = 0 }) => !gaveUp && stoppedAtMs >= this.plan.healAtMs,
     );
     for (const { key, owner, fence } of await this.onServer()) {
       const process = ours.find(({ name }) => owner.startsWith(`${name}~`));
       if (!process || this.handedOver.has(`${key} ${fence}`) || this.handedOver.has(owner)) continue;
-      this.complain(`I5: ${when}, ${process.name} had left ${key} (fence ${fence}) on the server`);
+      this.reportViolation(`I5: ${when}, ${process.name} had left ${key} (fence ${fence}) on the server`);
     }
   }
 
   private async onServer(): Promise<{ key: string; owner: string; fence: bigint }[]> {
     if (this.server) {
       const holders = [...this.server.holders()].filter(({ released }) => !released);
-      return holders.map(({ claim, fence }) => ({ key: plain(claim.key), owner: claim.owner, fence }));
+      return holders.map(({ claim, fence }) => ({ key: unprefixed(claim.key), owner: claim.owner, fence }));
     }
     const found: { key: string; owner: string; fence: bigint }[] = [];
     const inspector = await this.inspector();
     for (const key of [...this.plan.keys, ...this.plan.burstKeys]) {
       const snapshot = await inspector.inspect(`sim:${key}`);
       for (const { owner, fence } of snapshot?.holders ?? []) {
-        // the snapshot does not tell who has released already, and lingers
+        // Released entries that linger do not count.
         if (!this.lingers.has(owner)) found.push({ key, owner, fence });
       }
     }
     return found;
   }
 
-  /** Of the memory server. */
+  /** Owners that linger on the memory server. */
   private readonly lingers = new Set<string>();
 
   private async inspector(): Promise<LockBackend> {
@@ -263,32 +263,32 @@ export class World implements Audience {
     return backend;
   }
 
-  private judge(): void {
+  private checkInvariants(): void {
     this.problems.push(...this.resource.violations);
     const beliefs: Belief[] = [];
     const holds = new Map<string, FencedHold[]>();
-    for (const { host, holdings } of this.processes) {
-      for (const holding of holdings) {
-        if (holding.complaint !== undefined) this.complain(holding.complaint);
-        if (!holding.isOver && !host.isDead) {
-          this.complain(`I3: ${host.name} was never told of the loss of ${holding.lease.key}`);
+    for (const { host, records } of this.processes) {
+      for (const record of records) {
+        if (record.violation !== undefined) this.reportViolation(record.violation);
+        if (!record.isOver && !host.isDead) {
+          this.reportViolation(`I3: ${host.name} was never told of the loss of ${record.lease.key}`);
         }
-        if (this.plan.calmAtMs === 0 && holding.isLostEarly) {
-          this.complain(`I6: ${host.name} lost ${holding.lease.key}, though nothing was wrong`);
+        if (this.plan.healAtMs === 0 && record.isLostEarly) {
+          this.reportViolation(`I6: ${host.name} lost ${record.lease.key}, though nothing was wrong`);
         }
-        for (const [key, fence] of holding.lease.fences) {
-          const takenAtMs = this.takenAtMs.get(`${key} ${fence}`) ?? Infinity;
-          const untilMs = Math.min(holding.untilMs, takenAtMs);
-          beliefs.push({ key, who: host.name, fence, share: holding.share, fromMs: holding.fromMs, untilMs });
-          if (holding.share.mode !== 'exclusive' || this.plan.allModes) continue;
-          this.noteHold(holds, key, fence, holding, takenAtMs);
+        for (const [key, fence] of record.lease.fences) {
+          const evictedAtMs = this.evictedAtMs.get(`${key} ${fence}`) ?? Infinity;
+          const untilMs = Math.min(record.untilMs, evictedAtMs);
+          beliefs.push({ key, who: host.name, fence, share: record.share, fromMs: record.fromMs, untilMs });
+          if (record.share.mode !== 'exclusive' || this.plan.allModes) continue;
+          this.noteHold(holds, key, fence, record, evictedAtMs);
         }
       }
     }
     const overlap = worstOverlap(beliefs);
     if (overlap) {
       const { key, who, us, atMs } = overlap;
-      this.complain(
+      this.reportViolation(
         `I2: ${who.join(' and ')} believed in ${key} together, ${us} µs from ${atMs.toFixed(3)} ms on`,
       );
     }
@@ -296,7 +296,7 @@ export class World implements Audience {
       const violation = fencedViolation(ofKey);
       if (!violation) continue;
       const { before, after } = violation;
-      this.complain(
+      this.reportViolation(
         `I1: ${key}: fence ${after.fence} of ${after.owner} cannot come after fence ${before.fence} of ${before.owner}`,
       );
     }
@@ -306,56 +306,56 @@ export class World implements Audience {
     holds: Map<string, FencedHold[]>,
     key: string,
     fence: bigint,
-    holding: Holding,
-    takenAtMs: number,
+    record: LeaseRecord,
+    evictedAtMs: number,
   ): void {
     const ofKey = holds.get(key) ?? [];
     holds.set(key, ofKey);
-    const proof = this.proofs.get(`${key} ${fence}`);
-    // whoever adopts a lease, or forgets that he gave it away, has no hold of his own
-    if (!proof || this.handedOver.has(`${key} ${fence}`)) return;
-    const expiresAtMs = proof.sentAtMs + (proof.untilMs - proof.sentAtMs) / this.serverHost.rate;
-    const endsAtMs = Math.min(holding.endedAtMs ?? holding.toldAtMs ?? Infinity, expiresAtMs, takenAtMs);
-    const { calledAtMs: inv, fromMs: ret, host } = holding;
+    const confirmation = this.confirmations.get(`${key} ${fence}`);
+    // A transferred lease has no single holder interval.
+    if (!confirmation || this.handedOver.has(`${key} ${fence}`)) return;
+    const expiresAtMs =
+      confirmation.sentAtMs + (confirmation.untilMs - confirmation.sentAtMs) / this.serverHost.rate;
+    const endsAtMs = Math.min(record.endedAtMs ?? record.lostAtMs ?? Infinity, expiresAtMs, evictedAtMs);
+    const { calledAtMs: inv, fromMs: ret, host } = record;
     ofKey.push({ owner: host.name, fence, inv, ret, endsAtMs });
   }
 
-  /** While somebody waited, and nothing was wrong any more, the key was free for longer than it takes. */
-  private checkPrompt(name: string, freeForMs: number): void {
-    const key = plain(name);
+  /** Liveness: once faults have ended, a key with waiters must be granted promptly. */
+  private checkLiveness(name: string, freeForMs: number): void {
+    const key = unprefixed(name);
     const waiting = [...(this.waiting.get(key) ?? [])].filter(([{ host }]) => host.isAwake);
     if (freeForMs <= 0 || waiting.length === 0) return;
     const waitingSinceMs = Math.min(...waiting.map(([, sinceMs]) => sinceMs));
-    const { weather, pollMs, staysTogether } = this.plan;
+    const { network, pollMs, batchedHeartbeats } = this.plan;
     const { nowMs } = this.time;
-    // whoever is before them in the line may wait for its turn to ask
+    // A predecessor's retry may be queued in its request limiter.
     const congestedUntilMs = Math.max(...this.alive.map((process) => process.congestedUntilMs));
-    const sinceMs = Math.max(nowMs - freeForMs, waitingSinceMs, this.wellFromMs, congestedUntilMs);
-    // who shows life together with others is passed over when it was heard of just before, and asks by another call
-    const pollsMs = (staysTogether ? 1.5 * pollMs + 2 * weather.mostMs : pollMs) + 10;
-    const limitMs =
-      PROMPT_MS + 6 * weather.mostMs + (weather.lostHints + weather.lateHints > 0 ? pollsMs : 0);
+    const sinceMs = Math.max(nowMs - freeForMs, waitingSinceMs, this.recoveredAtMs, congestedUntilMs);
+    // A batched heartbeat skips recently seen waiters, and the retry takes another call.
+    const pollsMs = (batchedHeartbeats ? 1.5 * pollMs + 2 * network.maxMs : pollMs) + 10;
+    const limitMs = PROMPT_MS + 6 * network.maxMs + (network.lostHints + network.lateHints > 0 ? pollsMs : 0);
     if (nowMs - sinceMs > limitMs) {
-      this.complain(
+      this.reportViolation(
         `I4: ${key} was free for ${Math.round(nowMs - sinceMs)} ms while somebody waited, instead of ${Math.round(limitMs)} ms`,
       );
     }
   }
 
   private ownerOf(key: string, fence: bigint | undefined): string | undefined {
-    return this.proofs.get(`${key} ${fence}`)?.owner;
+    return this.confirmations.get(`${key} ${fence}`)?.owner;
   }
 
-  /** From then on everything works as if nothing had ever been wrong. */
-  private get wellFromMs(): number {
-    const { weather, pollMs, calmAtMs, callTimeoutMs } = this.plan;
-    if (calmAtMs === 0) return 0;
-    // a server that forgot who had given up may find a place for their late requests
-    const lateMs = this.wasWiped ? weather.strayMs + 3 * pollMs : 0;
-    return calmAtMs + callTimeoutMs + LONGEST_BACKOFF_MS + 3 * pollMs + 400 + lateMs;
+  /** The time by which all effects of the faults must have ended. */
+  private get recoveredAtMs(): number {
+    const { network, pollMs, healAtMs, callTimeoutMs } = this.plan;
+    if (healAtMs === 0) return 0;
+    // A server that lost its tombstones may queue late claims of abandoned owners.
+    const lateMs = this.wasWiped ? network.strayMs + 3 * pollMs : 0;
+    return healAtMs + callTimeoutMs + MAX_BACKOFF_MS + 3 * pollMs + 400 + lateMs;
   }
 
-  /** Now and then: whoever has nothing under way has nothing on the server but what its callers know of. */
+  /** Periodically checks that idle processes have no orphaned state on the server. */
   private sample(): void {
     if (this.isOver) return;
     this.time.after(SAMPLE_MS, () => this.sample());
@@ -366,34 +366,34 @@ export class World implements Audience {
     for (const process of this.processes) {
       if (!isIdle(process)) continue;
       for (const { claim, fence } of holders) {
-        const name = `${plain(claim.key)} ${fence}`;
+        const name = `${unprefixed(claim.key)} ${fence}`;
         if (!claim.owner.startsWith(`${process.name}~`) || this.handedOver.has(name)) continue;
-        const isKnown = process.holdings.some(
+        const isKnown = process.records.some(
           ({ lease, isOver, endedAtMs }) =>
-            // of several keys, those that were not lost stay until the release
+            // The remaining keys of a lost multi-key lease stay held until its release.
             (!isOver || (lease.keys.length > 1 && endedAtMs === undefined)) &&
-            this.ownerOf(plain(claim.key), lease.fences.get(plain(claim.key))) === claim.owner,
+            this.ownerOf(unprefixed(claim.key), lease.fences.get(unprefixed(claim.key))) === claim.owner,
         );
-        if (!isKnown) this.complain(`I5: nobody in ${process.name} knows of ${name} on the server`);
+        if (!isKnown) this.reportViolation(`I5: nobody in ${process.name} knows of ${name} on the server`);
       }
       const isOurs = ({ owner }: Claim): boolean =>
         owner.startsWith(`${process.name}~`) && !this.handedOver.has(owner);
       if (waiters.some(isOurs)) {
-        this.complain(`I5: nobody in ${process.name} knows of its place in the line`);
+        this.reportViolation(`I5: nobody in ${process.name} knows of its place in the line`);
       }
     }
   }
 
-  private planTroubles(): void {
-    const { troubles, calmAtMs } = this.plan;
-    if (calmAtMs === 0) return;
-    this.time.at(calmAtMs, () => {
-      for (const { wire } of this.processes) wire.weather = fair(wire.weather);
+  private scheduleFaults(): void {
+    const { faults, healAtMs } = this.plan;
+    if (healAtMs === 0) return;
+    this.time.at(healAtMs, () => {
+      for (const { link } of this.processes) link.network = withoutFaults(link.network);
     });
-    const some = (count: number, most: number, act: (process: Process, forMs: number) => void): void => {
+    const some = (count: number, maxMs: number, act: (process: Process, forMs: number) => void): void => {
       for (let n = 0; n < count; n++) {
-        const atMs = this.random.between(0, calmAtMs * 0.9);
-        const forMs = Math.min(this.random.between(1, most), calmAtMs - atMs);
+        const atMs = this.random.between(0, healAtMs * 0.9);
+        const forMs = Math.min(this.random.between(1, maxMs), healAtMs - atMs);
         const process = this.random.pick(this.processes as [Process, ...Process[]]);
         this.time.at(atMs, () => act(process, forMs));
       }
@@ -405,124 +405,124 @@ export class World implements Audience {
         act(process, forMs);
       };
     some(
-      troubles.freezes,
+      faults.pauses,
       700,
-      named('freeze', ({ host }, forMs) => host.freeze(forMs)),
+      named('freeze', ({ host }, forMs) => host.pause(forMs)),
     );
     some(
-      troubles.suspensions,
+      faults.suspensions,
       700,
       named('suspend', ({ host }, forMs) => host.suspend(forMs)),
     );
     some(
-      troubles.leaps,
+      faults.clockJumps,
       900,
-      named('leap', ({ host }, byMs) => host.leap(this.flaws.wallClock ? -byMs : byMs)),
+      named('leap', ({ host }, byMs) => host.jumpClock(this.flaws.wallClock ? -byMs : byMs)),
     );
     some(
-      troubles.cuts,
+      faults.partitions,
       600,
-      named('cut', ({ wire }, forMs) => wire.swallow(forMs)),
+      named('cut', ({ link }, forMs) => link.partition(forMs)),
     );
     some(
-      troubles.breaks,
+      faults.disconnects,
       200,
-      named('break', ({ wire }, forMs) => wire.breakOff(forMs)),
+      named('break', ({ link }, forMs) => link.disconnect(forMs)),
     );
     some(
-      troubles.serverFreezes,
+      faults.serverPauses,
       500,
-      named('server freezes', (_, forMs) => this.serverHost.freeze(forMs)),
+      named('server freezes', (_, forMs) => this.serverHost.pause(forMs)),
     );
     some(
-      troubles.restarts,
+      faults.restarts,
       300,
       named('restart', (_, forMs) => this.restart(forMs, false)),
     );
     some(
-      troubles.wipes,
+      faults.wipes,
       300,
       named('restart without data', (_, forMs) => this.restart(forMs, true)),
     );
     some(
-      troubles.evictions,
+      faults.evictions,
       1,
-      named('key deleted', () => this.deleteByHand()),
+      named('key deleted', () => this.deleteKey()),
     );
     some(
-      troubles.kills,
+      faults.kills,
       1,
       named('kill', (process) => this.kill(process)),
     );
     some(
-      troubles.stops,
+      faults.stops,
       1,
       named('stop', (process) => this.stopEarly(process)),
     );
   }
 
-  private planBursts(): void {
+  private scheduleBursts(): void {
     const { bursts, burstKeys, forMs } = this.plan;
     for (let n = 0; n < bursts; n++) {
       const process = this.random.pick(this.processes as [Process, ...Process[]]);
-      const callers = this.random.whole(5, MOST_AT_ONCE);
-      const comeAll = (): void => {
+      const callers = this.random.integer(5, MAX_BURST_SIZE);
+      const startBurst = (): void => {
         if (process.stopped) return;
         this.trace(`${callers} callers come to ${process.name} at once`);
         for (let at = 0; at < callers; at++) {
-          const other = at + this.random.whole(1, burstKeys.length - 1);
+          const other = at + this.random.integer(1, burstKeys.length - 1);
           const keys = [at, other].map((nth) => burstKeys[nth % burstKeys.length]) as [string, string];
           this.start(process, this.caller(process, { ...this.plan, keys }).callOnce());
         }
       };
-      this.time.at(this.random.between(0, forMs), () => process.host.receive(comeAll));
+      this.time.at(this.random.between(0, forMs), () => process.host.receive(startBurst));
     }
   }
 
   private restart(forMs: number, isEmpty: boolean): void {
-    for (const { wire } of this.processes) wire.breakOff(forMs);
+    for (const { link } of this.processes) link.disconnect(forMs);
     this.serverHost.receive(() => {
       if (isEmpty && this.server) {
         this.wasWiped = true;
-        for (const { claim, fence } of this.server.holders()) this.noteTaken(claim.key, fence);
+        for (const { claim, fence } of this.server.holders()) this.recordEviction(claim.key, fence);
         this.server.wipe();
       }
-      this.server?.hangUp();
+      this.server?.dropSubscriptions();
     });
   }
 
-  private deleteByHand(): void {
+  private deleteKey(): void {
     const key = `sim:${this.random.pick(this.plan.keys)}`;
     this.serverHost.receive(() => {
-      for (const { fence } of this.server?.evict(key, true) ?? []) this.noteTaken(key, fence);
+      for (const { fence } of this.server?.evict(key, true) ?? []) this.recordEviction(key, fence);
     });
   }
 
-  /** Nobody may believe in it for longer than the server keeps it. */
-  private give(claim: Claim, fence: bigint): void {
+  /** Records a direct handoff, which bounds how long the new holder may rely on the lease. */
+  private recordHandoff(claim: Claim, fence: bigint): void {
     const { nowMs } = this.time;
-    this.proofs.set(proofOf({ claim, fence }), {
-      isGiven: true,
+    this.confirmations.set(confirmationId({ claim, fence }), {
+      isHandoff: true,
       owner: claim.owner,
       sentAtMs: nowMs,
       untilMs: nowMs + claim.ttlMs,
     });
-    this.trace(`server hands ${plain(claim.key)} over with fence ${fence}`);
+    this.trace(`server hands ${unprefixed(claim.key)} over with fence ${fence}`);
   }
 
   private kill(process: Process): void {
     if (this.alive.length < 2) return;
     process.host.kill();
-    for (const holding of process.holdings) holding.die();
+    for (const record of process.records) record.die();
   }
 
   private stopEarly(process: Process): void {
     process.host.receive(() => void process.stop());
   }
 
-  private noteTaken(name: string, fence: bigint): void {
-    const id = `${plain(name)} ${fence}`;
-    if (!this.takenAtMs.has(id)) this.takenAtMs.set(id, this.time.nowMs);
+  private recordEviction(name: string, fence: bigint): void {
+    const id = `${unprefixed(name)} ${fence}`;
+    if (!this.evictedAtMs.has(id)) this.evictedAtMs.set(id, this.time.nowMs);
   }
 
   private caller(process: Process, plan = this.plan): Caller {
@@ -530,41 +530,41 @@ export class World implements Audience {
   }
 
   private host(name: string): Host {
-    const rate = 1 + this.random.between(-MOST_DRIFT, MOST_DRIFT);
+    const rate = 1 + this.random.between(-MAX_DRIFT, MAX_DRIFT);
     return new Host(name, this.time, this.random, rate, this.random.between(0, 1_000_000));
   }
 
   private process(name: string): Process {
     const host = this.host(name);
-    const { weather, staysTogether } = this.plan;
+    const { network, batchedHeartbeats } = this.plan;
     const trace = this.traces ? (line: string): void => this.trace(line) : undefined;
-    const { time, random, serverHost, proofs, flaws } = this;
-    const complain = (problem: string): void => this.complain(problem);
+    const { time, random, serverHost, confirmations, flaws } = this;
+    const reportViolation = (problem: string): void => this.reportViolation(problem);
     const inner = this.backend();
     const wants = (key: string): boolean => client.wants(key);
-    const watcher = { complain, trace, wants };
-    const wire = new Wire(
+    const observer = { complain: reportViolation, trace, wants };
+    const link = new NetworkLink(
       time,
       random,
       host,
       serverHost,
       inner,
-      staysTogether,
-      weather,
-      proofs,
+      batchedHeartbeats,
+      network,
+      confirmations,
       flaws.wire,
-      watcher,
+      observer,
     );
-    const client = new Process(host, wire, proofs, this.plan);
+    const client = new Process(host, link, confirmations, this.plan);
     return client;
   }
 
-  /** The server's end of a wire; whoever takes a key away answers for those who held it. */
+  /** The server's end of a link. Records evictions, which excuse overlapping holders. */
   private backend(): LockBackend {
     const inner = this.server?.session() ?? memory({ server: this.memoryServer as MemoryServer });
     const evict = async (key: string): Promise<boolean> => {
       const snapshot = await inner.inspect(key);
-      for (const { fence } of snapshot?.holders ?? []) this.noteTaken(key, fence);
+      for (const { fence } of snapshot?.holders ?? []) this.recordEviction(key, fence);
       return inner.evict(key);
     };
     const release: LockBackend['release'] = (grant, lingerMs = 0) => {
@@ -576,9 +576,9 @@ export class World implements Audience {
   }
 }
 
-function isIdle({ host, wire, locks, gaveUp, calling, stopped, stoppedAtMs }: Process): boolean {
+function isIdle({ host, link, locks, gaveUp, calling, stopped, stoppedAtMs }: Process): boolean {
   if (stopped && stoppedAtMs === undefined) return false;
-  if (!host.isAwake || gaveUp || calling + wire.open + wire.underway > 0) return false;
+  if (!host.isAwake || gaveUp || calling + link.open + link.inFlight > 0) return false;
   const { waiting, owed } = locks.gauges;
   return waiting + owed + locks.unsent === 0;
 }

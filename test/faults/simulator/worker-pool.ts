@@ -1,16 +1,16 @@
 import { fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import type { Finding } from './world.js';
+import type { SimulationResult } from './simulation.js';
 
-/** A seed whose world went wrong. */
+/** A seed whose simulation violated an invariant. */
 export interface Failure {
   readonly seed: number;
   readonly problems: readonly string[];
 }
 
-/** What many worlds came to. */
-export interface Harvest {
+/** The totals of many simulations. */
+export interface Summary {
   readonly seeds: number;
   readonly failures: readonly Failure[];
   readonly acquired: number;
@@ -19,70 +19,70 @@ export interface Harvest {
   readonly cpuMs: number;
 }
 
-export interface Order {
+export interface RunOptions {
   readonly firstSeed: number;
   readonly seeds: number;
-  /** The name of something planted; see mutants.ts. */
+  /** The name of a mutant from mutants.ts. */
   readonly mutant?: string | undefined;
-  /** Ends at so many failures; default: only at the end. */
-  readonly mostFailures?: number;
+  /** Stops after this many failures. Default: unlimited. */
+  readonly maxFailures?: number;
   readonly workers?: number;
-  /** Begins no new batch after that. */
+  /** No batch starts after this time. */
   readonly forMs?: number;
-  onProgress?: (harvest: Harvest) => void;
+  onProgress?: (summary: Summary) => void;
 }
 
-/** What a worker is asked, and what it answers. */
+/** A range of seeds for one worker. */
 export interface Batch {
   readonly firstSeed: number;
   readonly seeds: number;
 }
-export interface Yield {
+export interface BatchResult {
   readonly failures: readonly Failure[];
   readonly acquired: number;
   readonly writes: number;
   readonly cpuMs: number;
 }
 
-/** Small, because a search ends only between two of them. */
+/** Small, because a run can stop only between batches. */
 const BATCH = 25;
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const WORKER = fileURLToPath(new URL('worker.ts', import.meta.url));
 
-/** Plays worlds in processes of their own, side by side. */
-export async function simulate(order: Order): Promise<Harvest> {
-  const { seeds, firstSeed, workers = availableParallelism(), mostFailures = Infinity } = order;
-  const endMs = performance.now() + (order.forMs ?? Infinity);
+/** Runs simulations in parallel child processes. */
+export async function simulate(options: RunOptions): Promise<Summary> {
+  const { seeds, firstSeed, workers = availableParallelism(), maxFailures = Infinity } = options;
+  const endMs = performance.now() + (options.forMs ?? Infinity);
   const batchSize = Math.min(BATCH, Math.max(1, Math.ceil(seeds / workers)));
   const last = firstSeed + seeds;
   const failures: Failure[] = [];
-  let [next, played, acquired, writes, cpuMs] = [firstSeed, 0, 0, 0, 0];
-  const harvest = (): Harvest => ({ seeds: played, failures, acquired, writes, cpuMs });
+  let [next, completed, acquired, writes, cpuMs] = [firstSeed, 0, 0, 0, 0];
+  const summary = (): Summary => ({ seeds: completed, failures, acquired, writes, cpuMs });
   const nextBatch = (): Batch | undefined => {
-    const isEnough = failures.length >= mostFailures || performance.now() >= endMs;
+    const isEnough = failures.length >= maxFailures || performance.now() >= endMs;
     if (next >= last || isEnough) return undefined;
     const batch = { firstSeed: next, seeds: Math.min(batchSize, last - next) };
     next += batch.seeds;
     return batch;
   };
-  const gather = (batch: Batch, found: Yield): void => {
-    played += batch.seeds;
+  const gather = (batch: Batch, found: BatchResult): void => {
+    completed += batch.seeds;
     acquired += found.acquired;
     writes += found.writes;
     cpuMs += found.cpuMs;
     failures.push(...found.failures);
-    order.onProgress?.(harvest());
+    options.onProgress?.(summary());
   };
-  const hands = Math.min(workers, Math.ceil(seeds / batchSize));
-  await Promise.all(Array.from({ length: hands }, () => work(nextBatch, gather, order.mutant)));
+  const workerCount = Math.min(workers, Math.ceil(seeds / batchSize));
+  await Promise.all(Array.from({ length: workerCount }, () => runWorker(nextBatch, gather, options.mutant)));
   failures.sort((one, other) => one.seed - other.seed);
-  return harvest();
+  return summary();
 }
 
 /** One worker, from its first batch to its last. */
-function work(
+function runWorker(
   nextBatch: () => Batch | undefined,
-  gather: (batch: Batch, found: Yield) => void,
+  gather: (batch: Batch, found: BatchResult) => void,
   mutant: string | undefined,
 ): Promise<void> {
   const worker = fork(WORKER, mutant === undefined ? [] : [mutant], {
@@ -92,14 +92,14 @@ function work(
   });
   return new Promise((resolve, reject) => {
     let batch = nextBatch();
-    const ask = (): void => {
+    const sendBatch = (): void => {
       if (batch) worker.send(batch);
       else worker.disconnect();
     };
     worker.on('message', (found) => {
-      if (batch) gather(batch, found as Yield);
+      if (batch) gather(batch, found as BatchResult);
       batch = nextBatch();
-      ask();
+      sendBatch();
     });
     worker.on('error', reject);
     worker.on('exit', (code) => {
@@ -111,16 +111,15 @@ function work(
           ),
         );
     });
-    ask();
+    sendBatch();
   });
 }
 
-/** For people. */
-export function tell({ seed, problems }: Failure): string {
+/** Formats a failure with the command that reproduces it. */
+export function formatFailure({ seed, problems }: Failure): string {
   return [`seed ${seed}: npm run simulate -- --seed ${seed}`, ...problems.slice(0, 5)].join('\n    ');
 }
 
-/** What a finding adds to a harvest. */
-export function failureOf(seed: number, { problems }: Finding): Failure[] {
+export function failureOf(seed: number, { problems }: SimulationResult): Failure[] {
   return problems.length > 0 ? [{ seed, problems }] : [];
 }

@@ -2,48 +2,48 @@ import { describe, expect, it } from '@jest/globals';
 import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { changed, count, Rig, setUp, type Replica } from '../support/apps/rig.js';
 
-const ROOM = 4;
+const CAPACITY = 4;
 const STEP_MS = 10;
 
-/** A server that is well, takes so many steps side by side, and some time for each. */
-function busy(rig: Rig, most = { inFlight: 0 }): (inner: LockBackend) => LockBackend {
+/** A healthy server with limited concurrency and a fixed latency. */
+function busy(rig: Rig, peak = { inFlight: 0 }): (inner: LockBackend) => LockBackend {
   let inFlight = 0;
   const slowly = async <T>(step: () => Promise<T>): Promise<T> => {
-    most.inFlight = Math.max(most.inFlight, ++inFlight);
+    peak.inFlight = Math.max(peak.inFlight, ++inFlight);
     await rig.sleep(STEP_MS);
     inFlight--;
     return step();
   };
   return (inner) =>
     changed(inner, {
-      traits: { ...inner.traits, sideBySide: ROOM },
+      traits: { ...inner.traits, sideBySide: CAPACITY },
       claim: (claim: Claim) => slowly(() => inner.claim(claim)),
       release: (...given: Parameters<LockBackend['release']>) => slowly(() => inner.release(...given)),
     });
 }
 
-function ask({ locks }: Replica, rig: Rig, calls: number, options = {}) {
+function acquireMany({ locks }: Replica, rig: Rig, calls: number, options = {}) {
   return Array.from({ length: calls }, (_, n) => rig.watch(locks.acquire(`k${n}`, options)));
 }
 
-describe('many calls at once', () => {
-  it('go to the server a few at a time, in the order in which they came, and each has its lock', async () => {
+describe('many concurrent calls', () => {
+  it('are sent in FIFO order with limited concurrency and all succeed', async () => {
     const rig = new Rig();
-    const most = { inFlight: 0 };
-    const replica = rig.replica({ between: busy(rig, most) });
+    const peak = { inFlight: 0 };
+    const replica = rig.replica({ between: busy(rig, peak) });
     await replica.locks.start();
-    const calls = ask(replica, rig, 400);
+    const calls = acquireMany(replica, rig, 400);
     await rig.clock.advance(0);
-    expect([count(replica.backend, 'claim'), replica.locks.unsent]).toEqual([ROOM, 400 - ROOM]);
-    await rig.clock.advance((400 / ROOM) * STEP_MS);
+    expect([count(replica.backend, 'claim'), replica.locks.unsent]).toEqual([CAPACITY, 400 - CAPACITY]);
+    await rig.clock.advance((400 / CAPACITY) * STEP_MS);
     expect(calls.map(({ value }) => value?.held)).toEqual(calls.map(() => true));
     expect(calls.map(({ atMs }) => atMs)).toEqual(calls.map(({ atMs }) => atMs).sort((a, b) => a - b));
-    expect([most.inFlight, replica.locks.unsent]).toEqual([ROOM, 0]);
+    expect([peak.inFlight, replica.locks.unsent]).toEqual([CAPACITY, 0]);
     for (const { value } of calls) void value?.release();
-    await rig.clock.advance((400 / ROOM) * STEP_MS);
+    await rig.clock.advance((400 / CAPACITY) * STEP_MS);
   });
 
-  it('take no lease from those that the process holds: renewals do not wait', async () => {
+  it('do not delay the renewal of held leases', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig), ttl: '1s' });
     const quiet = await rig.within(100, replica.locks.acquire('quiet'));
@@ -55,11 +55,11 @@ describe('many calls at once', () => {
     expect(replica.events.filter(({ type }) => type === 'lost')).toEqual([]);
   });
 
-  it('leave nothing to clean up when their time is over before their turn, and say how far it was', async () => {
+  it("need no cleanup if they time out unsent, and report the queue's progress", async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();
-    const calls = ask(replica, rig, 400, { wait: 500 });
+    const calls = acquireMany(replica, rig, 400, { wait: 500 });
     await rig.clock.advance(1_000);
     const refused = calls.filter(({ error }) => error !== undefined);
     expect(refused).toHaveLength(200);
@@ -73,38 +73,41 @@ describe('many calls at once', () => {
     await rig.clock.advance(1_000);
   });
 
-  it('end at once when they are aborted before their turn, and nothing was sent', async () => {
+  it('reject immediately if aborted while unsent', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();
     const abort = new AbortController();
-    const calls = ask(replica, rig, 20, { signal: abort.signal });
+    const calls = acquireMany(replica, rig, 20, { signal: abort.signal });
     abort.abort(new Error('enough'));
     await rig.clock.advance(100);
     expect(calls.map(({ atMs }) => atMs)).toEqual(calls.map(() => calls[0]?.atMs));
-    expect([count(replica.backend, 'claim'), count(replica.backend, 'abandon')]).toEqual([ROOM, ROOM]);
+    expect([count(replica.backend, 'claim'), count(replica.backend, 'abandon')]).toEqual([
+      CAPACITY,
+      CAPACITY,
+    ]);
   });
 
-  it('leave no timer behind when all who wait have given up', async () => {
+  it('leave no timer when all waiters have given up', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();
-    ask(replica, rig, ROOM);
+    acquireMany(replica, rig, CAPACITY);
     await rig.clock.advance(0);
     const before = rig.clock.pendingTimers;
     const abort = new AbortController();
-    ask(replica, rig, 20, { signal: abort.signal });
+    acquireMany(replica, rig, 20, { signal: abort.signal });
     expect(rig.clock.pendingTimers).toBeGreaterThan(before);
     abort.abort();
     await rig.clock.advance(0);
     expect(rig.clock.pendingTimers).toBe(before);
   });
 
-  it('give back before they take more', async () => {
+  it('send releases before new claims', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     const lease = await rig.within(100, replica.locks.acquire('first'));
-    const calls = ask(replica, rig, 100, { wait: '1m' });
+    const calls = acquireMany(replica, rig, 100, { wait: '1m' });
     await rig.clock.advance(STEP_MS);
     expect(await rig.within(2 * STEP_MS, lease.release())).toBe(true);
     await rig.clock.advance(1_000);
@@ -112,25 +115,25 @@ describe('many calls at once', () => {
     await rig.clock.advance(1_000);
   });
 
-  it('single tries too have their turn, however long it takes', async () => {
+  it('send single attempts too, however long they are queued', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig), callTimeout: 100 });
     await replica.locks.start();
-    const calls = ask(replica, rig, 400, { wait: 0 });
+    const calls = acquireMany(replica, rig, 400, { wait: 0 });
     await rig.clock.advance(2_000);
     expect(calls.filter(({ value }) => value?.held)).toHaveLength(400);
     for (const { value } of calls) void value?.release();
     await rig.clock.advance(2_000);
   });
 
-  it('[22] end in time when the server is silent, and only what was sent is cleaned up', async () => {
+  it('[22] fail in time on an unresponsive server, and only sent ones are cleaned up', async () => {
     const rig = setUp({
-      between: (inner) => changed(inner, { traits: { ...inner.traits, sideBySide: ROOM } }),
+      between: (inner) => changed(inner, { traits: { ...inner.traits, sideBySide: CAPACITY } }),
       callTimeout: 500,
     });
     await rig.locks.start();
     rig.backend.plan = () => 'hang';
-    const calls = ask(rig, rig, 100, { wait: 0 });
+    const calls = acquireMany(rig, rig, 100, { wait: 0 });
     await rig.clock.advance(510);
     expect(calls.filter(({ settled }) => settled)).toHaveLength(100);
     expect(calls.at(-1)?.error).toMatchObject({
@@ -138,31 +141,31 @@ describe('many calls at once', () => {
       message:
         'Could not lock "k99": it was not sent, because the lock server has completed no request for 500 ms. The guarded code did not run; check that the lock server is up and accepts writes.',
     });
-    expect(count(rig.backend, 'claim')).toBeLessThanOrEqual(ROOM + 1);
+    expect(count(rig.backend, 'claim')).toBeLessThanOrEqual(CAPACITY + 1);
   });
 
-  it('are told of at each doubling', async () => {
+  it('report congestion at each doubling', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();
     const abort = new AbortController();
-    ask(replica, rig, 4_100, { signal: abort.signal });
+    acquireMany(replica, rig, 4_100, { signal: abort.signal });
     abort.abort();
     await rig.clock.advance(100);
     expect(replica.events.filter(({ type }) => type === 'congested')).toEqual(
-      [1_000, 2_000, 4_000].map((waiting) => ({ type: 'congested', waiting, room: ROOM })),
+      [1_000, 2_000, 4_000].map((waiting) => ({ type: 'congested', waiting, room: CAPACITY })),
     );
   });
 
-  it('[33] are rejected at a shutdown, which gives back what is held', async () => {
+  it('[33] are rejected at shutdown, which releases held locks', async () => {
     const rig = new Rig();
     const replica = rig.replica({ between: busy(rig) });
     await replica.locks.start();
-    const calls = ask(replica, rig, 100);
+    const calls = acquireMany(replica, rig, 100);
     await rig.clock.advance(5 * STEP_MS);
     await rig.within(200, replica.locks.stop());
     const refused = calls.filter(({ error }) => error !== undefined);
-    expect(refused).toHaveLength(100 - 5 * ROOM);
+    expect(refused).toHaveLength(100 - 5 * CAPACITY);
     expect(refused[0]?.error).toMatchObject({ message: expect.stringContaining('is shutting down') });
   });
 });

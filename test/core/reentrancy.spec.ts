@@ -4,7 +4,7 @@ import { LockError, LockLostError, LockTimeoutError } from '../../lib/common/err
 import type { LockOptions } from '../../lib/core/options.js';
 import { count, got, setUp } from '../support/apps/rig.js';
 
-describe('re-entry', () => {
+describe('reentrancy', () => {
   it('[34] a nested acquisition of a held key shares it, and the last release frees it', async () => {
     const rig = setUp();
     const other = rig.replica();
@@ -23,7 +23,7 @@ describe('re-entry', () => {
     expect(count(rig.backend, 'release')).toBe(1);
   });
 
-  it('[27, 35] an extension inside does not shorten what the work outside relies on', async () => {
+  it('[27, 35] a nested extend does not shorten the outer lease', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '1h', renew: false }, async (outer) => {
       await rig.locks.using('k', async (inner) => {
@@ -73,7 +73,7 @@ describe('re-entry', () => {
     expect(most).toBe(1);
   });
 
-  it('[34] a lease taken by acquire opens no scope: who asks again, asks like anybody else', async () => {
+  it('[34] acquire opens no scope, so a second acquisition contends', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire('k');
     expect(await rig.locks.tryAcquire('k')).toBeNull();
@@ -81,7 +81,7 @@ describe('re-entry', () => {
     await lease.release();
   });
 
-  it('[35] it mints no fence, and neither shortens nor renews the lease', async () => {
+  it('[35] issues no fencing token and neither shortens nor renews the lease', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '10s', renew: false }, async (outer) => {
       await rig.clock.advance(1_000);
@@ -96,7 +96,7 @@ describe('re-entry', () => {
     expect(count(rig.backend, 'renew')).toBe(0);
   });
 
-  it('[35, 54] a minHold of its own keeps the key busy, however soon the outer one ends', async () => {
+  it('[35, 54] a nested minHold keeps the key busy after the outer lease ends', async () => {
     const rig = setUp();
     await rig.locks.using('k', { ttl: '10s', minHold: '1s' }, async () => {
       await rig.clock.advance(1_000);
@@ -148,7 +148,7 @@ describe('re-entry', () => {
     await other.value?.release();
   });
 
-  it('[35] a branch that asks after the outer scope has ended asks like anybody else', async () => {
+  it('[35] a branch that acquires after the outer scope has ended contends', async () => {
     const rig = setUp();
     let late: Promise<unknown> | undefined;
     await rig.locks.using('k', async () => {
@@ -158,7 +158,7 @@ describe('re-entry', () => {
     expect(fence).toBe(2n);
   });
 
-  it('[35] an inner scope that is still open goes on sharing when the outer one has ended', async () => {
+  it('[35] an open inner scope keeps sharing after the outer one has ended', async () => {
     const rig = setUp();
     let branch: Promise<bigint> | undefined;
     await rig.locks.using('k', async () => {
@@ -171,7 +171,7 @@ describe('re-entry', () => {
     expect(rig.locks.gauges.held).toBe(0);
   });
 
-  it('shares with whoever asks just before the last release, and never just after it', async () => {
+  it('shares the lock until the last release and never after it', async () => {
     for (let steps = 0; steps < 12; steps++) {
       const rig = setUp();
       let late: Promise<boolean> | undefined;
@@ -192,7 +192,7 @@ describe('re-entry', () => {
     }
   });
 
-  it('a nested acquisition inside a lost lock is refused: the work it guards should stop', async () => {
+  it('rejects a nested acquisition inside a lost lock', async () => {
     const rig = setUp();
     await rig.locks.using('k', async () => {
       await rig.locks.forceRelease('k');
@@ -203,7 +203,7 @@ describe('re-entry', () => {
     });
     await rig.locks.using('k', { ttl: '1s' }, async () => {
       rig.clock.skip(1_000);
-      // neither timer nor signal has told yet
+      // Neither the timer nor the signal has fired yet.
       expect(await rig.failure(0, rig.locks.tryAcquire(['a', 'k']))).toMatchObject({ reason: 'silent' });
       expect(await rig.locks.inspect('a')).toBeNull();
     });
@@ -217,7 +217,7 @@ describe('re-entry', () => {
     ['permits → shared', { permits: 3 }, { mode: 'shared' }],
     ['few permits → more', { permits: 3, take: 1 }, { permits: 3, take: 2 }],
     ['permits of another number', { permits: 3 }, { permits: 4 }],
-  ])('[40] %s is refused at once, and never waits for itself', async (_, outer, inner) => {
+  ])('[40] rejects %s immediately instead of deadlocking', async (_, outer, inner) => {
     const rig = setUp();
     const held = outer.permits === undefined ? 'shared' : 'permits';
     const wanted = inner.permits === undefined ? (inner.mode ?? 'exclusive') : 'permits';
@@ -253,7 +253,7 @@ describe('re-entry', () => {
     expect(count(rig.backend, 'claim')).toBe(1);
   });
 
-  it('with reentrant: false, a nested acquisition waits like anybody else', async () => {
+  it('with reentrant: false, a nested acquisition waits like any other', async () => {
     const rig = setUp();
     await rig.locks.using('k', async () => {
       expect(await rig.locks.tryAcquire('k', { reentrant: false })).toBeNull();
@@ -263,7 +263,7 @@ describe('re-entry', () => {
     });
   });
 
-  it('[43] several keys share what is held, and acquire the rest', async () => {
+  it('[43] a multi-key acquisition shares held keys and acquires the rest', async () => {
     const rig = setUp();
     await rig.locks.using(['a', 'c'], async (outer) => {
       await rig.locks.using(['a', 'b', 'c'], { wait: 0 }, async (inner) => {
@@ -276,7 +276,7 @@ describe('re-entry', () => {
     });
   });
 
-  it('[43] a refusal gives back only what it took, and its shares', async () => {
+  it('[43] a failed acquisition releases only its own locks and shares', async () => {
     const rig = setUp();
     const other = await rig.replica().locks.acquire('c');
     await rig.locks.using('b', async (outer) => {
@@ -289,7 +289,7 @@ describe('re-entry', () => {
     await other.release();
   });
 
-  it('two services with the same keys have nothing in common', async () => {
+  it('does not apply across services', async () => {
     const rig = setUp({ prefix: 'one' });
     const two = rig.replica({ prefix: 'two' });
     await rig.locks.using('k', async (one) => {

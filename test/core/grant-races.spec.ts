@@ -4,7 +4,7 @@ import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { changed, Rig, type RigOptions } from '../support/apps/rig.js';
 
-/** An answer that takes a few steps more than those of the memory backend, so that more lies in between. */
+/** Delays each response by some microtasks, to create more interleavings. */
 function slowly(steps: number): (inner: LockBackend) => LockBackend {
   const late = async <T>(promise: Promise<T>): Promise<T> => {
     const value = await promise;
@@ -42,8 +42,8 @@ async function sweep(run: (rig: Rig, wait: () => Promise<void>) => Promise<void>
 
 const options: RigOptions = { between: slowly(3) };
 
-describe('the very moment of the grant', () => {
-  it('[11] an abort at any step of a first claim: held, or given back', async () => {
+describe('races with the grant', () => {
+  it('[11] an abort at any step of a first claim leaves the lock held or released', async () => {
     const outcomes = new Set<string>();
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
@@ -60,7 +60,7 @@ describe('the very moment of the grant', () => {
     expect(outcomes).toEqual(new Set(['held', 'free']));
   });
 
-  it('[11] an abort at any step of a hand-off: held, or given back', async () => {
+  it('[11] an abort at any step of a handoff leaves the lock held or released', async () => {
     for (const where of ['same', 'other']) {
       const outcomes = new Set<string>();
       await sweep(async (rig, wait) => {
@@ -81,7 +81,7 @@ describe('the very moment of the grant', () => {
     }
   });
 
-  it('[11] a time-out at any millisecond of a hand-off: held, or given back', async () => {
+  it('[11] a timeout at any millisecond of a handoff leaves the lock held or released', async () => {
     const outcomes = new Set<string>();
     for (let sooner = -5; sooner <= 30; sooner++) {
       const rig = new Rig();
@@ -111,7 +111,7 @@ describe('the very moment of the grant', () => {
     expect(outcomes).toEqual(new Set(['held', 'free']));
   });
 
-  it('[11] an abort at any step, with others behind: the next one has the key at once', async () => {
+  it('[11] after an abort at any step, the next waiter acquires immediately', async () => {
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
       const other = rig.replica(options);
@@ -126,7 +126,7 @@ describe('the very moment of the grant', () => {
       abort.abort();
       await rig.clock.settle();
       await aborted.value?.release();
-      // the place behind is taken a moment after
+      // The next waiter claims after a short delay.
       await rig.clock.advance(5);
       const [first, second] = behind.settled ? [behind, remote] : [remote, behind];
       expect(first.settled).toBe(true);
@@ -137,7 +137,7 @@ describe('the very moment of the grant', () => {
     });
   });
 
-  it('[11, 32] an eviction at any step: lost and told, or held', async () => {
+  it('[11, 32] an eviction at any step leaves the lock held or reported as lost', async () => {
     await sweep(async (rig, wait) => {
       const { locks } = rig.replica(options);
       const other = rig.replica();
@@ -149,7 +149,7 @@ describe('the very moment of the grant', () => {
       await rig.clock.advance(1);
       const lease = acquiring.value as Lease;
       const snapshot = await other.locks.inspect('k');
-      // told at the next renewal, when the eviction came before it was known here at all
+      // An eviction before the grant arrived is detected by the next renewal.
       if (lease.held && !snapshot) await rig.clock.advance(20 * 60_000 + 1);
       expect(lease.held).toBe((await other.locks.inspect('k')) !== null);
       await lease.release();

@@ -9,7 +9,7 @@ describe('keys', () => {
     expect(new Set(HOSTILE_KEYS).size).toBe(HOSTILE_KEYS.length);
     const canonical = HOSTILE_KEYS.map((key) => canonicalKey('app', key));
     expect(new Set(canonical).size).toBe(HOSTILE_KEYS.length);
-    // what a server might fold, after the plain ones, which differ by bytes that no server changes
+    // Shortened keys must differ in their hash, which no server normalizes.
     const shortened = canonical.filter((key) => key.includes('~')).map((key) => key.split('~')[1]);
     expect(new Set(shortened).size).toBe(shortened.length);
   });
@@ -32,7 +32,7 @@ describe('keys', () => {
     expect(canonicalKey('app', 'größe {1}')).toMatch(/^app:gr__e__1_~[0-9a-f]{64}$/);
   });
 
-  it('[4] hostile keys are locked one by one, without meeting', async () => {
+  it('[4] hostile keys are locked without collisions', async () => {
     const { locks } = setUp();
     const leases = [];
     for (const key of HOSTILE_KEYS) leases.push(await locks.acquire(key, { wait: 0 }));
@@ -61,7 +61,7 @@ describe('keys', () => {
     ['x'.repeat(65), `prefix is "${'x'.repeat(65)}"; use`],
     [5, 'prefix is 5; use'],
     [null, 'prefix is null; use'],
-  ])('[3] the prefix %p is refused', (prefix, start) => {
+  ])('[3] rejects the prefix %p', (prefix, start) => {
     expect(() => checkPrefix(prefix)).toThrow(
       new LockConfigurationError(
         `${start} 1 to 64 letters, digits or any of _ . / @ - (no colon: it separates the prefix from the key).`,
@@ -82,11 +82,11 @@ describe('keys', () => {
     [[['a']], 'A lock key must be a string, but is an array.'],
     // a hole, as in [, 'a']
     [Object.assign(['a', 'b'], { length: 3 }), 'A lock key must be a string, but is undefined.'],
-  ])('[3] the key %p is refused in a sentence', (keys, message) => {
+  ])('[3] rejects the key %p with a descriptive error', (keys, message) => {
     expect(() => new KeyResolver('app').resolve(keys)).toThrow(new LockKeyError(message));
   });
 
-  it('[3] a wrong key is refused before anything is sent', async () => {
+  it('[3] rejects an invalid key before sending anything', async () => {
     const { locks, backend } = setUp();
     for (const call of [
       () => locks.acquire(''),
@@ -101,7 +101,7 @@ describe('keys', () => {
     expect(backend.calls).toEqual([]);
   });
 
-  it('[43] several keys are without duplicates, and in an order that does not depend on the caller', () => {
+  it('[43] several keys are deduplicated and sorted in a global order', () => {
     const names = new KeyResolver('app');
     const one = names.resolve(['b', 'ä', 'a', 'b', 'B']);
     const two = names.resolve(['B', 'a', 'b', 'ä']);

@@ -8,8 +8,13 @@ import { changed, count, setUp, type Replica, type Rig } from '../support/apps/r
 
 const TURNS: LockOptions = { turns: '5ms', wait: '1m' };
 
-/** One after another, each for a ms; `fences` gets those of all, in the order in which they came. */
-async function take(rig: Rig, { locks }: Replica, times: number, fences: bigint[]): Promise<void> {
+/** Acquires repeatedly for 1 ms each and appends the tokens to `fences`. */
+async function acquireRepeatedly(
+  rig: Rig,
+  { locks }: Replica,
+  times: number,
+  fences: bigint[],
+): Promise<void> {
   for (let n = 0; n < times; n++)
     await locks.using('k', TURNS, async ({ fence }) => {
       fences.push(fence);
@@ -17,16 +22,16 @@ async function take(rig: Rig, { locks }: Replica, times: number, fences: bigint[
     });
 }
 
-/** The backend of someone who has never heard of turns. */
-function without(inner: LockBackend): LockBackend {
+/** A backend that cannot reserve fencing tokens. */
+function withoutReserve(inner: LockBackend): LockBackend {
   return changed(inner, { reserve: undefined } as unknown as Partial<LockBackend>);
 }
 
-describe('turns', () => {
-  it('cost the server one claim for all that fit into their time, and have fences that rise', async () => {
+describe('local handoffs (turns)', () => {
+  it('cost one claim per window and have increasing fencing tokens', async () => {
     const rig = setUp();
     const fences: bigint[] = [];
-    const callers = Array.from({ length: 4 }, () => take(rig, rig, 25, fences));
+    const callers = Array.from({ length: 4 }, () => acquireRepeatedly(rig, rig, 25, fences));
     await rig.within(1_000, Promise.all(callers), 1);
     expect(fences).toHaveLength(100);
     expect(fences).toEqual([...new Set(fences)].sort((a, b) => Number(a - b)));
@@ -37,7 +42,7 @@ describe('turns', () => {
   it.each([
     ['its grant', 20],
     ['its last renewal', 70],
-  ])('pass a lease on with the time that is left of it since %s', async (_, workMs) => {
+  ])("preserve the lease's remaining time, counted from %s", async (_, workMs) => {
     const rig = setUp();
     const terms = { ...TURNS, turns: '100ms', ttl: '150ms' } as const;
     await rig.clock.advance(500);
@@ -51,7 +56,7 @@ describe('turns', () => {
     await (await next).release();
   });
 
-  it('are off by default: the server is asked for each lock', async () => {
+  it('are off by default, so that every acquisition goes to the server', async () => {
     const rig = setUp();
     const work = async (): Promise<void> => {
       for (let n = 0; n < 5; n++) await rig.locks.using('k', () => rig.sleep(1));
@@ -61,7 +66,7 @@ describe('turns', () => {
     expect(count(rig.backend, 'reserve')).toBe(0);
   });
 
-  it('end when their time is over: whoever waits elsewhere comes next, and has a higher fence', async () => {
+  it('end with the window, after which a remote waiter gets a higher token', async () => {
     const rig = setUp();
     const others = [rig, rig.replica(), rig.replica()];
     const order: [replica: number, fence: bigint, atMs: number][] = [];
@@ -79,12 +84,12 @@ describe('turns', () => {
     for (const replica of [0, 1, 2]) {
       const turns = order.filter(([one]) => one === replica).map(([, , atMs]) => atMs);
       const pauses = turns.slice(1).map((atMs, n) => atMs - (turns[n] ?? 0));
-      // two others, five ms and a turn that was under way each
+      // Each other service takes 5 ms plus one hold in progress.
       expect(Math.max(...pauses)).toBeLessThanOrEqual(3 * 6 + 2);
     }
   });
 
-  it('stop at once when the lock was taken away by force', async () => {
+  it('stop immediately after an eviction', async () => {
     const rig = setUp();
     const other = rig.replica();
     const first = await rig.locks.acquire('k', TURNS);
@@ -103,9 +108,13 @@ describe('turns', () => {
     await next.value?.release();
   });
 
-  it('are told like any other: each is acquired and released', async () => {
+  it('emit acquired and released events', async () => {
     const rig = setUp();
-    await rig.within(1_000, Promise.all([take(rig, rig, 2, []), take(rig, rig, 2, [])]), 1);
+    await rig.within(
+      1_000,
+      Promise.all([acquireRepeatedly(rig, rig, 2, []), acquireRepeatedly(rig, rig, 2, [])]),
+      1,
+    );
     const told = rig.events.map(({ type }) => type).filter((type) => type !== 'waiting');
     expect(told).toEqual(Array.from({ length: 4 }, () => ['acquired', 'released']).flat());
   });
@@ -117,7 +126,7 @@ describe('turns', () => {
     ['with a minHold', { ...TURNS, minHold: 1 }],
     ['whose loss is to be thrown', { ...TURNS, onLost: 'throw' }],
     ['that is shared', { ...TURNS, mode: 'shared' }],
-  ])('leave a lock %s to the server', async (_, options) => {
+  ])('are not used for a lock %s', async (_, options) => {
     const rig = setUp();
     const first = await rig.locks.acquire('k', TURNS);
     const next = rig.locks.acquire('k', { wait: '1m', ...options });
@@ -130,7 +139,7 @@ describe('turns', () => {
     await rig.clock.advance(1);
   });
 
-  it('leave a lock to the server whose handle somebody else may have', async () => {
+  it('are not used once a handle has been issued', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('k', TURNS);
     first.handle();
@@ -140,7 +149,7 @@ describe('turns', () => {
     expect(count(rig.backend, 'reserve')).toBe(0);
   });
 
-  it('are known to whoever adopts a lock that was passed on: no statement is guarded by its fence', async () => {
+  it("are recorded in a handle, so that the adopter's token guards no SQL statement", async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('k', TURNS);
     const next = rig.locks.acquire('k', TURNS);
@@ -153,16 +162,20 @@ describe('turns', () => {
     await passedOn.release();
   });
 
-  it.each(FAULTS)('go by way of the server when it keeps no fences for them: %s', async (fault) => {
+  it.each(FAULTS)('fall back to the server if the reservation fails: %s', async (fault) => {
     const rig = setUp({ callTimeout: 100 });
     rig.backend.plan = ({ method }) => (method === 'reserve' ? fault : undefined);
     const fences: bigint[] = [];
-    await rig.within(5_000, Promise.all([take(rig, rig, 5, fences), take(rig, rig, 5, fences)]), 1);
+    await rig.within(
+      5_000,
+      Promise.all([acquireRepeatedly(rig, rig, 5, fences), acquireRepeatedly(rig, rig, 5, fences)]),
+      1,
+    );
     expect(fences).toEqual([...new Set(fences)].sort((a, b) => Number(a - b)));
     expect(fences).toHaveLength(10);
   });
 
-  it('keep nobody waiting for a caller that works for longer than they last', async () => {
+  it('do not delay waiters when a holder outlasts the window', async () => {
     const rig = setUp();
     const other = rig.replica();
     const held = async (lease: Lease, ms: number): Promise<void> => {
@@ -176,14 +189,14 @@ describe('turns', () => {
     await rig.clock.advance(1);
     await rig.within(100, held(first, 20));
     await rig.clock.settle();
-    // as they came
+    // FIFO order.
     expect([mine.settled, theirs.settled]).toEqual([true, false]);
     await mine.value?.release();
     await rig.clock.advance(5);
     await theirs.value?.release();
   });
 
-  it('use up fewer fences than the time has microseconds, however many keys have them', async () => {
+  it('consume fewer than one fencing token per microsecond across all keys', async () => {
     let reserved = 0;
     const counting = (inner: LockBackend): LockBackend =>
       changed(inner, {
@@ -205,7 +218,7 @@ describe('turns', () => {
   it.each<[string, LockOptions]>([
     ['readers', { mode: 'shared' }],
     ['permits', { permits: 2 }],
-  ])('delay no %s, who come in beside each other', async (_, options) => {
+  ])('do not delay concurrent %s', async (_, options) => {
     const rig = setUp({ turns: '100ms' });
     const first = await rig.locks.acquire('k', options);
     const second = rig.watch(rig.locks.acquire('k', options));
@@ -216,7 +229,7 @@ describe('turns', () => {
   });
 
   it.each<Fault>(['hang', 'hang-after'])(
-    'keep the key no longer than they last from those who wait elsewhere, though the server is silent (%s)',
+    'do not keep remote waiters beyond the window if the server is unresponsive (%s)',
     async (fault) => {
       const rig = setUp();
       rig.backend.plan = ({ method }) => (method === 'reserve' ? fault : undefined);
@@ -231,7 +244,7 @@ describe('turns', () => {
     },
   );
 
-  it('tell who has the key when a caller has waited in vain', async () => {
+  it('report the holder on a timeout', async () => {
     const rig = setUp({ identity: 'shop-1' });
     const first = await rig.locks.acquire('k', TURNS);
     const late = [1, 2].map(() => rig.failure(10, rig.locks.acquire('k', { ...TURNS, wait: 3 })));
@@ -239,7 +252,7 @@ describe('turns', () => {
     await first.release();
   });
 
-  it('leave nothing behind when whoever hears of one shuts the service down', async () => {
+  it('leave no state if a listener shuts the service down', async () => {
     const rig = setUp();
     const first = await rig.locks.acquire('k', TURNS);
     const next = rig.locks.acquire('k', TURNS);
@@ -252,11 +265,11 @@ describe('turns', () => {
     expect(rig.server.size.keys).toBe(0);
   });
 
-  it('are refused in a sentence where the backend keeps no fences', async () => {
-    const rig = setUp({ between: without });
+  it('are rejected with a descriptive error if the backend cannot reserve tokens', async () => {
+    const rig = setUp({ between: withoutReserve });
     await expect(rig.locks.acquire('k', TURNS)).rejects.toThrow(
       'The backend "memory" cannot reserve fencing tokens, so it does not support turns (5 ms); remove the option.',
     );
-    expect(() => setUp({ between: without, turns: 5 })).toThrow('does not support turns (5 ms)');
+    expect(() => setUp({ between: withoutReserve, turns: 5 })).toThrow('does not support turns (5 ms)');
   });
 });
