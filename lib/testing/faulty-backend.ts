@@ -1,3 +1,4 @@
+/** A backend wrapper that records calls and injects faults into them. */
 import { BackendError } from '../spi/backend-error.js';
 import {
   isGrant,
@@ -113,10 +114,10 @@ export class FaultyBackend implements LockBackend {
   ) {
     this.traits = inner.traits;
     this.plan = plan;
-    if (inner.stay) this.stay = (claims, nextMs) => this.carryOutStay(claims, nextMs);
+    if (inner.stay) this.stay = (claims, nextMs) => this.executeStay(claims, nextMs);
     if (inner.reserve)
       this.reserve = (grant, count) =>
-        this.carryOut('reserve', grant.claim, async () => inner.reserve?.(grant, count));
+        this.execute('reserve', grant.claim, async () => inner.reserve?.(grant, count));
     if (inner.serverOf) this.serverOf = (key) => inner.serverOf?.(key);
     const { link } = inner;
     if (link) this.link = () => link.call(inner);
@@ -130,36 +131,36 @@ export class FaultyBackend implements LockBackend {
   }
 
   start(context: BackendContext): Promise<void> {
-    return this.carryOut('start', {}, () => this.inner.start(context));
+    return this.execute('start', {}, () => this.inner.start(context));
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
-    return this.carryOut('claim', claim, async () => this.wrap(claim, await this.inner.claim(claim)));
+    return this.execute('claim', claim, async () => this.wrap(claim, await this.inner.claim(claim)));
   }
 
   abandon(claim: Claim): Promise<void> {
-    return this.carryOut('abandon', claim, () => this.inner.abandon(claim));
+    return this.execute('abandon', claim, () => this.inner.abandon(claim));
   }
 
   renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
     const subject = { ...grants[0]?.claim, size: grants.length };
-    return this.carryOut('renew', subject, () => this.inner.renew(grants));
+    return this.execute('renew', subject, () => this.inner.renew(grants));
   }
 
   release(grant: Grant, lingerMs?: number, followed?: boolean): Promise<'released' | 'gone'> {
-    return this.carryOut('release', grant.claim, () => this.inner.release(grant, lingerMs, followed));
+    return this.execute('release', grant.claim, () => this.inner.release(grant, lingerMs, followed));
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.carryOut('inspect', { key }, () => this.inner.inspect(key));
+    return this.execute('inspect', { key }, () => this.inner.inspect(key));
   }
 
   async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
-    yield* await this.carryOut('list', { key: prefix }, () => collect(this.inner.list(prefix)));
+    yield* await this.execute('list', { key: prefix }, () => collect(this.inner.list(prefix)));
   }
 
   evict(key: string): Promise<boolean> {
-    return this.carryOut('evict', { key }, () => this.inner.evict(key));
+    return this.execute('evict', { key }, () => this.inner.evict(key));
   }
 
   nodes(limitMs?: number): Promise<readonly NodeHealth[]> {
@@ -167,18 +168,18 @@ export class FaultyBackend implements LockBackend {
   }
 
   stop(): Promise<void> {
-    return this.carryOut('stop', {}, () => this.inner.stop());
+    return this.execute('stop', {}, () => this.inner.stop());
   }
 
-  private carryOutStay(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
+  private executeStay(claims: readonly Claim[], nextMs?: number): Promise<readonly boolean[]> {
     const subject = { ...claims[0], size: claims.length };
-    return this.carryOut('stay', subject, async () => (await this.inner.stay?.(claims, nextMs)) ?? []);
+    return this.execute('stay', subject, async () => (await this.inner.stay?.(claims, nextMs)) ?? []);
   }
 
   /** Not async: a fault may have to throw synchronously. */
-  private carryOut<T>(method: BackendMethod, subject: Subject, step: () => Promise<T>): Promise<T> {
+  private execute<T>(method: BackendMethod, subject: Subject, step: () => Promise<T>): Promise<T> {
     const what = `the ${method} call no. ${this.count + 1}`;
-    switch (this.note(method, subject)) {
+    switch (this.record(method, subject)) {
       case undefined:
         return step();
       case 'before':
@@ -186,10 +187,10 @@ export class FaultyBackend implements LockBackend {
       case 'after':
         return lose(step, new BackendError(`Planned: the reply to ${what} is lost.`, 'unknown'));
       case 'hang':
-        return silence();
+        return hang();
       case 'hang-after':
         step().catch(() => undefined);
-        return silence();
+        return hang();
       case 'rubbish':
         return Promise.reject(
           new TypeError(`Planned: ${what} rejects with an error that is not a BackendError.`),
@@ -199,7 +200,7 @@ export class FaultyBackend implements LockBackend {
     }
   }
 
-  private note(method: BackendMethod, { key, owner, size = 1 }: Subject): Fault | undefined {
+  private record(method: BackendMethod, { key, owner, size = 1 }: Subject): Fault | undefined {
     const n = ++this.count;
     const nOfMethod = (this.counts.get(method) ?? 0) + 1;
     this.counts.set(method, nOfMethod);
@@ -216,7 +217,7 @@ export class FaultyBackend implements LockBackend {
     return {
       busy: answer.busy,
       onHint: (wake) => answer.onHint(wake),
-      retry: () => this.carryOut('retry', claim, retry),
+      retry: () => this.execute('retry', claim, retry),
     };
   }
 }
@@ -232,13 +233,13 @@ function planned(plan: FaultPlan, call: Omit<BackendCall, 'fault'>): Fault | und
   return hit?.fault;
 }
 
-/** Whoever loses a reply does not learn of a denial in it either. */
+/** A lost response also hides a denial. */
 async function lose(step: () => Promise<unknown>, error: BackendError): Promise<never> {
   await step().catch(() => undefined);
   throw error;
 }
 
-function silence(): Promise<never> {
+function hang(): Promise<never> {
   return new Promise(() => {});
 }
 

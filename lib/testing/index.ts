@@ -1,3 +1,5 @@
+/** The entry point `nestjs-interlock/testing`: test doubles and the backend conformance suite. */
+
 export { ManualClock } from './manual-clock.js';
 export {
   FAULTS,
@@ -13,7 +15,7 @@ export { contractCases, describeLockBackend, type ContractRun } from './contract
 export type { ContractCase } from './contract/contract-case.js';
 export type { ClaimedTraits, ContractOptions } from './contract/contract-options.js';
 export type { TestRunner } from './contract/runner.js';
-// The seam, for those who write a backend.
+// The interface for backend authors.
 export { BackendError, type Certainty } from '../spi/backend-error.js';
 export {
   isGrant,

@@ -1,3 +1,4 @@
+/** A lock service for tests, with a controllable clock, server and competing holders. */
 import { isAsyncFunction, isGeneratorFunction } from 'node:util/types';
 import { BackendError } from '../spi/backend-error.js';
 import type { MemoryLink } from '../spi/server-link.js';
@@ -11,7 +12,7 @@ import type { LockOptions } from '../core/options.js';
 import type { LockSettings } from '../core/settings.js';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
-import { ClosingTime } from './closing-time.js';
+import { ShutdownTicker } from './shutdown-ticker.js';
 import { FaultyBackend, type Fault } from './faulty-backend.js';
 import { ManualClock } from './manual-clock.js';
 
@@ -22,9 +23,9 @@ export type LockDriverSettings = Omit<LockSettings, 'clock'>;
 export type Outage = 'refusing' | 'silent';
 
 const FAULT_OF: Readonly<Record<Outage, Fault>> = { refusing: 'before', silent: 'hang' };
-/** The largest step by which the clock may be moved; also a limit on texts like '1 day'. */
+/** The range of one clock advance, which also applies to strings such as '1 day'. */
 const ADVANCE = { minMs: 0, maxMs: 366 * 86_400_000 };
-/** As the seam has it for who gives none. */
+/** The default timeout of `LockBackend.nodes`. */
 const NODES_LIMIT_MS = 1_000;
 
 /**
@@ -50,7 +51,7 @@ export class LockDriver {
   readonly backend: FaultyBackend;
   private readonly server: DrivenBackend;
   private readonly others: Locks;
-  private readonly closingTime = new ClosingTime(this.clock);
+  private readonly shutdownTicker = new ShutdownTicker(this.clock);
   private readonly occupied = new Map<string, Lease[]>();
 
   /** @throws LockConfigurationError if a setting is invalid */
@@ -131,10 +132,10 @@ export class LockDriver {
     await this.clock.advance(durationMs('time', time, ADVANCE));
   }
 
-  /** @internal The server is up while an application closes, and time passes. */
+  /** @internal Ends any outage and advances the clock while the application shuts down. */
   async close(work: () => Promise<unknown>): Promise<void> {
     this.comeUp();
-    await this.closingTime.during(work);
+    await this.shutdownTicker.during(work);
   }
 
   /** @internal */
@@ -143,7 +144,7 @@ export class LockDriver {
   }
 }
 
-/** A lock server that is up or down as a whole, and says so; plans for single calls leave its health alone. */
+/** A backend whose health reflects simulated outages. Fault plans for single calls do not affect its health. */
 class DrivenBackend extends FaultyBackend {
   outage: Outage | undefined;
 

@@ -1,3 +1,4 @@
+/** The Nest module that replaces `LockModule` in tests. */
 import { Module, type DynamicModule, type InjectionToken, type Provider, type Type } from '@nestjs/common';
 import { resolveSettings } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
@@ -51,7 +52,7 @@ export class LockTestingModule {
     resolveSettings(settings);
     const driver = lockDriverToken(name);
     return moduleOf(options, [
-      // one for each application that is made of this module
+      // A factory, so that each application gets its own driver.
       { provide: driver, useFactory: () => new LockDriver(settings, name) },
       { provide: lockServiceToken(name), inject: [driver], useFactory: ({ locks }: LockDriver) => locks },
     ]);

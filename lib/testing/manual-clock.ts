@@ -1,9 +1,10 @@
+/** A clock for tests that moves only when advanced. */
 import type { Clock, Timer } from '../common/clock.js';
 
-/** Taken before a test can replace it by a fake one. */
-const immediately = setImmediate;
-/** Turns of the event loop that everything gets to settle in. */
-const SETTLING_TURNS = 3;
+/** Captured before a test can install fake timers. */
+const realSetImmediate = setImmediate;
+/** The number of event-loop ticks that pending callbacks get to run. */
+const SETTLING_TICKS = 3;
 
 interface PendingTimer extends Timer {
   readonly callback: () => void;
@@ -51,7 +52,7 @@ export class ManualClock implements Clock {
       clear: () => void this.timers.delete(timer),
     };
     this.timers.add(timer);
-    if (!(delayMs > 0)) immediately(() => this.fire(timer));
+    if (!(delayMs > 0)) realSetImmediate(() => this.fire(timer));
     return timer;
   }
 
@@ -94,9 +95,9 @@ export class ManualClock implements Clock {
 
   /** Runs pending promise callbacks, immediates and zero-delay timers without advancing the clock. */
   async settle(): Promise<void> {
-    for (let turn = 0; turn < SETTLING_TURNS; turn++) {
+    for (let turn = 0; turn < SETTLING_TICKS; turn++) {
       await new Promise<void>((resolve) => {
-        immediately(resolve);
+        realSetImmediate(resolve);
       });
     }
   }

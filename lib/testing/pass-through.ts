@@ -3,7 +3,7 @@ import type { GuardOptions, ResolvedLockOptions } from '../core/options.js';
 import { RUNNER } from '../nest/invocation/guard-runner.js';
 import { LockService } from '../locks/lock.service.js';
 import type { LockBackend } from '../spi/lock-backend.js';
-import { ClosingTime } from './closing-time.js';
+import { ShutdownTicker } from './shutdown-ticker.js';
 import { ManualClock } from './manual-clock.js';
 import { realTimeClock } from './real-time-clock.js';
 
@@ -34,11 +34,11 @@ class PassThroughService extends LockService {
     const runner = this[RUNNER];
     runner.grantsAll = true;
     runner.featureClock = realTimeClock;
-    // jobs that never end are not waited for without end
-    runner.windDown = (work) => new ClosingTime(clock).during(work);
+    // Lets the shutdown timeout expire for jobs that never finish.
+    runner.windDown = (work) => new ShutdownTicker(clock).during(work);
   }
 
-  /** What is wrong in them is refused here as it is elsewhere. */
+  /** Validates the options as the real service does. */
   protected override terms(options: GuardOptions | undefined): ResolvedLockOptions {
     return { ...super.terms(options), mode: 'shared', take: 1, of: 0, minHoldMs: 0 };
   }

@@ -1,3 +1,4 @@
+/** A real-time clock that is unaffected by fake timers. */
 import type { Clock } from '../common/clock.js';
 
 // captured before a test can install fake timers
@@ -5,7 +6,7 @@ const { setTimeout, clearTimeout, performance } = globalThis;
 /** Node.js fires a longer timer at once. No test runs for this long. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-/** Real time that ignores fake timers, and does not keep the process alive when a test leaves its application open. */
+/** Its timers do not keep the process alive when a test leaves its application open. */
 export const realTimeClock: Clock = {
   now: () => performance.now(),
   setTimer(callback, delayMs) {

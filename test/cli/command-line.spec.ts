@@ -15,12 +15,12 @@ import { runCommandLine } from '../../lib/cli/run.js';
 import type { Duration } from '../../lib/common/duration.js';
 import { Locks } from '../../lib/core/locks.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
-import { forgetReplica } from '../support/servers/forgotten-replica.js';
+import { leaveStaleReplicationSlot } from '../support/servers/stale-replication-slot.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisQuorum } from '../support/servers/redis-quorum.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -109,7 +109,7 @@ const worlds: [string, () => Promise<World>][] = [
   [
     'redis+sentinel',
     async () => {
-      const world = await RedisSentinelWorld.start();
+      const world = await RedisSentinelTopology.start();
       const { sentinels, name } = world;
       const hosts = sentinels.map(({ host, port }) => `${host}:${port}`).join(',');
       return {
@@ -122,7 +122,7 @@ const worlds: [string, () => Promise<World>][] = [
   [
     'redis+cluster',
     async () => {
-      const world = await RedisClusterWorld.start();
+      const world = await RedisClusterTopology.start();
       const hosts = world.nodes.slice(0, 2).map(({ host, port }) => `${host}:${port}`);
       return {
         url: `redis+cluster://${hosts.join(',')}`,
@@ -423,7 +423,7 @@ describe('the doctor of PostgreSQL', () => {
     await pass();
     expect(await warnings()).toEqual([expect.stringContaining(`ROLLBACK PREPARED 'forgotten'`)]);
     await server.query(`ROLLBACK PREPARED 'forgotten'`);
-    await forgetReplica(server);
+    await leaveStaleReplicationSlot(server);
     await pass();
     expect(await warnings()).toEqual([
       expect.stringMatching(

@@ -6,7 +6,7 @@ import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { Peer } from '../queues/store-suite.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
@@ -24,7 +24,7 @@ describe.each([
   { kind: 'postgres', start: () => PostgresServer.start() },
   { kind: 'mysql', start: () => MariadbServer.start() },
 ] as const)('queues shared with ae6d43f on $kind', ({ kind, start }) => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   let server: Awaited<ReturnType<typeof start>>;
   let old: AppProcess<FeatureCommands>;
   const startOld = (name: string) => AppProcess.start('features', 'ae6d43f', { kind, url: server.url }, name);

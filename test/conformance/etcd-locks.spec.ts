@@ -1,18 +1,18 @@
 import assert from 'node:assert/strict';
 import { etcd } from 'nestjs-interlock/etcd';
-import { EtcdLine } from '../support/network/etcd-line.js';
+import { EtcdProxyConnection } from '../support/network/etcd-protocol.js';
 import { etcdLeftovers } from '../support/backends/etcd-leftovers.js';
 import { EtcdServer } from '../support/servers/etcd-server.js';
-import { Wire } from '../support/network/wire.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: EtcdServer;
-let wire: Wire;
+let wire: FaultProxy;
 
 describeLocks('etcd', {
   open: async () => {
     server = await EtcdServer.start();
-    wire = await Wire.to(server.port, Math.random, EtcdLine);
+    wire = await FaultProxy.to(server.port, Math.random, EtcdProxyConnection);
   },
   close: async () => {
     // after all that was killed

@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
 import type { Duration } from '../../lib/common/duration.js';
 import { Locks } from '../../lib/core/locks.js';
-import { patiently } from '../../lib/testing/contract/strain.js';
-import type { BackendTrial } from '../support/backends/backend-trial.js';
-import { busy, granted, listenTo, until, waitFor } from '../support/backends/redis-trial.js';
+import { retryOnOverload } from '../../lib/testing/contract/overload-detector.js';
+import type { BackendFixture } from '../support/backends/backend-fixture.js';
+import { busy, granted, listenTo, until, waitFor } from '../support/backends/redis-fixture.js';
 
 /** So long after its last sign of life a place is kept. */
 const SILENCE_MS = 1_000;
@@ -22,7 +22,7 @@ function blockEventLoop(ms: number): void {
 
 /** A server, and the backends of it that are to be tried. */
 export interface HandOverStage {
-  readonly trial: BackendTrial;
+  readonly trial: BackendFixture;
   make(options?: { readonly lockDelay?: Duration }): LockBackend;
   close(): Promise<void>;
 }
@@ -44,7 +44,7 @@ export function handOverSuite(open: () => Promise<HandOverStage>): void {
     /** Tried again when the machine stood still: a place whose owner shows no life for a second is given up. */
     const scene = (title: string, body: () => Promise<void>): void =>
       it(title, () =>
-        patiently(async () => {
+        retryOnOverload(async () => {
           await stage.trial.stopAll();
           key = `trial:${++nth}`;
           await body();

@@ -6,7 +6,7 @@ import { redis } from 'nestjs-interlock/redis';
 import { Locks } from '../../lib/core/locks.js';
 import { MARIADB } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -25,7 +25,7 @@ const WORLDS: Readonly<Record<string, () => Promise<Running>>> = {
     return { connect: () => redis(server.url), stop: () => server.stop() };
   },
   'a Redis cluster': async () => {
-    const world = await RedisClusterWorld.start();
+    const world = await RedisClusterTopology.start();
     return { connect: () => redis({ cluster: world.nodes }), stop: () => world.stop() };
   },
   PostgreSQL: async () => {

@@ -5,11 +5,11 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { ServerLink } from '../../lib/spi/server-link.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -21,7 +21,7 @@ async function over<K extends Kind>(
   kind: K,
   work: (link: Extract<ServerLink, { kind: K }>) => Promise<void>,
 ): Promise<void> {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   await trial.start(backend);
   const link = backend.link?.();
   expect(link?.kind).toBe(kind);
@@ -68,7 +68,7 @@ describe('a feature beside the locks', () => {
   });
 
   it('carries out steps on a Redis cluster, and hears what they tell it', async () => {
-    const world = await RedisClusterWorld.start();
+    const world = await RedisClusterTopology.start();
     await tellByRedis(redis({ cluster: world.nodes })).finally(() => world.stop());
   });
 

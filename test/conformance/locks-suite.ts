@@ -13,13 +13,13 @@ import { Locks } from '../../lib/core/locks.js';
 import type { LockOptions } from '../../lib/core/options.js';
 import type { LockSettings } from '../../lib/core/settings.js';
 import { LockService } from '../../lib/locks/lock.service.js';
-import { patiently, type Strain } from '../../lib/testing/contract/strain.js';
+import { retryOnOverload, type OverloadDetector } from '../../lib/testing/contract/overload-detector.js';
 import { faulty, type FaultyBackend, type Fault } from '../../lib/testing/faulty-backend.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
 import type { Share } from '../faults/judges/share.js';
 import { LeaseWitness } from '../support/apps/lease-witness.js';
-import type { Turn } from '../support/processes/lock-child.js';
+import type { HoldInterval } from '../support/processes/lock-child.js';
 import { TelemetryLedger } from '../support/apps/telemetry-ledger.js';
 
 /** Why a line cannot be asked of a backend: said, so that it is never left out in silence. */
@@ -193,19 +193,19 @@ function skewed(byMs: number): Clock {
 export function describeLocks(name: string, options: LocksSuiteOptions): void {
   describe(`locks on ${name}`, () => {
     let library: CompiledLibrary;
-    const play = async (body: (stage: Stage) => Promise<void>, strain: Strain): Promise<void> => {
+    const play = async (body: (stage: Stage) => Promise<void>, strain: OverloadDetector): Promise<void> => {
       const stage = new Stage(options, library.pathOf(CHILD));
       try {
         await body(stage);
         await stage.close();
       } catch (error) {
         // only who stood still for a ttl may be told too late that the next one is in
-        strain.excusesNothing = stage.witness.violations.length > 0 && strain.worstMs < TTL_MS;
+        strain.forbidsRetry = stage.witness.violations.length > 0 && strain.worstMs < TTL_MS;
         await stage.abandon();
         throw error;
       }
     };
-    const scene: Scene = (title, body) => it(title, () => patiently((strain) => play(body, strain)));
+    const scene: Scene = (title, body) => it(title, () => retryOnOverload((strain) => play(body, strain)));
     beforeAll(async () => {
       // it warns of what the scenes do to it
       Logger.overrideLogger(false);
@@ -938,13 +938,13 @@ function processes(scene: Scene, options: LocksSuiteOptions): void {
   }
 
   const exclusion = async (stage: Stage, size: number, verb: string, each: number): Promise<void> => {
-    const turns: Turn[] = [];
+    const turns: HoldInterval[] = [];
     const workers = Array.from({ length: size }, async () => {
       const { child, lines } = stage.process(verb, 'k', String(TURNS));
       const exit = once(child, 'exit');
       for await (const line of lines) {
-        const told = JSON.parse(line) as Partial<Turn>;
-        if (told.fence !== undefined) turns.push(told as Turn);
+        const told = JSON.parse(line) as Partial<HoldInterval>;
+        if (told.fence !== undefined) turns.push(told as HoldInterval);
       }
       expect((await exit)[0]).toBe(0);
     });

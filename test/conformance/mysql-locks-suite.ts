@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import type { MysqlWorld } from '../support/servers/mysql-by-url.js';
+import type { MysqlFlavor } from '../support/servers/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';
 
 /** The scenes of locks on a MySQL or MariaDB. */
 export function describeMysqlLocks(
-  world: MysqlWorld,
+  world: MysqlFlavor,
   name: string,
   kind: string,
   create: (url: string) => LockBackend,
 ): void {
-  let server: Awaited<ReturnType<MysqlWorld['start']>>;
+  let server: Awaited<ReturnType<MysqlFlavor['start']>>;
   describeLocks(`${name}, on ${world.name}`, {
     open: async () => {
       server = await world.start();

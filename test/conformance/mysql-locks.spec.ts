@@ -1,5 +1,5 @@
 import { mysql } from 'nestjs-interlock/mysql';
-import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { describeMysqlLocks } from './mysql-locks-suite.js';
 
-for (const world of MYSQL_WORLDS) describeMysqlLocks(world, 'mysql', 'mysql', (url) => mysql(url));
+for (const world of MYSQL_FLAVORS) describeMysqlLocks(world, 'mysql', 'mysql', (url) => mysql(url));

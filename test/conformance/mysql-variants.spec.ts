@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { AS_MYSQL, MARIADB, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { AS_MYSQL, MARIADB, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 
-describe.each(MYSQL_WORLDS)('on $name', (world) => {
+describe.each(MYSQL_FLAVORS)('on $name', (world) => {
   let server: Awaited<ReturnType<typeof world.start>>;
 
   beforeAll(async () => {

@@ -3,8 +3,15 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { createClient, createClientPool, createSentinel, RESP_TYPES } from 'redis';
 import { redis } from '../../lib/backends/redis/index.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/backends/redis-trial.js';
-import { Wire } from '../support/network/wire.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+} from '../support/backends/redis-fixture.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 
 declare const NEST_MAJOR: number;
 
@@ -12,10 +19,10 @@ const clientOf = (options: object) => createClient({ ...options });
 type Client = ReturnType<typeof clientOf>;
 
 describe('the clients of node-redis that locks on Redis work with', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   const clients: Client[] = [];
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(async () => {
     await trial.clear();
@@ -147,7 +154,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
   });
 
   it('carry out nothing later that was not written before the connection broke', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 50 } });
     const { backend, doubts } = await trial.connect(redis(mine));
     // as it does during maintenance, and for the rest of each turn
@@ -163,7 +170,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
   });
 
   it('are not given a claim while they reconnect, which they would keep for later', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 100 } });
     const { backend, doubts } = await trial.connect(redis(mine));
     const lost = new Promise((resolve) => {
@@ -188,7 +195,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
   });
 
   it('say that they have given up to reconnect, where they were told to', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: false } });
     const { backend } = await trial.connect(redis(mine));
     wire.cut();

@@ -3,15 +3,15 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createCluster } from 'redis';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
-let world: RedisClusterWorld;
+let world: RedisClusterTopology;
 let client: ReturnType<typeof createCluster>;
 
 beforeAll(async () => {
   // many backends at once share the client
   EventEmitter.defaultMaxListeners = 100;
-  world = await RedisClusterWorld.start();
+  world = await RedisClusterTopology.start();
   client = createCluster({ rootNodes: world.nodes.map((socket) => ({ socket })) });
   client.on('error', () => undefined);
   await client.connect();

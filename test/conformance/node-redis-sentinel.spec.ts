@@ -3,15 +3,15 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createSentinel } from 'redis';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 
-let world: RedisSentinelWorld;
+let world: RedisSentinelTopology;
 let client: ReturnType<typeof createSentinel>;
 
 beforeAll(async () => {
   // many backends at once share the client
   EventEmitter.defaultMaxListeners = 100;
-  world = await RedisSentinelWorld.start();
+  world = await RedisSentinelTopology.start();
   client = createSentinel({ name: world.name, sentinelRootNodes: [...world.sentinels] });
   client.on('error', () => undefined);
   await client.connect();

@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createClient } from 'redis';
-import { endlessKeys } from '../support/backends/endless-keys.js';
+import { keysWithoutExpiry } from '../support/backends/keys-without-expiry.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 let server: RedisServer;
@@ -42,6 +42,6 @@ describeLockBackend('redis, with a client of node-redis', {
   // what is documented to stay for a while: the last fence, and marks of owners who gave up
   leftovers: async () => [
     ...(await admin.keys('*')).filter((name) => !/:fence$|:gone:/.test(name)),
-    ...(await endlessKeys(admin)),
+    ...(await keysWithoutExpiry(admin)),
   ],
 });

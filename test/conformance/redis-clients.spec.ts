@@ -6,16 +6,23 @@ import { Cluster, Redis } from 'ioredis';
 import type { Place } from '../../lib/spi/lock-backend.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { ManualClock } from '../../lib/testing/manual-clock.js';
-import { messagesShareAConnection } from '../support/backends/ioredis-line.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../support/backends/redis-trial.js';
+import { messagesShareAConnection } from '../support/backends/ioredis-version.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+} from '../support/backends/redis-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { Wire } from '../support/network/wire.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 
 describe('the clients that locks on Redis work with', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   const own: (Redis | Cluster)[] = [];
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(async () => {
     await trial.clear();
@@ -97,7 +104,7 @@ describe('the clients that locks on Redis work with', () => {
   });
 
   it('are left without a listener of ours when the start was given up, also after a late answer', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const mine = client({ port: wire.port, disconnectTimeout: 50 });
     await mine.ping();
     const events = ['ready', 'close', 'error', 'end', 'message'] as const;
@@ -108,14 +115,14 @@ describe('the clients that locks on Redis work with', () => {
     wire.loseReply(([name]) => {
       if (name !== 'subscribe') return false;
       isSubscribing = true;
-      wire.silent('replies');
+      wire.pause('replies');
       return false;
     });
     const context = { clock, identity: 'trial', doubt: () => undefined, report: () => undefined };
     const failed = failureOf(redis(mine).start(context));
     await until(() => isSubscribing, 'the subscription');
     await clock.advance(5_000);
-    wire.audible();
+    wire.resume();
     expect((await failed).message).toContain('no response within 5000 ms');
     await mine.ping();
     expect(count()).toEqual(before);
@@ -229,19 +236,19 @@ describe('the clients that locks on Redis work with', () => {
   });
 
   it('[10] come back after connections that broke before they could be used', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const named = `${wire.url}?connectionName=locks`;
     for (const own of [redis(wire.url), redis(wire.url, { connectionName: 'locks' }), redis(named)]) {
       const { backend } = await trial.connect(own);
       const { backend: other } = await trial.connect();
       for (let round = 0; round < 3; round++) {
-        wire.silent();
+        wire.pause();
         wire.cut();
         await until(() => wire.connections === 0, 'the end of the connections');
         await until(() => wire.connections > 0, 'another one');
         await sleep(30);
         wire.cut();
-        wire.audible();
+        wire.resume();
         const holder = await granted(other, trial.claim());
         const works = (): Promise<Place | undefined> =>
           busy(backend, trial.claim({ queue: true })).catch(() => undefined);
@@ -261,7 +268,7 @@ describe('the clients that locks on Redis work with', () => {
   });
 
   it('[10] come back in the same way to the primary that a Sentinel names', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const file = [`sentinel monitor lone 127.0.0.1 ${trial.server.port} 2`];
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });
     const { backend } = await trial.connect(
@@ -272,13 +279,13 @@ describe('the clients that locks on Redis work with', () => {
       }),
     );
     for (let round = 0; round < 3; round++) {
-      wire.silent();
+      wire.pause();
       wire.cut();
       await until(() => wire.connections === 0, 'the end of the connections');
       await until(() => wire.connections > 0, 'another one');
       await sleep(30);
       wire.cut();
-      wire.audible();
+      wire.resume();
       const works = (): Promise<boolean> =>
         granted(backend, trial.claim({ ttlMs: 50 })).then(
           () => true,

@@ -3,10 +3,10 @@ import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { Certificate } from '../support/servers/certificate.js';
 import { clusterWithNames, TLS_PORTS_ABOVE } from '../support/servers/cluster-with-names.js';
-import type { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import type { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
 let certificate: Certificate;
-let world: RedisClusterWorld;
+let world: RedisClusterTopology;
 
 beforeAll(async () => {
   certificate = await Certificate.issue('DNS:localhost');

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
-let world: RedisClusterWorld;
+let world: RedisClusterTopology;
 
 beforeAll(async () => {
-  world = await RedisClusterWorld.start();
+  world = await RedisClusterTopology.start();
 });
 
 afterAll(() => world.stop());

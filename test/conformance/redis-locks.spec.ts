@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
-import { endlessKeys } from '../support/backends/endless-keys.js';
+import { keysWithoutExpiry } from '../support/backends/keys-without-expiry.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { describeLocks } from './locks-suite.js';
 
@@ -15,7 +15,7 @@ describeLocks('redis', {
   },
   close: async () => {
     // after all that was killed
-    assert.deepEqual(await endlessKeys(admin), []);
+    assert.deepEqual(await keysWithoutExpiry(admin), []);
     admin.disconnect();
     await server.stop();
   },

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 
-let world: RedisSentinelWorld;
+let world: RedisSentinelTopology;
 
 beforeAll(async () => {
-  world = await RedisSentinelWorld.start();
+  world = await RedisSentinelTopology.start();
 });
 
 afterAll(() => world.stop());

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { BackendTrial } from '../support/backends/backend-trial.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
 import type { RedisServer } from '../support/servers/redis-server.js';
-import { failureOf } from '../support/backends/redis-trial.js';
+import { failureOf } from '../support/backends/redis-fixture.js';
 import { startValkey } from '../support/servers/valkey-server.js';
 
-const trial = new BackendTrial();
+const trial = new BackendFixture();
 let server: RedisServer;
 
 beforeAll(async () => {

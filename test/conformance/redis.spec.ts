@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
-import { endlessKeys } from '../support/backends/endless-keys.js';
+import { keysWithoutExpiry } from '../support/backends/keys-without-expiry.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 let server: RedisServer;
@@ -33,6 +33,6 @@ describeLockBackend('redis', {
   // what is documented to stay for a while: the last fence, and marks of owners who gave up
   leftovers: async () => [
     ...(await client.keys('*')).filter((name) => !/:fence$|:gone:/.test(name)),
-    ...(await endlessKeys(client)),
+    ...(await keysWithoutExpiry(client)),
   ],
 });

@@ -1,18 +1,18 @@
 import assert from 'node:assert/strict';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
-import { Wire } from '../support/network/wire.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { zookeeperLeftovers } from '../support/backends/zookeeper-leftovers.js';
-import { ZookeeperLine } from '../support/network/zookeeper-line.js';
+import { ZookeeperProxyConnection } from '../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: ZookeeperServer;
-let wire: Wire;
+let wire: FaultProxy;
 
 describeLocks('zookeeper', {
   open: async () => {
     server = await ZookeeperServer.start();
-    wire = await Wire.to(server.port, Math.random, ZookeeperLine);
+    wire = await FaultProxy.to(server.port, Math.random, ZookeeperProxyConnection);
   },
   close: async () => {
     // after all that was killed

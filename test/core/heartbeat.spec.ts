@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Claim, LockBackend } from '../../lib/spi/lock-backend.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { deaf } from '../support/network/deaf.js';
+import { withoutNotifications } from '../support/network/without-notifications.js';
 import { changed, count, got, Rig, setUp, type Replica } from '../support/apps/rig.js';
 
 const KEYS = 50;
@@ -98,7 +98,7 @@ describe('heartbeats', () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
-      between: deaf,
+      between: withoutNotifications,
       plan: ({ method }) => (method === 'stay' ? fault : undefined),
       callTimeout: 200,
     });
@@ -119,7 +119,7 @@ describe('heartbeats', () => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));
     const waiter = rig.replica({
-      between: (inner) => changed(deaf(inner), { stay: async () => answer as never }),
+      between: (inner) => changed(withoutNotifications(inner), { stay: async () => answer as never }),
     });
     const waiting = rig.watch(waiter.locks.acquire('k', { wait: '1m' }));
     await rig.clock.advance(5_000);

@@ -6,7 +6,7 @@ import { LockTimeoutError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { Locks } from '../../lib/core/locks.js';
 import { FAULTS } from '../../lib/testing/faulty-backend.js';
-import { deaf } from '../support/network/deaf.js';
+import { withoutNotifications } from '../support/network/without-notifications.js';
 import { changed, count, DEADLINE_GRACE_MS, Rig, setUp, type Watched } from '../support/apps/rig.js';
 
 /** Wraps a backend and replaces `onHint` on its queue entries. */
@@ -322,7 +322,7 @@ describe('waiting', () => {
 
   it('[14] without notifications, waiters acquire within one poll', async () => {
     const rig = setUp();
-    const waiter = rig.replica({ between: deaf });
+    const waiter = rig.replica({ between: withoutNotifications });
     const lease = await rig.locks.acquire('k');
     const waiting = rig.watch(waiter.locks.acquire('k'));
     await rig.clock.advance(1_250);

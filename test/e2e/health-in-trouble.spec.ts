@@ -6,12 +6,12 @@ import { memory } from 'nestjs-interlock';
 import { getHealth, lastingApp, UP, VERDICTS, type HealthResponse } from '../support/apps/health-app.js';
 import type { HttpApp } from '../support/apps/http-app.js';
 import {
-  TROUBLED,
-  TROUBLES,
-  type Scene,
-  type Trouble,
-  type TroubledServers,
-} from '../support/servers/troubled-servers.js';
+  HEALTH_TOPOLOGIES,
+  SERVER_CONDITIONS,
+  type HealthScenario,
+  type ServerCondition,
+  type HealthTopology,
+} from '../support/servers/health-scenarios.js';
 
 /** The time to detect a change, generous for a loaded machine. */
 const LIMIT_MS = 60_000;
@@ -23,21 +23,21 @@ const PAUSE_MS = 10;
  */
 class ScenarioRunner {
   readonly started: Promise<HttpApp>;
-  private readonly played = new Map<Trouble, Promise<void>>();
+  private readonly played = new Map<ServerCondition, Promise<void>>();
   private over: Promise<unknown>;
 
   /** @param ready resolves when the machine has capacity to start servers */
   constructor(
-    private readonly servers: TroubledServers,
+    private readonly servers: HealthTopology,
     ready: Promise<unknown>,
   ) {
     this.started = ready.then(() => servers.open()).then(() => lastingApp(servers.backend()));
     this.over = this.started.catch(() => undefined);
-    for (const trouble of TROUBLES) void this.scene(trouble);
+    for (const trouble of SERVER_CONDITIONS) void this.scene(trouble);
   }
 
   /** The result of a scenario. A failed one runs again on the next request. */
-  async outcome(trouble: Trouble): Promise<void> {
+  async outcome(trouble: ServerCondition): Promise<void> {
     try {
       await this.scene(trouble);
     } catch (error) {
@@ -46,8 +46,8 @@ class ScenarioRunner {
     }
   }
 
-  private scene(trouble: Trouble): Promise<void> | undefined {
-    const scene = this.servers.scenes[trouble];
+  private scene(trouble: ServerCondition): Promise<void> | undefined {
+    const scene = this.servers.scenarios[trouble];
     if (typeof scene === 'string') return undefined;
     let played = this.played.get(trouble);
     if (!played) {
@@ -67,7 +67,7 @@ class ScenarioRunner {
 }
 
 async function play(
-  { is, says = /^/, probes = ['ping', 'lock'], begin, end }: Scene,
+  { is, says = /^/, probes = ['ping', 'lock'], begin, end }: HealthScenario,
   to: HttpApp,
 ): Promise<void> {
   const answers = (): Promise<HealthResponse[]> =>
@@ -120,7 +120,7 @@ beforeAll(async () => {
   await first.get('/health');
   await first.app.close();
   let ready: Promise<unknown> = Promise.resolve();
-  for (const servers of TROUBLED) {
+  for (const servers of HEALTH_TOPOLOGIES) {
     const next = new ScenarioRunner(servers, ready);
     ready = next.started.catch(() => undefined);
     runners.set(servers.title, next);
@@ -130,9 +130,9 @@ afterAll(async () => {
   await Promise.all([...runners.values()].map((one) => one.end()));
 });
 
-describe.each(TROUBLED)('the health of an application on $title', ({ title, scenes }) => {
-  const possible = TROUBLES.flatMap((trouble) => {
-    const scene = scenes[trouble];
+describe.each(HEALTH_TOPOLOGIES)('the health of an application on $title', ({ title, scenarios }) => {
+  const possible = SERVER_CONDITIONS.flatMap((trouble) => {
+    const scene = scenarios[trouble];
     return typeof scene === 'string' ? [] : [{ is: scene.is, trouble }];
   });
 
@@ -150,18 +150,18 @@ describe('the health fault matrix', () => {
     const backends = readdirSync(folder, { recursive: true, encoding: 'utf8' })
       .filter((file) => basename(file) === 'index.ts')
       .map(dirname);
-    const tried = new Set(TROUBLED.map((servers) => servers.backend().traits.name));
+    const tried = new Set(HEALTH_TOPOLOGIES.map((servers) => servers.backend().traits.name));
     expect([...tried].sort()).toEqual(backends.sort());
   });
 
   it('covers every applicable fault', () => {
-    const left = TROUBLED.flatMap(({ title, scenes }) =>
-      TROUBLES.flatMap((trouble) => {
-        const why = scenes[trouble];
+    const left = HEALTH_TOPOLOGIES.flatMap(({ title, scenarios }) =>
+      SERVER_CONDITIONS.flatMap((trouble) => {
+        const why = scenarios[trouble];
         return typeof why === 'string' ? [`${title}: ${trouble}. But ${why}`] : [];
       }),
     );
-    const [, ...all] = TROUBLES;
+    const [, ...all] = SERVER_CONDITIONS;
     const spared = 'a server that the locks can do without is frozen';
     const alone = `${spared}. But there is one server, and the locks need it`;
     const readOnly = 'the server takes no writes';

@@ -5,7 +5,7 @@ import { redis } from 'nestjs-interlock/redis';
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { EtcdServer } from '../support/servers/etcd-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { until } from '../support/backends/redis-trial.js';
+import { until } from '../support/backends/redis-fixture.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 
 const TTL_MS = 1_000;

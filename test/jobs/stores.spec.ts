@@ -6,11 +6,11 @@ import { redis } from 'nestjs-interlock/redis';
 import { JOB_STORE_KINDS } from '../../lib/jobs/journal-kinds.js';
 import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
 import type { ExchangeResult, JobLogStore, LogPosition, LogPage } from '../../lib/jobs/job-log-store.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
-import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
+import { MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 interface Running {
@@ -45,7 +45,7 @@ const WORLDS: readonly World[] = [
     name: 'Redis behind Sentinels',
     kind: 'redis',
     start: async () => {
-      const world = await RedisSentinelWorld.start();
+      const world = await RedisSentinelTopology.start();
       const { sentinels, name } = world;
       return { connect: () => redis({ sentinels, name }), stop: () => world.stop() };
     },
@@ -54,7 +54,7 @@ const WORLDS: readonly World[] = [
     name: 'a Redis cluster',
     kind: 'redis',
     start: async () => {
-      const world = await RedisClusterWorld.start();
+      const world = await RedisClusterTopology.start();
       return { connect: () => redis({ cluster: world.nodes }), stop: () => world.stop() };
     },
   },
@@ -66,7 +66,7 @@ const WORLDS: readonly World[] = [
       return { connect: () => postgres(server.url), stop: () => server.stop() };
     },
   },
-  ...MYSQL_WORLDS.map(({ name, start }): World => ({
+  ...MYSQL_FLAVORS.map(({ name, start }): World => ({
     name,
     kind: 'mysql',
     start: async () => {
@@ -104,7 +104,7 @@ function only({ pages }: ExchangeResult): LogPage {
 }
 
 describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   let running: Running;
   let prefixes = 0;
 

@@ -11,23 +11,33 @@ import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { Pgbouncer } from '../support/servers/pgbouncer.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { MysqlLine, PostgresLine } from '../support/network/sql-line.js';
+import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { until } from '../support/until.js';
-import { nth, Wire, type LineKind } from '../support/network/wire.js';
+import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
 
 // what goes wrong here goes wrong on purpose
 Logger.overrideLogger(false);
 
 interface Database {
   readonly name: string;
-  readonly line: LineKind;
+  readonly line: ProxyProtocol;
   readonly start: () => Promise<PostgresServer | MariadbServer>;
   readonly backend: (url: string, options?: { name?: string; create?: boolean }) => LockBackend;
 }
 
 const DATABASES: readonly Database[] = [
-  { name: 'PostgreSQL', line: PostgresLine, start: () => PostgresServer.start(), backend: postgres },
-  { name: 'MariaDB', line: MysqlLine, start: () => MariadbServer.start(...AS_MYSQL), backend: mysql },
+  {
+    name: 'PostgreSQL',
+    line: PostgresProxyConnection,
+    start: () => PostgresServer.start(),
+    backend: postgres,
+  },
+  {
+    name: 'MariaDB',
+    line: MysqlProxyConnection,
+    start: () => MariadbServer.start(...AS_MYSQL),
+    backend: mysql,
+  },
 ];
 
 const open: LockService[] = [];
@@ -49,7 +59,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
   });
   afterAll(() => server.stop());
 
-  const through = (wire: Wire): string => server.url.replace(`:${server.port}/`, `:${wire.port}/`);
+  const through = (wire: FaultProxy): string => server.url.replace(`:${server.port}/`, `:${wire.port}/`);
 
   it('have their table made by the first of many who start at the same time', async () => {
     const replicas = await Promise.all(Array.from({ length: 8 }, () => replica(backend(server.url))));
@@ -75,7 +85,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
   });
 
   it('count once what is repeated because its answer was lost, whichever it was', async () => {
-    await using wire = await Wire.to(server.port, Math.random, line);
+    await using wire = await FaultProxy.to(server.port, Math.random, line);
     const { latches } = await replica(backend(through(wire)));
     await latches.open('lost', { count: 4 });
     for (const [turn, left] of [3, 2, 1].entries()) {
@@ -138,7 +148,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
   });
 
   it('tell those who add that it is unknown when the answer was lost, and add once', async () => {
-    await using wire = await Wire.to(server.port, Math.random, line);
+    await using wire = await FaultProxy.to(server.port, Math.random, line);
     const { counters } = await replica(backend(through(wire)));
     await counters.add('sold');
     const { arrived } = wire.loseReply(nth(2, (names) => names.includes('interlock_cell_')));

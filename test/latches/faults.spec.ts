@@ -6,10 +6,10 @@ import { LockService, type LockSettings } from 'nestjs-interlock';
 import { BarrierService, CounterService, LatchService } from 'nestjs-interlock/latches';
 import { redis, type RedisOptions } from 'nestjs-interlock/redis';
 import { failure } from '../support/failure.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { Wire, type CommandFilter } from '../support/network/wire.js';
+import { FaultProxy, type CommandFilter } from '../support/network/fault-proxy.js';
 
 /** What comes at once comes within this on a busy machine, and far sooner than any timeout here. */
 const SOON_MS = 10_000;
@@ -45,10 +45,10 @@ afterEach(async () => {
 
 describe('on a Redis server in trouble,', () => {
   let server: RedisServer;
-  let wire: Wire;
+  let wire: FaultProxy;
   beforeAll(async () => {
     server = await RedisServer.start('--appendonly', 'yes', '--appendfsync', 'always');
-    wire = await Wire.to(server.port);
+    wire = await FaultProxy.to(server.port);
   });
   afterAll(async () => {
     await wire.stop();
@@ -105,7 +105,7 @@ describe('on a Redis server in trouble,', () => {
 
   it('those who wait at a latch pass after a connection was cut, and though messages are lost', async () => {
     const [deaf, counting] = [await replica(wire.url), await replica(server.url)];
-    for (const trouble of [() => wire.cut(), () => (wire.deaf = true)]) {
+    for (const trouble of [() => wire.cut(), () => (wire.dropsNotifications = true)]) {
       const name = `import-${trouble.toString()}`;
       await counting.latches.open(name, { count: 1 });
       const wait = deaf.latches.wait(name, { timeout: '60s' });
@@ -116,7 +116,7 @@ describe('on a Redis server in trouble,', () => {
       await wait;
       expect(performance.now() - startedMs).toBeLessThan(SOON_MS);
     }
-    wire.deaf = false;
+    wire.dropsNotifications = false;
   });
 
   it('the last arrival at a barrier passes though its answer is lost, and is not in the next round', async () => {
@@ -144,11 +144,11 @@ describe('on a Redis server in trouble,', () => {
       'one',
     );
     await sleep(100);
-    wire.silent();
+    wire.pause();
     await sleep(1_200);
     const passed = await Promise.all(others.map(({ barriers }) => barriers.wait('phase', options)));
     expect(passed).toEqual([{ round: 1 }, { round: 1 }]);
-    wire.audible();
+    wire.resume();
     expect(await wait).toMatchObject({
       name: 'BarrierBrokenError',
       message: expect.stringContaining('ended without this process'),
@@ -226,9 +226,9 @@ describe('on a Redis server in trouble,', () => {
 });
 
 describe('when another Redis server takes over,', () => {
-  let world: RedisSentinelWorld;
+  let world: RedisSentinelTopology;
   beforeAll(async () => {
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   });
   afterAll(() => world.stop());
   const target = () => ({ sentinels: world.sentinels, name: world.name });

@@ -7,9 +7,9 @@ import { redis } from 'nestjs-interlock/redis';
 import type { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { faultRuns } from '../support/fault-runs.js';
 import { LatchProcesses } from './support/latch-processes.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { Wire } from '../support/network/wire.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { LatchRun } from './latch-run.js';
 
 const runs = faultRuns('LATCH_FAULT_RUNS');
@@ -88,7 +88,7 @@ describe('latches, barriers and counters while', () => {
   });
 
   it.each(runs)('all connections are cut, again and again (%i)', async () => {
-    await using wire = await Wire.to(server.port);
+    await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
       async () => {
@@ -101,7 +101,7 @@ describe('latches, barriers and counters while', () => {
   });
 
   it.each(runs)('replies are lost (%i)', async () => {
-    await using wire = await Wire.to(server.port);
+    await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
       async () => {
@@ -115,9 +115,9 @@ describe('latches, barriers and counters while', () => {
   });
 
   describe('another server has to take over,', () => {
-    let world: RedisSentinelWorld;
+    let world: RedisSentinelTopology;
     beforeAll(async () => {
-      world = await RedisSentinelWorld.start();
+      world = await RedisSentinelTopology.start();
     });
     afterAll(() => world.stop());
 

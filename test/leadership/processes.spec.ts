@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { setTimeout as sleep } from 'node:timers/promises';
 import { JobReplica, nowMs, type Happening } from '../jobs/support/job-replica.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { until } from '../support/backends/redis-trial.js';
+import { until } from '../support/backends/redis-fixture.js';
 
 /** `INTERLOCK_ROUNDS=20 npm test -- processes` for the long run. */
 const ROUNDS = Number(process.env['INTERLOCK_ROUNDS'] ?? 1);

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { QueueService } from 'nestjs-interlock/queues';
-import { LoopWatch } from '../support/loop-watch.js';
+import { EventLoopMonitor } from '../support/event-loop-monitor.js';
 import { until } from '../support/until.js';
 import { consume, nowMs, type Told } from './consume.js';
 
@@ -27,7 +27,7 @@ export class FaultRun {
   private static runs = 0;
   readonly queue = 'work';
   readonly prefix = `faults-${process.pid}-${++FaultRun.runs}`;
-  private readonly loop = new LoopWatch({ now: nowMs });
+  private readonly loop = new EventLoopMonitor({ now: nowMs });
   private readonly told: Told[] = [];
   private readonly toldByVictims = new Set<Told>();
   private readonly confirmed = new Set<number>();
@@ -114,7 +114,7 @@ export class FaultRun {
     if (this.confirmed.size < MESSAGES / 10) faults.push(`only ${this.confirmed.size} pushes were confirmed`);
     for (const { what, data, atMs, overMs = 0 } of this.told) {
       // while this process has no turn, no timer fires
-      const stolenMs = overMs > SLACK_MS ? this.loop.stolenMs(atMs - overMs, atMs) : 0;
+      const stolenMs = overMs > SLACK_MS ? this.loop.stalledMs(atMs - overMs, atMs) : 0;
       if (what === 'waited' && overMs - stolenMs > SLACK_MS)
         faults.push(
           `a wait took ${Math.round(overMs)} ms too long, of which ${Math.round(stolenMs)} were stolen`,

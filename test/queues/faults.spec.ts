@@ -8,10 +8,10 @@ import { redis } from 'nestjs-interlock/redis';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { MysqlLine, PostgresLine } from '../support/network/sql-line.js';
-import { Wire, type CommandFilter, type LineKind } from '../support/network/wire.js';
+import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
+import { FaultProxy, type CommandFilter, type ProxyProtocol } from '../support/network/fault-proxy.js';
 import { FaultRun, nowMs, VISIBILITY_MS } from './fault-rig.js';
 import { IS_SAMPLED } from '../support/variants.js';
 
@@ -36,7 +36,7 @@ interface Place {
   readonly create: (url: string) => LockBackend;
   /** For a process of its own. */
   readonly target: (url: string) => object;
-  readonly line?: LineKind;
+  readonly line?: ProxyProtocol;
   /** The calls that are steps on queues. */
   readonly steps: CommandFilter;
 }
@@ -55,7 +55,7 @@ const PLACES: readonly Place[] = [
     start: () => PostgresServer.start(),
     create: (url) => postgres(url, { max: 3 }),
     target: (url) => ({ postgres: url }),
-    line: PostgresLine,
+    line: PostgresProxyConnection,
     steps: isOfQueues,
   },
   {
@@ -63,7 +63,7 @@ const PLACES: readonly Place[] = [
     start: () => MariadbServer.start(),
     create: (url) => mysql(url, { connectionLimit: 3 }),
     target: (url) => ({ mysql: url }),
-    line: MysqlLine,
+    line: MysqlProxyConnection,
     steps: isOfQueues,
   },
 ];
@@ -96,7 +96,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
   });
 
   const onServer = (): LockBackend => create(server.url);
-  const through = (wire: Wire) => (): LockBackend =>
+  const through = (wire: FaultProxy) => (): LockBackend =>
     create(server.url.replace(`:${server.port}`, `:${wire.port}`));
 
   it.each(runs)('a consumer is killed (%i)', async () => {
@@ -134,7 +134,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
   });
 
   it.each(runs)('all connections are cut (%i)', async () => {
-    await using wire = await Wire.to(server.port, Math.random, line);
+    await using wire = await FaultProxy.to(server.port, Math.random, line);
     await play(through(wire), async (run) => {
       run.push();
       for (let time = 0; time < 5; time++) {
@@ -145,7 +145,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
   });
 
   it.each(runs)('replies are lost (%i)', async () => {
-    await using wire = await Wire.to(server.port, Math.random, line);
+    await using wire = await FaultProxy.to(server.port, Math.random, line);
     await play(through(wire), async (run) => {
       run.push();
       for (let time = 0; time < 8; time++) {
@@ -158,10 +158,10 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
 });
 
 describe('queues on Redis with two replicas that have to acknowledge', () => {
-  let world: RedisSentinelWorld;
+  let world: RedisSentinelTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   });
   afterAll(() => world.stop());
 

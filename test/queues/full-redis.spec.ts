@@ -1,12 +1,12 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { redis } from 'nestjs-interlock/redis';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { Peer } from './store-suite.js';
 
 const server = await RedisServer.start();
-const trial = new BackendTrial();
+const trial = new BackendFixture();
 afterAll(async () => {
   await trial.stopAll();
   await server.stop();

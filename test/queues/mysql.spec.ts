@@ -2,19 +2,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { mysql } from 'nestjs-interlock/mysql';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
-import type { Client } from '../support/backends/backend-trial.js';
-import { MysqlTrial } from '../support/backends/mysql-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import type { Client } from '../support/backends/backend-fixture.js';
+import { MysqlFixture } from '../support/backends/mysql-fixture.js';
+import { AS_MYSQL, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 
 const wait = (ms: number): Promise<void> => sleep(ms);
 
-describe.each(MYSQL_WORLDS)('a server of $name', ({ name, start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('a server of $name', ({ name, start }) => {
+  let trial: MysqlFixture;
   let client: Client;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start(...(name === 'MariaDB' ? AS_MYSQL : [])));
+    trial = new MysqlFixture(await start(...(name === 'MariaDB' ? AS_MYSQL : [])));
     client = await trial.connect();
   });
   afterAll(() => trial.close());

@@ -6,8 +6,8 @@ import { postgres } from 'nestjs-interlock/postgres';
 import type { NewMessage, QueueTransaction } from '../../lib/queues/queue-store.js';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
+import { AS_MYSQL, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 import { Peer } from './store-suite.js';
@@ -38,7 +38,7 @@ const DATABASES: readonly Database[] = [
       return client;
     },
   },
-  ...MYSQL_WORLDS.map((world): Database => ({
+  ...MYSQL_FLAVORS.map((world): Database => ({
     name: world.name,
     start: () => world.start(...AS_MYSQL),
     backend: mysql,
@@ -53,7 +53,7 @@ const DATABASES: readonly Database[] = [
 ];
 
 describe.each(DATABASES)('a push in a transaction on $name', (database) => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const connections: Connection[] = [];
   let server: Awaited<ReturnType<Database['start']>>;
   let backend: LockBackend;

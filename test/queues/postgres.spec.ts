@@ -2,18 +2,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { postgres } from 'nestjs-interlock/postgres';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
-import type { Client } from '../support/backends/backend-trial.js';
-import { PostgresTrial } from '../support/backends/postgres-trial.js';
+import type { Client } from '../support/backends/backend-fixture.js';
+import { PostgresFixture } from '../support/backends/postgres-fixture.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 
 const wait = (ms: number): Promise<void> => sleep(ms);
 
 describe('a PostgreSQL server', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   let client: Client;
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     client = await trial.connect();
   });
   afterAll(() => trial.close());

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { describeQueues } from './queues-suite.js';
 import { describeQueueStore } from './store-suite.js';
 import { REDIS_WORLDS, type World } from './worlds.js';
@@ -10,7 +10,7 @@ import { variants } from '../support/variants.js';
 const wait = (ms: number): Promise<void> => sleep(ms);
 
 describe.each(variants(REDIS_WORLDS))('$where', ({ where, start }) => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   let world: World;
   beforeAll(async () => {
     world = await start();

@@ -11,8 +11,8 @@ import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import type { RedisLink, ServerLink, SqlLink } from '../../lib/spi/server-link.js';
-import { BackendTrial } from '../support/backends/backend-trial.js';
-import { AS_MYSQL, MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { BackendFixture } from '../support/backends/backend-fixture.js';
+import { AS_MYSQL, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
@@ -89,7 +89,7 @@ async function connect(
   server: { readonly url: string; stop(): Promise<void> },
   backendAt: (url: string) => LockBackend,
 ): Promise<VirtualTimeStore> {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const link = (await trial.start(backendAt(server.url))).backend.link?.();
   if (!link) throw new Error('The backend has no link.');
   const fixture = new VirtualTimeStore(link, () => trial.stopAll().then(() => server.stop()));
@@ -105,7 +105,7 @@ export const VIRTUAL_TIME_STORES: readonly {
   { name: 'memory', start: async () => new VirtualTimeStore(undefined, async () => undefined) },
   { name: 'Redis', start: async () => connect(await RedisServer.start(), redis) },
   { name: 'PostgreSQL', isSql: true, start: async () => connect(await PostgresServer.start(), postgres) },
-  ...MYSQL_WORLDS.map((world) => ({
+  ...MYSQL_FLAVORS.map((world) => ({
     name: world.name,
     isSql: true as const,
     start: async () => connect(await world.start(...AS_MYSQL), mysql),

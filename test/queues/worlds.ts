@@ -1,8 +1,8 @@
 import { createClient } from 'redis';
 import type { LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 /** Servers on which queues are offered, and how a client reaches them. */
@@ -26,7 +26,7 @@ export const REDIS_WORLDS: readonly { readonly where: string; start(): Promise<W
   {
     where: 'the primary that Sentinels name',
     start: async () => {
-      const world = await RedisSentinelWorld.start();
+      const world = await RedisSentinelTopology.start();
       const target = { sentinels: world.sentinels, name: world.name, replicas: 1 };
       return { target, create: () => redis(target), stop: () => world.stop() };
     },
@@ -34,7 +34,7 @@ export const REDIS_WORLDS: readonly { readonly where: string; start(): Promise<W
   {
     where: 'a Redis cluster',
     start: async () => {
-      const world = await RedisClusterWorld.start();
+      const world = await RedisClusterTopology.start();
       const target = { cluster: world.nodes, replicas: 1 };
       return { target, create: () => redis(target), stop: () => world.stop() };
     },

@@ -9,16 +9,16 @@ import { MariadbServer } from '../support/servers/mariadb-server.js';
 import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { Pgbouncer } from '../support/servers/pgbouncer.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
-import { MysqlLine, PostgresLine } from '../support/network/sql-line.js';
+import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { until } from '../support/until.js';
-import { nth, Wire, type LineKind } from '../support/network/wire.js';
+import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
 
 // what goes wrong here goes wrong on purpose
 Logger.overrideLogger(false);
 
 interface Database {
   readonly name: string;
-  readonly line: LineKind;
+  readonly line: ProxyProtocol;
   readonly start: () => Promise<PostgresServer | MariadbServer>;
   /** Makes each such change of that table take half a second. */
   readonly slowDown: (change: string, table: string) => string;
@@ -29,7 +29,7 @@ interface Database {
 const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
-    line: PostgresLine,
+    line: PostgresProxyConnection,
     start: () => PostgresServer.start(),
     backend: postgres,
     slowDown: (change, table) => `
@@ -39,7 +39,7 @@ const DATABASES: readonly Database[] = [
   },
   {
     name: 'MariaDB',
-    line: MysqlLine,
+    line: MysqlProxyConnection,
     start: () => MariadbServer.start(...AS_MYSQL),
     backend: mysql,
     slowDown: (change, table) =>
@@ -79,8 +79,8 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
   });
   afterAll(() => server.stop());
 
-  const wired = async (): Promise<{ signals: SignalService; wire: Wire }> => {
-    const wire = await Wire.to(server.port, Math.random, line);
+  const wired = async (): Promise<{ signals: SignalService; wire: FaultProxy }> => {
+    const wire = await FaultProxy.to(server.port, Math.random, line);
     closers.push(() => wire.stop());
     const url = server.url.replace(`:${server.port}/`, `:${wire.port}/`);
     return { signals: await replica(backend(url), prefix), wire };
@@ -229,7 +229,7 @@ describe('signals on PostgreSQL where not everybody can listen', () => {
   });
 
   it('are found by a listener whose connection for messages is away, and no longer late after the first', async () => {
-    await using wire = await Wire.to(server.port, Math.random, PostgresLine);
+    await using wire = await FaultProxy.to(server.port, Math.random, PostgresProxyConnection);
     await wire.refuse();
     const listen = server.url.replace(`:${server.port}/`, `:${wire.port}/`);
     const deaf = await replica(postgres(server.url, { listen }), 'deaf');

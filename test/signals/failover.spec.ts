@@ -3,8 +3,8 @@ import { Logger } from '@nestjs/common';
 import { LockService, type LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { SignalService } from 'nestjs-interlock/signals';
-import { RedisClusterWorld } from '../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { until } from '../support/until.js';
 
 /** Until the server, which may be another one by now, has heard of all who wait. */
@@ -48,13 +48,13 @@ async function waitThrough(create: () => LockBackend, failOver: () => Promise<un
 }
 
 it('a fail-over by Sentinels leaves nobody waiting for what has been', async () => {
-  await using world = await RedisSentinelWorld.start();
+  await using world = await RedisSentinelTopology.start();
   const create = (): LockBackend => redis({ sentinels: world.sentinels, name: world.name });
   await waitThrough(create, () => world.failOver());
 });
 
 it('a fail-over that loses who waits has them told', async () => {
-  await using world = await RedisClusterWorld.start();
+  await using world = await RedisClusterTopology.start();
   const create = (): LockBackend => redis({ cluster: world.nodes });
   await waitThrough(create, async () => world.losingFailOver(await world.primaryOf('{failover}')));
 });

@@ -6,12 +6,12 @@ import { redis } from 'nestjs-interlock/redis';
 import { SignalService } from 'nestjs-interlock/signals';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
-import { nth, Wire } from '../support/network/wire.js';
+import { nth, FaultProxy } from '../support/network/fault-proxy.js';
 
 /** A service whose way to the server can be disturbed. */
 interface Party {
   readonly signals: SignalService;
-  readonly wire: Wire;
+  readonly wire: FaultProxy;
 }
 
 let server: RedisServer;
@@ -33,7 +33,7 @@ let parties = 0;
 async function several(count: number): Promise<[Party, Party, ...Party[]]> {
   const prefix = `faults-${++parties}`;
   const all = Array.from({ length: count }, async () => {
-    const wire = await Wire.to(server.port);
+    const wire = await FaultProxy.to(server.port);
     const locks = new LockService(redis(wire.url), { prefix, ttl: '3s' });
     const signals = new SignalService(locks);
     await signals.onModuleInit();
@@ -168,14 +168,14 @@ describe('signals on a Redis server in trouble', () => {
   it('who waits for less time than a silent server is given is not told that nothing came', async () => {
     const [one] = await several(2);
     await one.signals.tryWait('nothing', { timeout: 0 });
-    one.wire.silent();
+    one.wire.pause();
     const startMs = performance.now();
     await expect(one.signals.tryWait('x', { timeout: 100 })).rejects.toMatchObject({
       name: 'LockUnavailableError',
       message: expect.stringContaining('the server did not respond in time'),
     });
     expect(performance.now() - startMs).toBeLessThan(1_000);
-    one.wire.audible();
+    one.wire.resume();
   });
 
   it('a silent server keeps nobody longer than was said, and nobody is told that nothing came', async () => {
@@ -183,7 +183,7 @@ describe('signals on a Redis server in trouble', () => {
     const outcome = Promise.allSettled([one.signals.wait('x', { timeout: '3s' })]);
     await one.signals.tryWait('nothing', { timeout: 0 });
     const startMs = performance.now();
-    for (const { wire } of [one, two]) wire.silent();
+    for (const { wire } of [one, two]) wire.pause();
     await expect(two.signals.broadcast('x')).rejects.toMatchObject({ name: 'LockUnavailableError' });
     const [settled] = await outcome;
     expect(settled).toMatchObject({
@@ -193,6 +193,6 @@ describe('signals on a Redis server in trouble', () => {
       },
     });
     expect(performance.now() - startMs).toBeLessThan(5_000);
-    for (const { wire } of [one, two]) wire.audible();
+    for (const { wire } of [one, two]) wire.resume();
   });
 });

@@ -5,9 +5,9 @@ import type { LockBackend } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { faultRuns } from '../support/fault-runs.js';
-import { RedisSentinelWorld } from '../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
-import { Wire } from '../support/network/wire.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { SignalRun } from './signal-run.js';
 
 const CHILD = 'test/signals/support/signal-child';
@@ -73,7 +73,7 @@ describe('signals that are sent while', () => {
   });
 
   it.each(runs)('all connections are cut, again and again (%i)', async () => {
-    await using wire = await Wire.to(server.port);
+    await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
       async (run) => {
@@ -87,7 +87,7 @@ describe('signals that are sent while', () => {
   });
 
   it.each(runs)('replies are lost (%i)', async () => {
-    await using wire = await Wire.to(server.port);
+    await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
       async (run) => {
@@ -102,9 +102,9 @@ describe('signals that are sent while', () => {
   });
 
   describe('another server has to take over,', () => {
-    let world: RedisSentinelWorld;
+    let world: RedisSentinelTopology;
     beforeAll(async () => {
-      world = await RedisSentinelWorld.start();
+      world = await RedisSentinelTopology.start();
     });
     afterAll(() => world.stop());
 

@@ -10,7 +10,7 @@ import { QueueModule, QueueService } from 'nestjs-interlock/queues';
 import { SignalModule, SignalService } from 'nestjs-interlock/signals';
 import { migrationOf } from '../../lib/cli/lock-url.js';
 import { findProgram } from '../../scripts/servers.mjs';
-import { MYSQL_WORLDS } from '../support/servers/mysql-by-url.js';
+import { MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
@@ -64,7 +64,7 @@ describe('with create: false and only the printed SQL', () => {
     await expectEveryFeatureToWork(postgres(url.href, { ...where, create: false }));
   });
 
-  it.each(MYSQL_WORLDS)('every feature works on $name', async ({ start }) => {
+  it.each(MYSQL_FLAVORS)('every feature works on $name', async ({ start }) => {
     const server = await start();
     try {
       const { hostname, port, username, password, pathname } = new URL(server.url);

@@ -1,4 +1,4 @@
-/** What a promise is rejected with; handled from the start, though it is looked at later. */
+/** Returns a promise's rejection reason. The rejection is handled immediately, so it can be awaited later. */
 export function failure(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     (value) => {

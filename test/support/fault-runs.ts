@@ -1,7 +1,7 @@
 /**
- * How often each fault is tried: once, or as often as the variable says, for a verdict.
+ * Returns the run numbers for each fault: one run, or as many as the environment variable specifies.
  *
- * @param variable as in `SIGNAL_FAULT_RUNS=25 node scripts/test.mjs test/signals/trials.spec.ts`
+ * @param variable such as `SIGNAL_FAULT_RUNS`
  */
 export function faultRuns(variable: string): readonly number[] {
   return Array.from({ length: Number(process.env[variable] ?? 1) }, (_, nth) => nth + 1);

@@ -6,9 +6,9 @@ export class Gate<T = void> {
   });
 }
 
-/** Looks again and again, in turns of the event loop, until it is so; the test's own time-out is the limit. */
-export async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isSo())) {
+/** Polls a condition on every event-loop tick, bounded only by the test's timeout. */
+export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
+  while (!(await condition())) {
     await new Promise<void>((resolve) => {
       setImmediate(resolve);
     });

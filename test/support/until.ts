@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** For what never comes: a busy machine may take its time. */
+/** Generous, because a busy machine can be slow. */
 const LIMIT_MS = 60_000;
 
-/** Looks again and again, with a short pause, until it is so; fails with `what` when it takes too long. */
+/** Polls until a condition holds. On timeout, fails with the description `what`. */
 export async function until(
   reached: () => boolean | Promise<boolean>,
   what: string,

@@ -1,4 +1,4 @@
-/** Replaces the date of this process by one that stands where a test puts it. Timers are left alone. */
+/** Replaces `Date` with one that the test controls. Timers are unaffected. */
 export class WallClock implements Disposable {
   private readonly original = globalThis.Date;
 

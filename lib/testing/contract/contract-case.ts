@@ -1,6 +1,6 @@
 import type { BackendTraits, LockMode } from '../../spi/lock-backend.js';
 import type { ClaimedTraits } from './contract-options.js';
-import type { Trial } from './trial.js';
+import type { ContractFixture } from './contract-fixture.js';
 
 export const ALL_MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
 
@@ -22,7 +22,7 @@ export interface ContractCase {
 
 /** A case that can be run. */
 export interface RunnableCase extends ContractCase {
-  run(trial: Trial): Promise<void>;
+  run(fixture: ContractFixture): Promise<void>;
 }
 
 interface Definition {
@@ -43,12 +43,12 @@ interface Definition {
 
 /** A case that is run once, and needs all its modes. */
 export interface CaseDefinition extends Definition {
-  run(trial: Trial): Promise<void>;
+  run(fixture: ContractFixture): Promise<void>;
 }
 
 /** A case that is run in each mode. */
 export interface ModalDefinition extends Definition {
-  runIn(mode: LockMode, trial: Trial): Promise<void>;
+  runIn(mode: LockMode, fixture: ContractFixture): Promise<void>;
 }
 
 /** Builds the cases of one theme. */
@@ -69,21 +69,21 @@ function needFences(one: RunnableCase): RunnableCase {
 function single(theme: string, definition: CaseDefinition): RunnableCase {
   const { id, title, lines = [], modes = ['exclusive'] } = definition;
   const name = `${label(lines)} ${title}`;
-  return { id, theme, name, lines, modes, ...judge(definition, modes), run: definition.run };
+  return { id, theme, name, lines, modes, ...applicability(definition, modes), run: definition.run };
 }
 
 function inEachMode(theme: string, definition: ModalDefinition): RunnableCase[] {
   const { id, title, lines = [] } = definition;
   return (definition.modes ?? ALL_MODES).map((mode) => {
-    // who is kept out by a reader is a writer
+    // Testing a reader needs a writer as its rival.
     const modes: LockMode[] = mode === 'shared' ? ['shared', 'exclusive'] : [mode];
     const name = `${label(lines)} ${title} (${mode})`;
-    const run = (trial: Trial): Promise<void> => definition.runIn(mode, trial);
-    return { id: `${id}/${mode}`, theme, name, lines, modes, ...judge(definition, modes), run };
+    const run = (fixture: ContractFixture): Promise<void> => definition.runIn(mode, fixture);
+    return { id: `${id}/${mode}`, theme, name, lines, modes, ...applicability(definition, modes), run };
   });
 }
 
-function judge(
+function applicability(
   { wakeUp, stay = false, reserve = false, delayed = false }: Definition,
   modes: readonly LockMode[],
 ): Pick<ContractCase, 'appliesTo'> {

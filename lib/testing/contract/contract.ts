@@ -1,5 +1,6 @@
+/** Registers the conformance suite for lock backends with a test runner. */
 import assert from 'node:assert/strict';
-import { Ahead } from './ahead.js';
+import { LookaheadRunner } from './lookahead-runner.js';
 import { abandonment } from './cases/abandonment.js';
 import { basics } from './cases/basics.js';
 import { fences } from './cases/fences.js';
@@ -16,7 +17,7 @@ import { waiting } from './cases/waiting.js';
 import type { ContractCase, RunnableCase } from './contract-case.js';
 import type { ContractOptions } from './contract-options.js';
 import { globalRunner } from './runner.js';
-import { Trial, TRIAL_LIMIT_MS } from './trial.js';
+import { ContractFixture, CASE_TIMEOUT_MS } from './contract-fixture.js';
 
 const runnable: readonly RunnableCase[] = [
   ...traits,
@@ -71,8 +72,8 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
   const ran = new Set<string>();
   const ruledOut = new Set<string>();
   const applicable = runnable.filter((one) => one.appliesTo(options.traits));
-  const ahead = new Ahead(
-    applicable.map((one) => () => Trial.run(options, one.run)),
+  const ahead = new LookaheadRunner(
+    applicable.map((one) => () => ContractFixture.run(options, one.run)),
     options.sideBySide ?? 1,
   );
   for (const { id } of runnable) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
@@ -84,11 +85,11 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
             ran.add(one.id);
             return ahead.result(applicable.indexOf(one));
           };
-          it(one.name, run, TRIAL_LIMIT_MS);
+          it(one.name, run, CASE_TIMEOUT_MS);
         }
       });
     }
-    // in a block of its own: Mocha runs the tests of a block before the blocks in it
+    // A separate block, because Mocha runs a block's tests before its nested blocks.
     describe('completeness', () => {
       it('[seam] ran every case that the traits do not rule out', () => checkComplete(ran, ruledOut));
       it('[seam] leaves nothing on the server', () => checkEmpty(options));

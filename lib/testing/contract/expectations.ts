@@ -1,3 +1,4 @@
+/** Assertions on backend responses. */
 import assert from 'node:assert/strict';
 import type { Certainty } from '../../spi/backend-error.js';
 import { isGrant, type Grant, type Place } from '../../spi/lock-backend.js';
@@ -12,7 +13,7 @@ export function expectPlace(answer: Grant | Place): Place {
   assert.fail(`expected the key to be busy, but got a grant with fencing token ${answer.fence}`);
 }
 
-/** Expects a rejection with a BackendError, of that certainty unless any will do. */
+/** Expects a rejection with a BackendError, and checks its certainty if one is given. */
 export async function expectBackendError(call: Promise<unknown>, certainty?: Certainty): Promise<void> {
   const reason = await call.then(
     (value: unknown) => assert.fail(`expected a rejection, but got ${describe(value)}`),
@@ -25,9 +26,13 @@ export async function expectBackendError(call: Promise<unknown>, certainty?: Cer
     'BackendError',
     `the call must reject with a BackendError, not with ${String(reason)}`,
   );
-  const said = (reason as Error & { certainty?: unknown }).certainty;
-  if (certainty) assert.equal(said, certainty, `the error's certainty must be ${certainty}`);
-  else assert(said === 'denied' || said === 'unknown', "the error's certainty must be 'denied' or 'unknown'");
+  const actual = (reason as Error & { certainty?: unknown }).certainty;
+  if (certainty) assert.equal(actual, certainty, `the error's certainty must be ${certainty}`);
+  else
+    assert(
+      actual === 'denied' || actual === 'unknown',
+      "the error's certainty must be 'denied' or 'unknown'",
+    );
 }
 
 function describe(value: unknown): string {

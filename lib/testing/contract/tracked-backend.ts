@@ -1,3 +1,4 @@
+/** A backend wrapper that tracks open claims for cleanup after a test, and measures response times. */
 import {
   isGrant,
   type BackendContext,
@@ -11,42 +12,38 @@ import {
   type RenewOutcome,
 } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
-import type { Strain } from './strain.js';
+import type { OverloadDetector } from './overload-detector.js';
 
-const RENEWALS_MORE = 3;
-/** Whoever is to show life within that does so in one step with the others. */
-const MOMENT_MS = 100;
+const MAX_RENEW_RETRIES = 3;
+/** Heartbeats that are due within this window share one request. */
+const BATCH_WINDOW_MS = 100;
 
-/** A place, and how it shows life without asking. */
+/** A queue entry that can send heartbeats. */
 export interface TrackedPlace extends Place {
-  /** Whether it should ask. Only for backends with the optional `stay`. */
+  /** Resolves with whether the waiter should retry. Only for backends with the optional `stay`. */
   readonly stay?: () => Promise<boolean>;
 }
 
-/**
- * Notes which claims may still have something on the server, so that a test need not tidy up after itself, and how long
- * the server takes.
- */
 export class TrackedBackend implements LockBackend {
   readonly traits: BackendTraits;
   readonly stay?: (claims: readonly Claim[]) => Promise<readonly boolean[]>;
   readonly reserve?: (grant: Grant, count: number) => Promise<bigint | undefined>;
-  /** How many claims wait for their answer. */
-  asking = 0;
+  /** The number of claims awaiting a response. */
+  inFlight = 0;
   private clock: Clock | undefined;
-  /** Those who are to show life next, and what they will be answered. */
-  private present: Claim[] = [];
+  /** The claims of the next heartbeat. */
+  private batch: Claim[] = [];
   private heartbeat: Promise<readonly boolean[]> | undefined;
 
   /** @param open the claims of all clients of a test, by key and owner */
   constructor(
     private readonly inner: LockBackend,
     private readonly open: Map<string, Claim>,
-    private readonly strain: Strain,
+    private readonly overload: OverloadDetector,
   ) {
     this.traits = inner.traits;
     if (inner.stay)
-      this.stay = async (claims) => await strain.timed(inner.stay?.(claims) ?? Promise.resolve([]));
+      this.stay = async (claims) => await overload.timed(inner.stay?.(claims) ?? Promise.resolve([]));
     if (inner.reserve) this.reserve = async (grant, count) => inner.reserve?.(grant, count);
   }
 
@@ -56,18 +53,18 @@ export class TrackedBackend implements LockBackend {
   }
 
   claim(claim: Claim): Promise<Grant | Place> {
-    return this.ask(claim, () => this.inner.claim(claim));
+    return this.request(claim, () => this.inner.claim(claim));
   }
 
   async abandon(claim: Claim): Promise<void> {
-    await this.strain.timed(this.inner.abandon(claim));
+    await this.overload.timed(this.inner.abandon(claim));
     this.open.delete(nameOf(claim));
   }
 
-  /** Asks again for those that are not known, as the core does: a row may be locked for a moment by somebody else. */
+  /** Retries unknown outcomes, as the core does: another transaction may lock a row briefly. */
   async renew(grants: readonly Grant[]): Promise<readonly RenewOutcome[]> {
-    const outcomes = [...(await this.strain.timed(this.inner.renew(grants)))];
-    for (let more = 0; more < RENEWALS_MORE && outcomes.includes('unknown'); more++) {
+    const outcomes = [...(await this.overload.timed(this.inner.renew(grants)))];
+    for (let more = 0; more < MAX_RENEW_RETRIES && outcomes.includes('unknown'); more++) {
       const unknown = [...outcomes.keys()].filter((nth) => outcomes[nth] === 'unknown');
       const answers = await this.inner.renew(unknown.flatMap((nth) => grants[nth] ?? []));
       unknown.forEach((nth, at) => (outcomes[nth] = answers[at] ?? 'unknown'));
@@ -76,13 +73,13 @@ export class TrackedBackend implements LockBackend {
   }
 
   async release(grant: Grant, lingerMs?: number, followed?: boolean): Promise<'released' | 'gone'> {
-    const outcome = await this.strain.timed(this.inner.release(grant, lingerMs, followed));
+    const outcome = await this.overload.timed(this.inner.release(grant, lingerMs, followed));
     this.open.delete(nameOf(grant.claim));
     return outcome;
   }
 
   inspect(key: string): Promise<LockSnapshot | null> {
-    return this.strain.timed(this.inner.inspect(key));
+    return this.overload.timed(this.inner.inspect(key));
   }
 
   list(prefix: string): AsyncIterable<LockSnapshot | undefined> {
@@ -101,13 +98,13 @@ export class TrackedBackend implements LockBackend {
     return this.inner.stop();
   }
 
-  private async ask(claim: Claim, send: () => Promise<Grant | Place>): Promise<Grant | Place> {
+  private async request(claim: Claim, send: () => Promise<Grant | Place>): Promise<Grant | Place> {
     this.open.set(nameOf(claim), claim);
-    this.asking++;
+    this.inFlight++;
     try {
-      return this.track(claim, await this.strain.timed(send()));
+      return this.track(claim, await this.overload.timed(send()));
     } finally {
-      this.asking--;
+      this.inFlight--;
     }
   }
 
@@ -116,28 +113,28 @@ export class TrackedBackend implements LockBackend {
     return {
       busy: answer.busy,
       onHint: (wake) => answer.onHint(wake),
-      ...(this.stay && { stay: () => this.showLife(claim) }),
-      retry: () => this.ask(claim, () => answer.retry()),
+      ...(this.stay && { stay: () => this.joinHeartbeat(claim) }),
+      retry: () => this.request(claim, () => answer.retry()),
     };
   }
 
-  /** As the core does it: a step for all, however many wait. */
-  private async showLife(claim: Claim): Promise<boolean> {
-    const nth = this.present.push(claim) - 1;
-    this.heartbeat ??= this.beat();
+  /** Batches the heartbeats of all waiters into one request, as the core does. */
+  private async joinHeartbeat(claim: Claim): Promise<boolean> {
+    const nth = this.batch.push(claim) - 1;
+    this.heartbeat ??= this.sendHeartbeat();
     const answers = await this.heartbeat;
     return answers[nth] ?? true;
   }
 
-  private async beat(): Promise<readonly boolean[]> {
+  private async sendHeartbeat(): Promise<readonly boolean[]> {
     await new Promise<void>((resolve) => {
-      this.clock?.setTimer(resolve, MOMENT_MS);
+      this.clock?.setTimer(resolve, BATCH_WINDOW_MS);
     });
-    const { present } = this;
-    this.present = [];
+    const { batch } = this;
+    this.batch = [];
     this.heartbeat = undefined;
-    // nothing is heard of a call that fails: then each asks by itself
-    return this.inner.stay?.(present).catch(() => []) ?? [];
+    // If the heartbeat fails, each waiter retries individually.
+    return this.inner.stay?.(batch).catch(() => []) ?? [];
   }
 }
 

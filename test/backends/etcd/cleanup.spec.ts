@@ -2,8 +2,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import fc from 'fast-check';
 import { isGrant, type Claim, type Grant } from '../../../lib/spi/lock-backend.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
-import { busy, failureOf, granted } from '../../support/backends/redis-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
+import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
 import { until } from '../../support/until.js';
 import { variants } from '../../support/variants.js';
 import { failWith, intercept, pauseAfter, stopClock } from './interception.js';
@@ -35,7 +35,7 @@ it.each(variants([1, 2, 3, 4, 5]))(
   'keys, leases and watches return to their baseline (seed %i)',
   async (seed) => {
     await using own = await EtcdServer.start();
-    await using trial = new EtcdTrial(own);
+    await using trial = new EtcdFixture(own);
     const backends = [(await trial.client()).backend, (await trial.client()).backend];
     const sharedTtls = [5_000, 30_000, 60_000];
     for (const backend of backends)
@@ -98,7 +98,7 @@ it.each(variants([1, 2, 3, 4, 5]))(
 
 describe('after an unknown outcome', () => {
   it('a delayed claim has no effect once its retry found the lock busy', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = await granted(backend, trial.claim());
     let deliver!: () => Promise<object>;
@@ -115,7 +115,7 @@ describe('after an unknown outcome', () => {
   });
 
   it('an adopted lock expires', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const [one, other] = [await trial.client(), await trial.client()];
     const grant = await granted(one.backend, trial.claim({ ttlMs: HOUR_MS }));
     intercept('KV/Txn', (send) => send().then(() => failWith(TIMED_OUT)));
@@ -124,7 +124,7 @@ describe('after an unknown outcome', () => {
   });
 
   it('the revocation of a lease is repeated', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = await granted(backend, trial.claim({ ttlMs: HOUR_MS }));
     const [lease] = await trial.leases();
@@ -139,7 +139,7 @@ describe('after an unknown outcome', () => {
 
 describe('a process that pauses before it handles a response', () => {
   it('does not cut short a minHold that began meanwhile', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const [holder, paused] = [await trial.client(), await trial.client()];
     const grant = await granted(holder.backend, trial.claim());
     pauseAfter('KV/Range', () => holder.backend.release(grant, 50_000));
@@ -148,7 +148,7 @@ describe('a process that pauses before it handles a response', () => {
   });
 
   it('releases with minHold a lock that was extended meanwhile', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = await granted(backend, trial.claim());
     pauseAfter('KV/Range', () => backend.renew([withTtl(grant, 40_000)]));
@@ -157,7 +157,7 @@ describe('a process that pauses before it handles a response', () => {
   });
 
   it('does not force-release the next holder', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const [{ backend }, paused] = [await trial.client(), await trial.client()];
     let grant = await granted(backend, trial.claim());
     pauseAfter('KV/Range', async () => {
@@ -171,7 +171,7 @@ describe('a process that pauses before it handles a response', () => {
   it.each([500, 501])(
     'does not report a lock that expired meanwhile as renewed (new TTL %i)',
     async (ttlMs) => {
-      await using trial = new EtcdTrial(server);
+      await using trial = new EtcdFixture(server);
       const { backend } = await trial.client();
       const resume = stopClock(trial.clock);
       const grant = await granted(backend, trial.claim({ ttlMs: 500 }));

@@ -3,10 +3,10 @@ import { EtcdClient } from '../../../lib/backends/etcd/client/etcd-client.js';
 import { EtcdFailure } from '../../../lib/backends/etcd/client/etcd-failure.js';
 import type { Operation } from '../../../lib/backends/etcd/client/messages.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import { isClaim } from '../../support/network/etcd-line.js';
+import { isClaim } from '../../support/network/etcd-protocol.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
-import { busy, failureOf, granted, until } from '../../support/backends/redis-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
+import { busy, failureOf, granted, until } from '../../support/backends/redis-fixture.js';
 
 let server: EtcdServer;
 beforeAll(async () => {
@@ -30,13 +30,13 @@ function overhear() {
   };
 }
 
-async function lockOften(trial: EtcdTrial, backend: LockBackend): Promise<void> {
+async function lockOften(trial: EtcdFixture, backend: LockBackend): Promise<void> {
   for (let nth = 0; nth < 10; nth++) await backend.release(await granted(backend, trial.claim()));
 }
 
 describe('the names in a line, all of which etcd goes through until it compacts,', () => {
   it('are two for a process, however often it locks, hands on, is refused or gives up', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const heard = overhear();
     await lockOften(trial, backend);
@@ -55,11 +55,11 @@ describe('the names in a line, all of which etcd goes through until it compacts,
   });
 
   it('let no release that comes late end the lock of a later owner', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const heard = overhear();
     const lost = trial.claim();
-    wire.loseReply(isClaim);
+    proxy.loseReply(isClaim);
     await failureOf(backend.claim(lost));
     await backend.abandon(lost);
     await lockOften(trial, backend);
@@ -71,14 +71,14 @@ describe('the names in a line, all of which etcd goes through until it compacts,
   });
 
   it('give an owner who comes by another client what it has, and nothing beside', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const [one, other] = [await trial.client(), await trial.client()];
     const claim = trial.claim({ queue: true });
     const { fence } = await granted(one.backend, claim);
     const again = await granted(other.backend, claim);
-    expect([again.fence, await trial.inLine()]).toEqual([fence, [claim.owner]]);
+    expect([again.fence, await trial.owners()]).toEqual([fence, [claim.owner]]);
     expect(await other.backend.release(again)).toBe('released');
-    expect(await trial.inLine()).toEqual([]);
+    expect(await trial.owners()).toEqual([]);
   });
 });
 
@@ -94,10 +94,10 @@ describe('a step that was carried out is not said to be denied when the server r
   }
 
   it('the release of a lock whose first answer was lost', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim();
-    wire.loseReply(isClaim);
+    proxy.loseReply(isClaim);
     await failureOf(backend.claim(claim));
     const grant = await granted(backend, claim);
     refuseAfter('requestDeleteRange');
@@ -105,7 +105,7 @@ describe('a step that was carried out is not said to be denied when the server r
   });
 
   it('a claim that has joined a line, and cannot read all of it', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     for (let nth = 0; nth < 9; nth++) await server.put(`interlock/${trial.key}/stray${nth}`, 'x');
     const claim = trial.claim({ queue: true });
@@ -118,28 +118,28 @@ describe('a process that has come to expect free keys', () => {
   it.each([true, false])(
     'is refused a busy one, by one call more the first time (waiting: %s)',
     async (queue) => {
-      await using trial = new EtcdTrial(server);
-      const [{ backend, wire }, other] = [await trial.client(), await trial.client()];
+      await using trial = new EtcdFixture(server);
+      const [{ backend, proxy }, other] = [await trial.client(), await trial.client()];
       await lockOften(trial, backend);
       await granted(other.backend, trial.claim());
-      const before = wire.commands;
+      const before = proxy.commands;
       await busy(backend, trial.claim({ queue }));
-      expect(wire.commands - before).toBe(2);
+      expect(proxy.commands - before).toBe(2);
       await busy(backend, trial.claim());
-      expect(wire.commands - before).toBe(3);
-      expect(await trial.inLine()).toHaveLength(queue ? 2 : 1);
+      expect(proxy.commands - before).toBe(3);
+      expect(await trial.owners()).toHaveLength(queue ? 2 : 1);
     },
   );
 
   it('finds the lock of which the answer was lost', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     await lockOften(trial, backend);
     const claim = trial.claim();
-    wire.loseReply(isClaim);
+    proxy.loseReply(isClaim);
     await failureOf(backend.claim(claim));
     await granted(backend, claim);
-    expect(await trial.inLine()).toEqual([claim.owner]);
+    expect(await trial.owners()).toEqual([claim.owner]);
   });
 });
 
@@ -148,7 +148,7 @@ describe('the entry of a lock whose time is over', () => {
     ['in one step when it is as it was', false, 1],
     ['in two when somebody has written it anew meanwhile', true, 2],
   ])('is removed %s', async (_how, isTouched, steps) => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const { mock } = jest.spyOn(EtcdClient.prototype, 'txn');
     const heard = overhear();

@@ -5,8 +5,8 @@ import { EtcdFailure } from '../../../lib/backends/etcd/client/etcd-failure.js';
 import { etcd } from '../../../lib/backends/etcd/index.js';
 import { Lease } from '../../../lib/backends/etcd/lease.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
-import { busy, failureOf, granted } from '../../support/backends/redis-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
+import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
 import { failWith, intercept, stopClock } from './interception.js';
 
 let server: EtcdServer;
@@ -30,7 +30,7 @@ it.each([
 });
 
 it('handles a failed extension while another renewal of the batch is in flight', async () => {
-  await using trial = new EtcdTrial(server);
+  await using trial = new EtcdFixture(server);
   const { backend } = await trial.client();
   const one = await granted(backend, trial.claim());
   const two = await granted(backend, trial.claim({ key: `${trial.key}:2` }));
@@ -48,7 +48,7 @@ it('handles a failed extension while another renewal of the batch is in flight',
 });
 
 it('removes a claim that etcd applied before it reported NOSPACE', async () => {
-  await using trial = new EtcdTrial(server);
+  await using trial = new EtcdFixture(server);
   const { backend } = await trial.client();
   intercept('KV/Txn', (send) => send().then(() => failWith('etcdserver: mvcc: database space exceeded')));
   expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
@@ -56,7 +56,7 @@ it('removes a claim that etcd applied before it reported NOSPACE', async () => {
 });
 
 it('fits renewals and heartbeats into a small --max-txn-ops', async () => {
-  await using trial = new EtcdTrial(server);
+  await using trial = new EtcdFixture(server);
   const [holder, waiter] = [await trial.client(), await trial.client()];
   const keys = Array.from({ length: 11 }, (_, nth) => `${trial.key}:${nth}`);
   const grants = await Promise.all(keys.map((key) => granted(holder.backend, trial.claim({ key }))));
@@ -72,7 +72,7 @@ it('fits renewals and heartbeats into a small --max-txn-ops', async () => {
 it('moves from a learner to a voting member', async () => {
   await using voter = await EtcdServer.start();
   await using learner = await voter.addLearner();
-  await using trial = new EtcdTrial(voter);
+  await using trial = new EtcdFixture(voter);
   jest.spyOn(Math, 'random').mockReturnValue(0);
   const { backend } = await trial.start(etcd([learner.url, voter.url]));
   await granted(backend, trial.claim());
@@ -94,18 +94,18 @@ describe('a user with only the documented privileges', () => {
   it.each(['etcdserver: permission denied', 'auth: permission denied'])(
     'starts and is healthy when Maintenance.Status fails with "%s"',
     async (details) => {
-      await using trial = new EtcdTrial(secured);
+      await using trial = new EtcdFixture(secured);
       intercept('Maintenance/Status', () => failWith(details), Infinity);
-      const { backend, wire } = await trial.client(login);
+      const { backend, proxy } = await trial.client(login);
       await granted(backend, trial.claim());
       expect(await backend.nodes(10_000)).toMatchObject([{ state: 'up', role: 'unknown' }]);
-      await wire.refuse();
+      await proxy.refuse();
       expect(await backend.nodes(10_000)).toMatchObject([{ state: 'down' }]);
     },
   );
 
   it('authenticates again when its token is outdated, in health checks too', async () => {
-    await using trial = new EtcdTrial(secured);
+    await using trial = new EtcdFixture(secured);
     const { backend } = await trial.client(login);
     intercept('KV/Txn', () => failWith('auth: revision in header is old'));
     await granted(backend, trial.claim());

@@ -10,9 +10,9 @@ import {
   type LockBackend,
   type Place,
 } from '../../../lib/spi/lock-backend.js';
-import { isChangeOfGate, isClaim } from '../../support/network/etcd-line.js';
+import { isEpochChange, isClaim } from '../../support/network/etcd-protocol.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { until } from '../../support/until.js';
 import { stopClock } from './interception.js';
@@ -44,20 +44,20 @@ function hintOf(place: Place): Promise<void> {
 
 describe('a lock that the next caller of the process waits for', () => {
   it('is given back and taken in one step', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
-    const before = wire.commands;
+    const before = proxy.commands;
     const released = backend.release(first, 0, true);
     const second = granted(await backend.claim(trial.claim({ queue: true })));
     expect(await released).toBe('released');
-    expect(wire.commands - before).toBe(1);
+    expect(proxy.commands - before).toBe(1);
     expect(second.fence).toBeGreaterThan(first.fence);
-    expect(await trial.inLine()).toEqual([second.claim.owner]);
+    expect(await trial.owners()).toEqual([second.claim.owner]);
   });
 
   it('goes to somebody of another process who came before', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const other = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
@@ -72,7 +72,7 @@ describe('a lock that the next caller of the process waits for', () => {
   });
 
   it('is given back all the same when another process has taken it over', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const other = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
@@ -87,29 +87,29 @@ describe('a lock that the next caller of the process waits for', () => {
   });
 
   it('is given back by itself when a claim for it may still be carried out, which comes to nothing then', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim({ queue: true });
-    const { arrived } = wire.loseReply(isClaim);
+    const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
     await lost;
     const first = granted(await backend.claim(claim));
-    const change = wire.holdReply(isChangeOfGate);
+    const change = proxy.holdReply(isEpochChange);
     const released = backend.release(first, 0, true);
     const next = backend.claim(trial.claim({ queue: true }));
     await change.arrived;
-    change.letGo();
+    change.release();
     expect(await released).toBe('released');
     await next;
     expect(await trial.entries()).toHaveLength(1);
   });
 
   it('has one holder when the answer to that step is lost, and both are repeated', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
-    const { arrived } = wire.loseReply(isClaim);
+    const { arrived } = proxy.loseReply(isClaim);
     const released = failureOf(backend.release(first, 0, true));
     const claim = trial.claim({ queue: true });
     const claimed = failureOf(backend.claim(claim));
@@ -119,13 +119,13 @@ describe('a lock that the next caller of the process waits for', () => {
     await backend.release(first);
     const second = granted(await backend.claim(claim));
     expect(await backend.renew([second])).toEqual(['renewed']);
-    expect(await trial.inLine()).toEqual([claim.owner]);
+    expect(await trial.owners()).toEqual([claim.owner]);
   });
 });
 
 describe('whoever waits behind few others', () => {
   it('has the lock by the end of the last one before it, without a question', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const first = granted(await holder.backend.claim(trial.claim()));
@@ -137,17 +137,17 @@ describe('whoever waits behind few others', () => {
     // Any write before the watch starts makes the waiter read the queue again.
     await until(() => begins.length > 0, 'the watch starts');
     await Promise.all(reads.map(({ value }) => value));
-    const before = waiter.wire.commands;
+    const before = waiter.proxy.commands;
     await holder.backend.release(first);
     await hint;
     const second = granted(place.takeOver!());
-    expect(waiter.wire.commands).toBe(before);
+    expect(waiter.proxy.commands).toBe(before);
     expect(second.fence).toBeGreaterThan(first.fence);
     expect(await waiter.backend.renew([second])).toEqual(['renewed']);
   });
 
   it('has no lock by the end of those before it when its own place ended with them', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     granted(await holder.backend.claim(trial.claim()));
@@ -157,7 +157,7 @@ describe('whoever waits behind few others', () => {
     await hint;
     expect(place.takeOver!()).toBeUndefined();
     granted(await place.retry());
-    expect(await trial.inLine()).toEqual([claim.owner]);
+    expect(await trial.owners()).toEqual([claim.owner]);
   });
 });
 

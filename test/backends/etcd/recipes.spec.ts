@@ -9,9 +9,9 @@ import {
   type Place,
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
-import { isChangeOfGate, isClaim, isRelease } from '../../support/network/etcd-line.js';
+import { isEpochChange, isClaim, isRelease } from '../../support/network/etcd-protocol.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { until } from '../../support/until.js';
 
@@ -48,10 +48,10 @@ async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome
 
 describe('an answer that is lost', () => {
   it('to a claim leaves one entry, and the next try has the lock by it', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim();
-    const { arrived } = wire.loseReply(isClaim);
+    const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
     expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
@@ -62,28 +62,28 @@ describe('an answer that is lost', () => {
   });
 
   it('to a claim that is repeated while its old entry is removed gives a lock that stays', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim();
-    const { arrived: made } = wire.loseReply(isClaim);
+    const { arrived: made } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await made;
     await lost;
     // after a second of silence, and before anything is removed
-    const removal = wire.holdReply(isChangeOfGate);
+    const removal = proxy.holdReply(isEpochChange);
     await removal.arrived;
     expect(await trial.entries()).toHaveLength(1);
     const repeated = backend.claim(claim);
-    removal.letGo();
+    removal.release();
     expect(await renewed(backend, granted(await repeated))).toBe('renewed');
     expect(await trial.entries()).toHaveLength(1);
   });
 
   it('to a release takes nothing from whoever is next when the release is repeated', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
-    const { arrived } = wire.loseReply(isRelease);
+    const { arrived } = proxy.loseReply(isRelease);
     const lost = failureOf(backend.release(grant));
     await arrived;
     expect(await lost).toMatchObject({ certainty: 'unknown' });
@@ -93,16 +93,16 @@ describe('an answer that is lost', () => {
   });
 
   it('leaves nothing once the claim is given up, though it is carried out after that', async () => {
-    await using trial = new EtcdTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new EtcdFixture(server);
+    const { backend, proxy } = await trial.client();
     const other = await trial.client();
     const claim = trial.claim();
     // on its way for so long that whoever sent it has given up, by another connection
-    wire.latencyMs = 400;
+    proxy.latencyMs = 400;
     const late = failureOf(backend.claim(claim));
     await backend.abandon(claim);
     await late;
-    wire.latencyMs = 0;
+    proxy.latencyMs = 0;
     expect(await trial.entries()).toEqual([]);
     granted(await other.backend.claim(trial.claim()));
   });
@@ -110,7 +110,7 @@ describe('an answer that is lost', () => {
 
 describe('whoever waits', () => {
   it('is told when its lease was revoked, and has no lock by it', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim()));
@@ -127,38 +127,38 @@ describe('whoever waits', () => {
   });
 
   it('has its turn though the server forgot the past while the connection was broken', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim()));
     const claim = trial.claim({ queue: true });
     waiting(await waiter.backend.claim(claim));
-    await waiter.wire.refuse();
+    await waiter.proxy.refuse();
     await holder.backend.release(grant);
     await server.ctl('put', 'something', 'else');
     await server.compact();
-    await waiter.wire.accept();
+    await waiter.proxy.accept();
     await called(waiter.backend, claim);
     await until(async () => await waiter.backend.claim(claim).then(isGrant, () => false), 'its turn');
   });
 
   it('has its turn though the event never came', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim()));
     const claim = trial.claim({ queue: true });
     const place = waiting(await waiter.backend.claim(claim));
-    waiter.wire.deaf = true;
+    waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
     // a waiter shows life three times a second, and the first sign has to find it out
     expect(await waiter.backend.stay!([claim])).toEqual([true]);
     granted(await place.retry());
-    await until(() => waiter.wire.unheard > 0, 'the event that does not come');
+    await until(() => waiter.proxy.droppedNotifications > 0, 'the event that does not come');
   });
 
   it('is not let in when one ahead leaves, and the holder has not', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const middle = trial.claim({ queue: true });
@@ -171,7 +171,7 @@ describe('whoever waits', () => {
   });
 
   it('does not wait for a key that goes on with a slash', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     granted(await backend.claim(trial.claim({ key: `${trial.key}/b` })));
     granted(await backend.claim(trial.claim()));
@@ -180,17 +180,17 @@ describe('whoever waits', () => {
 
 describe('a holder', () => {
   it('is told before its ttl is over when the server does not answer any more', async () => {
-    await using trial = new EtcdTrial(server);
-    const wire = await trial.wire();
+    await using trial = new EtcdFixture(server);
+    const wire = await trial.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
     const cutOff = new Locks(etcd(`http://127.0.0.1:${wire.port}`), settings);
     const other = new Locks(etcd(server.url), settings);
     const lease = await cutOff.acquire('k');
-    wire.silent();
+    wire.pause();
     const next = await other.acquire('k', { wait: '20s' });
     expect(lease.signal.aborted).toBe(true);
     expect(next.fence).toBeGreaterThan(lease.fence);
-    wire.audible();
+    wire.resume();
     await next.release();
     await Promise.all([cutOff.stop(), other.stop()]);
   });
@@ -207,7 +207,7 @@ describe('a holder', () => {
   it.each([1_000, 2_500, 20_000, 90_000])(
     'has a lease of its ttl of %i ms and at most 3 s more, also beside a longer lock',
     async (ttlMs) => {
-      await using trial = new EtcdTrial(server);
+      await using trial = new EtcdFixture(server);
       const { backend } = await trial.client();
       granted(await backend.claim(trial.claim({ key: `${trial.key}:longer`, ttlMs: 1.4 * ttlMs })));
       granted(await backend.claim(trial.claim({ ttlMs })));
@@ -222,7 +222,7 @@ describe('a holder', () => {
 
 describe('beside others on one prefix', () => {
   it('etcdctl lock waits for us, and we wait for it', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const line = `interlock/${trial.key}`;
@@ -239,7 +239,7 @@ describe('beside others on one prefix', () => {
   });
 
   it('a key without a lease is no lock, and keeps nobody out', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     await server.ctl('put', `interlock/${trial.key}/stray`, 'x');
     const grant = granted(await backend.claim(trial.claim({ queue: true })));

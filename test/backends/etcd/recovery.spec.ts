@@ -3,10 +3,10 @@ import { etcd } from '../../../lib/backends/etcd/index.js';
 import { QueueWatch } from '../../../lib/backends/etcd/queue-watch.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
-import { isClaim } from '../../support/network/etcd-line.js';
+import { isClaim } from '../../support/network/etcd-protocol.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
-import { busy, failureOf, granted, listenTo } from '../../support/backends/redis-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
+import { busy, failureOf, granted, listenTo } from '../../support/backends/redis-fixture.js';
 import { until } from '../../support/until.js';
 import { stopClock } from './interception.js';
 
@@ -16,7 +16,7 @@ const eventually = (reached: () => boolean | Promise<boolean>, what: string): Pr
   until(reached, what, 20_000, 50);
 
 /** Acquires and releases the lock, retrying failures as the core does. */
-async function lockOnce(trial: EtcdTrial, backend: LockBackend, key = trial.key): Promise<void> {
+async function lockOnce(trial: EtcdFixture, backend: LockBackend, key = trial.key): Promise<void> {
   const claim = trial.claim({ key });
   await eventually(() => backend.claim(claim).then(isGrant, () => false), 'the lock is granted');
   await backend.release(await granted(backend, claim));
@@ -25,7 +25,7 @@ async function lockOnce(trial: EtcdTrial, backend: LockBackend, key = trial.key)
 describe('after a restore from backup', () => {
   it('a released lock expires although its lease lives on, and a held lock is kept', async () => {
     await using server = await EtcdServer.start();
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const kept = await granted(backend, trial.claim({ key: 'trial:kept', ttlMs: 50_000 }));
     const released = await granted(backend, trial.claim({ ttlMs: 2_000 }));
@@ -38,15 +38,15 @@ describe('after a restore from backup', () => {
 
   it('a process with a newer auth token and epoch key acquires locks, and its holders are notified', async () => {
     await using server = await EtcdServer.start('--bcrypt-cost=4');
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const early = await trial.client();
     // The token carries a Raft index that the restored server will not reach.
     for (let nth = 0; nth < 20; nth++) await lockOnce(trial, early.backend);
     await early.backend.stop();
-    const { backend, wire, doubts } = await trial.client(await server.enableAuth());
+    const { backend, proxy, doubts } = await trial.client(await server.enableAuth());
     await server.saveSnapshot();
     const abandoned = trial.claim();
-    wire.loseReply(isClaim);
+    proxy.loseReply(isClaim);
     await failureOf(backend.claim(abandoned));
     await backend.abandon(abandoned);
     const lost = await granted(backend, trial.claim({ ttlMs: 3_600_000 }));
@@ -60,7 +60,7 @@ describe('after a restore from backup', () => {
 
   it('a waiter whose entry is not in the backup gets no lock from the release of its predecessor', async () => {
     await using server = await EtcdServer.start();
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     const [holder, waiter] = [await trial.client(), await trial.client()];
     const grant = await granted(holder.backend, trial.claim({ ttlMs: 50_000 }));
     await server.saveSnapshot();
@@ -82,7 +82,7 @@ describe('after a restore from backup', () => {
 
 it('after a wipe, locks work both before and after authentication is enabled again', async () => {
   await using server = await EtcdServer.start('--bcrypt-cost=4');
-  await using trial = new EtcdTrial(server);
+  await using trial = new EtcdFixture(server);
   const { backend, doubts } = await trial.client(await server.enableAuth());
   const lost = await granted(backend, trial.claim());
   await server.restartEmpty();

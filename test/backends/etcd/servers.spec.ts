@@ -5,7 +5,7 @@ import { LockConfigurationError } from 'nestjs-interlock';
 import { etcd, type EtcdOptions } from 'nestjs-interlock/etcd';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
@@ -13,7 +13,7 @@ import { freePort } from '../../support/network/ports.js';
 import { until } from '../../support/until.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const failure = await failureOf(trial.start(backend));
   await trial.stopAll();
   return failure as { message: string; certainty: string };
@@ -63,7 +63,7 @@ describe('one member', () => {
 
   it('that is full lets holders renew and release, tells others why they get nothing, and says so of itself', async () => {
     await using server = await EtcdServer.start('--quota-backend-bytes=200000');
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(etcd(server.url));
     const grant = granted(await backend.claim(trial.claim()));
     const text = 'x'.repeat(50_000);
@@ -118,7 +118,7 @@ describe('one member', () => {
     const { file, keyFile } = certificate;
     const [cert, key] = [await certificate.read(), await readFile(keyFile)];
     await using server = await EtcdServer.startSecure(file, keyFile);
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(etcd(server.url, { tls: { ca: cert, cert, key } }));
     const grant = granted(await backend.claim(trial.claim()));
     expect(await backend.release(grant)).toBe('released');
@@ -164,7 +164,7 @@ describe('three members', () => {
   });
 
   it('do not leave a claim waiting that was passed on to a frozen leader, once another one leads', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const leader = await cluster.leader();
     const [follower] = await cluster.followers();
     const { backend } = await trial.start(etcd(follower!.url));
@@ -182,7 +182,7 @@ describe('three members', () => {
   });
 
   it('give no lock when only one is left, which says why, and nobody is said to have lost one', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(etcd(cluster.url));
     const grant = granted(await backend.claim(trial.claim()));
     const [, ...others] = cluster.servers;
@@ -201,7 +201,7 @@ describe('three members', () => {
 });
 
 it('a holder and a waiter leave a member that answers them, but has lost the others', async () => {
-  await using cluster = await EtcdCluster.startDivisible();
+  await using cluster = await EtcdCluster.startPartitionable();
   const leader = await cluster.leader();
   const [asked, other] = await cluster.followers();
   const url = [asked, other, leader].map((server) => server!.url).join(',');
@@ -214,7 +214,7 @@ it('a holder and a waiter leave a member that answers them, but has lost the oth
     const lease = await holder!.acquire('k');
     const next = waiter!.acquire('k', { wait: '60s' });
     await until(async () => (await holder!.inspect('k'))?.waiting === 1, 'the waiter');
-    await cluster.cutOff(asked!);
+    await cluster.isolate(asked!);
     await until(async () => JSON.stringify(await holder!.health()).includes('it has no leader'), 'its word');
     await sleep(6_000);
     expect(lease.signal.aborted).toBe(false);

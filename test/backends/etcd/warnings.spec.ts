@@ -5,8 +5,8 @@ import { etcd } from '../../../lib/backends/etcd/index.js';
 import { runCommandLine } from '../../../lib/cli/run.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
-import { EtcdTrial } from '../../support/backends/etcd-trial.js';
-import { granted } from '../../support/backends/redis-trial.js';
+import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
+import { granted } from '../../support/backends/redis-fixture.js';
 import { intercept } from './interception.js';
 
 let server: EtcdServer;
@@ -35,7 +35,7 @@ async function cli(...args: string[]): Promise<{ code: number; output: string; n
 
 describe('a folder that differs only in its leading slash', () => {
   it('is reported at startup, by ls and by doctor while a process uses it', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     await trial.client();
     const warning = expect.stringMatching(/folder "\/interlock".*"interlock".*do not exclude each other/);
     const url = `etcd://${server.address}/interlock`;
@@ -45,7 +45,7 @@ describe('a folder that differs only in its leading slash', () => {
   });
 
   it('is reported when it has only locks, but not for unrelated data', async () => {
-    await using trial = new EtcdTrial(server);
+    await using trial = new EtcdFixture(server);
     await server.put('/shop/config:colour', 'blue');
     expect(await startupWarnings(server.url, 'shop')).toEqual([]);
     const { backend } = await trial.client({ folder: '/shop' });

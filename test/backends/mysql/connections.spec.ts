@@ -2,18 +2,18 @@ import { afterAll, afterEach, beforeAll, describe, it } from '@jest/globals';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { granted } from '../../support/backends/redis-trial.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { granted } from '../../support/backends/redis-fixture.js';
 
 describe('the connections of mysql()', () => {
   let certificate: Certificate;
-  let trial: MysqlTrial;
+  let trial: MysqlFixture;
   let server: MariadbServer;
   beforeAll(async () => {
     certificate = await Certificate.issue();
     const files = [`--ssl-cert=${certificate.file}`, `--ssl-key=${certificate.keyFile}`];
     server = await MariadbServer.start(...files);
-    trial = new MysqlTrial(server);
+    trial = new MysqlFixture(server);
   });
   afterEach(async () => {
     await trial.stopAll();

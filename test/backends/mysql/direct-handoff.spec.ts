@@ -10,17 +10,17 @@ import {
   type LockBackend,
   type Place,
 } from '../../../lib/spi/lock-backend.js';
-import { MARIADB, MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { SleepersTrial } from '../../support/backends/mysql-sleepers.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlWakeupFixture } from '../../support/backends/mysql-wakeup-fixture.js';
+import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 const KEY = 'trial:key';
 
-describe.each(MYSQL_WORLDS)('direct handoff on $name', (world) => {
-  let trial: SleepersTrial;
+describe.each(MYSQL_FLAVORS)('direct handoff on $name', (world) => {
+  let trial: MysqlWakeupFixture;
   let admin: Connection;
   beforeAll(async () => {
-    trial = new SleepersTrial(await world.start());
+    trial = new MysqlWakeupFixture(await world.start());
   });
   beforeEach(async () => {
     admin = await createConnection(trial.server.url);
@@ -47,7 +47,10 @@ describe.each(MYSQL_WORLDS)('direct handoff on $name', (world) => {
 
   /** Ann has released the key and queued again; Bob now holds it. */
   async function round(terms: Partial<Claim> = {}, options: MysqlOptions = {}) {
-    const [ann, bob] = [await trial.quiet(undefined, mysql(trial.server.url, options)), await trial.quiet()];
+    const [ann, bob] = [
+      await trial.startWithoutPolling(undefined, mysql(trial.server.url, options)),
+      await trial.startWithoutPolling(),
+    ];
     const first = await granted(ann, trial.claimOf('ann'));
     const bobs = await busy(bob, trial.claimOf('bob'));
     const recipient = trial.claimOf('ann', { ttlMs: 20_000, ...terms });
@@ -104,7 +107,7 @@ describe.each(MYSQL_WORLDS)('direct handoff on $name', (world) => {
   });
 
   it('also follows a plain release, and clears the contention flag', async () => {
-    const [ann, bob] = [await trial.quiet(), await trial.quiet()];
+    const [ann, bob] = [await trial.startWithoutPolling(), await trial.startWithoutPolling()];
     const handedOff: boolean[] = [];
     for (const key of ['trial:1', 'trial:2', 'trial:3']) {
       const held = await granted(bob, trial.claimOf('bob', { key }));
@@ -127,7 +130,11 @@ describe.each(MYSQL_WORLDS)('direct handoff on $name', (world) => {
   });
 
   it('wakes the next waiter when a handed-off lock is released', async () => {
-    const [ann, bob, eve] = [await trial.quiet(), await trial.quiet(), await trial.quiet()];
+    const [ann, bob, eve] = [
+      await trial.startWithoutPolling(),
+      await trial.startWithoutPolling(),
+      await trial.startWithoutPolling(),
+    ];
     const held = await granted(bob, trial.claimOf('bob'));
     const [anns, eves] = [trial.claimOf('ann'), trial.claimOf('eve')];
     const place = await busy(ann, anns);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createConnection, type Connection, type RowDataPacket } from 'mysql2/promise';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
 
 const NOW_S = 1_900_000_000;
 const NOW = NOW_S * 1_000_000;
@@ -25,12 +25,12 @@ const LOCKS = {
 /** Wait queues in FIFO order; expired waiters are in capitals. */
 const QUEUES = [[], ['me'], ['me', 'a'], ['a', 'me'], ['z', 'a'], ['A', 'me'], ['ME', 'a'], ['A']];
 
-describe.each(MYSQL_WORLDS)('the optimized handoff procedures on $name', ({ start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('the optimized handoff procedures on $name', ({ start }) => {
+  let trial: MysqlFixture;
   let session: Connection;
   let keys = 0;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new MysqlFixture(await start());
     await trial.connect();
     session = await createConnection({ uri: trial.server.url, multipleStatements: true });
     await session.query(`SET timestamp = ${NOW_S}`);

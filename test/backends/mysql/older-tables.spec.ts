@@ -1,15 +1,15 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { failureOf, granted } from '../../support/backends/redis-trial.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { failureOf, granted } from '../../support/backends/redis-fixture.js';
 
-describe.each(MYSQL_WORLDS)('$name tables from an older release', ({ start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('$name tables from an older release', ({ start }) => {
+  let trial: MysqlFixture;
   let reader: Connection | undefined;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new MysqlFixture(await start());
     await trial.connect();
   });
   afterEach(async () => {

@@ -8,8 +8,8 @@ import type { CoreConnection, MysqlQuery } from '../../../lib/backends/mysql/mys
 import { MysqlRequest } from '../../../lib/backends/mysql/mysql-request.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 import { coreOf } from '../../../lib/backends/mysql/driver-internals.js';
 
 /** Simulates another server by rewriting the pool's statements. */
@@ -35,10 +35,10 @@ function withRewrite(pool: Pool, search: string, replacement: string): Pool {
 }
 
 describe('MariaDB pools', () => {
-  let trial: MysqlTrial;
+  let trial: MysqlFixture;
   const pools: Pick<Pool, 'end'>[] = [];
   beforeAll(async () => {
-    trial = await MysqlTrial.open();
+    trial = await MysqlFixture.open();
   });
   afterEach(async () => {
     await trial.stopAll();

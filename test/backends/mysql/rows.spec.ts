@@ -4,16 +4,16 @@ import knex from 'knex';
 import { createConnection, createPool, type ResultSetHeader } from 'mysql2/promise';
 import { fenceGuard, mysql } from '../../../lib/backends/mysql/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
 
 const HOUR_US = 3_600_000_000n;
 
-describe.each(MYSQL_WORLDS)('lock rows on $name', ({ start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('lock rows on $name', ({ start }) => {
+  let trial: MysqlFixture;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new MysqlFixture(await start());
     await trial.connect();
   });
   afterEach(async () => {

@@ -3,15 +3,15 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
 import { fenceGuard, mysql } from '../../../lib/backends/mysql/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { granted } from '../../support/backends/redis-trial.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { granted } from '../../support/backends/redis-fixture.js';
 
 /** The default since MariaDB 11.6. The procedures are called directly, because the backend would retry. */
 describe('MariaDB with innodb_snapshot_isolation', () => {
-  let trial: MysqlTrial;
+  let trial: MysqlFixture;
   let pool: Pool;
   beforeAll(async () => {
-    trial = await MysqlTrial.open('--innodb-snapshot-isolation=ON');
+    trial = await MysqlFixture.open('--innodb-snapshot-isolation=ON');
     pool = createPool({ uri: trial.server.url, connectionLimit: 20 });
     const { backend } = await trial.connect();
     await backend.release(await granted(backend, trial.claim()));

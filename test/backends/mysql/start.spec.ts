@@ -8,19 +8,19 @@ import { migration, migrationStatements, mysql } from '../../../lib/backends/mys
 import { LockConfigurationError } from '../../../lib/common/errors.js';
 import { freePort } from '../../support/network/ports.js';
 import { findProgram } from '../../../scripts/servers.mjs';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { busy, failureOf, granted } from '../../support/backends/redis-trial.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { busy, failureOf, granted } from '../../support/backends/redis-fixture.js';
 
 /** Names that are unlikely to exist on an external server. */
 const ANN = 'interlock_ann';
 const BOB = 'interlock_bob';
 
-describe.each(MYSQL_WORLDS)('startup on $name', ({ start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('startup on $name', ({ start }) => {
+  let trial: MysqlFixture;
   const dropUsers = (): Promise<unknown> => trial.server.query(`DROP USER IF EXISTS ${ANN}, ${BOB}`);
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new MysqlFixture(await start());
     await dropUsers();
     await trial.server.query(`CREATE USER ${ANN} IDENTIFIED BY 'right'`);
     await trial.server.query(`CREATE USER ${BOB} IDENTIFIED BY 'right'`);
@@ -161,9 +161,9 @@ describe.each(MYSQL_WORLDS)('startup on $name', ({ start }) => {
 });
 
 describe('startup on MariaDB with a binary log', () => {
-  let trial: MysqlTrial;
+  let trial: MysqlFixture;
   beforeAll(async () => {
-    trial = await MysqlTrial.open('--log-bin', '--server-id=1', '--binlog-format=STATEMENT');
+    trial = await MysqlFixture.open('--log-bin', '--server-id=1', '--binlog-format=STATEMENT');
   });
   afterAll(() => trial.close());
 

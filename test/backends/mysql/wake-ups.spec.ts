@@ -3,16 +3,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createConnection, type Connection } from 'mysql2/promise';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { isGrant, type Claim, type LockBackend } from '../../../lib/spi/lock-backend.js';
-import { MARIADB, MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { SleepersTrial, WithoutQuestions } from '../../support/backends/mysql-sleepers.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+import { MARIADB, MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlWakeupFixture, NoPollingClock } from '../../support/backends/mysql-wakeup-fixture.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
 
-describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
-  let trial: SleepersTrial;
+describe.each(MYSQL_FLAVORS)('waiters on $name', ({ start }) => {
+  let trial: MysqlWakeupFixture;
   const others: Connection[] = [];
   beforeAll(async () => {
-    trial = new SleepersTrial(await start());
+    trial = new MysqlWakeupFixture(await start());
   });
   afterEach(async () => {
     await trial.stopAll();
@@ -23,7 +23,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
 
   it('are woken by a release without polling', async () => {
     const { backend: holder } = await trial.connect();
-    const waiter = await trial.quiet();
+    const waiter = await trial.startWithoutPolling();
     for (let time = 0; time < 3; time++) {
       const held = await granted(holder, trial.claimOf('holder'));
       const waiting = trial.claimOf('waiter');
@@ -39,7 +39,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
   });
 
   it('are woken by the releasing call itself while consecutive releases have waiters', async () => {
-    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const [holder, waiter] = [await trial.startWithoutPolling(), await trial.startWithoutPolling()];
     const count = async (name: string): Promise<number> => {
       const [row] = await trial.server.query(`SHOW GLOBAL STATUS LIKE '${name}'`);
       return Number(row?.['Value']);
@@ -62,7 +62,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
   });
 
   it('sleep again after a spurious wake-up', async () => {
-    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const [holder, waiter] = [await trial.startWithoutPolling(), await trial.startWithoutPolling()];
     await granted(holder, trial.claimOf('holder'));
     const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
@@ -76,7 +76,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
   });
 
   it('are woken by a combined release and claim', async () => {
-    const [holder, waiter] = [await trial.quiet(), await trial.quiet()];
+    const [holder, waiter] = [await trial.startWithoutPolling(), await trial.startWithoutPolling()];
     const held = await granted(holder, trial.claimOf('holder'));
     const waiting = trial.claimOf('waiter');
     const place = await busy(waiter, waiting);
@@ -89,7 +89,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
 
   it('are woken one at a time in FIFO order', async () => {
     const { backend: holder } = await trial.connect();
-    const waiters = await Promise.all([trial.quiet(), trial.quiet()]);
+    const waiters = await Promise.all([trial.startWithoutPolling(), trial.startWithoutPolling()]);
     const held = await granted(holder, trial.claimOf('holder'));
     const listeners: { readonly hints: number }[] = [];
     const waiting: [LockBackend, Claim][] = [];
@@ -131,7 +131,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
   });
 
   describe('after the last one has left', () => {
-    let clock: WithoutQuestions;
+    let clock: NoPollingClock;
     let waiter: LockBackend;
     let session: number | undefined;
     const isThere = async (): Promise<boolean> =>
@@ -147,8 +147,8 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
       return (await trial.sleepers())[0];
     };
     beforeEach(async () => {
-      clock = new WithoutQuestions();
-      waiter = await trial.quiet(clock);
+      clock = new NoPollingClock();
+      waiter = await trial.startWithoutPolling(clock);
       await granted((await trial.connect()).backend, trial.claimOf('holder'));
       expect(await trial.sleepers()).toEqual([]);
       session = await wait();
@@ -190,7 +190,7 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
 
   it('end their sleep at shutdown', async () => {
     const { backend: holder } = await trial.connect();
-    const waiter = await trial.quiet();
+    const waiter = await trial.startWithoutPolling();
     await granted(holder, trial.claimOf('holder'));
     listenTo(await busy(waiter, trial.claimOf('waiter')));
     await trial.asleep(1);
@@ -266,10 +266,10 @@ describe.each(MYSQL_WORLDS)('waiters on $name', ({ start }) => {
 });
 
 describe('after a server restart, which reuses connection IDs', () => {
-  let trial: MysqlTrial;
+  let trial: MysqlFixture;
   const others: Connection[] = [];
   beforeEach(async () => {
-    trial = new MysqlTrial(await MARIADB.start());
+    trial = new MysqlFixture(await MARIADB.start());
   });
   afterEach(async () => {
     for (const one of others.splice(0)) one.destroy();

@@ -4,18 +4,18 @@ import pg from 'pg';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { LockEvent } from '../../../lib/core/events.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted, until } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted, until } from '../../support/backends/redis-fixture.js';
 
 /** The LISTEN connection is outside the pool. */
 const LISTENING = 1;
 
 describe('locks on an exhausted user-supplied PostgreSQL pool', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   const pools: pg.Pool[] = [];
   const loans: pg.PoolClient[] = [];
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     await trial.server.query(`CREATE ROLE few LOGIN CONNECTION LIMIT 2 IN ROLE postgres`);
   });
   afterEach(async () => {

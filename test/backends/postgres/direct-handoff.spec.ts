@@ -2,18 +2,18 @@ import { describe, expect, it } from '@jest/globals';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { handOverSuite } from '../../conformance/hand-over-suite.js';
-import { patiently } from '../../../lib/testing/contract/strain.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('on PostgreSQL', () => {
   handOverSuite(async () => {
-    const trial = await PostgresTrial.open();
+    const trial = await PostgresFixture.open();
     return { trial, make: (options = {}) => postgres(trial.server.url, options), close: () => trial.close() };
   });
 
   it('hands the lock to each waiter in FIFO order', async () => {
-    const trial = await PostgresTrial.open();
+    const trial = await PostgresFixture.open();
     const handOn = async (): Promise<void> => {
       await trial.stopAll();
       await trial.server.wipe();
@@ -36,7 +36,7 @@ describe('on PostgreSQL', () => {
     };
     try {
       await trial.connect();
-      await patiently(handOn);
+      await retryOnOverload(handOn);
     } finally {
       await trial.close();
     }

@@ -1,16 +1,16 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, failureOf, granted, waitFor } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, failureOf, granted, waitFor } from '../../support/backends/redis-fixture.js';
 
 const COLUMN = 'ALTER TABLE interlock_holder DROP COLUMN lingers';
 
 describe('PostgreSQL tables from an older release', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   let reader: pg.Client;
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     await trial.server.query(`CREATE ROLE ann LOGIN; GRANT CREATE ON SCHEMA public TO ann`);
   });
   afterAll(() => trial.close());

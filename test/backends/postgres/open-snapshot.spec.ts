@@ -5,8 +5,8 @@ import { STEADY_PLANS } from '../../../lib/sql/postgres/planner-settings.js';
 import { latest } from '../../../lib/sql/postgres/latest.js';
 import { postgresNames } from '../../../lib/backends/postgres/postgres-names.js';
 import { fastPathSql } from '../../../lib/backends/postgres/fast-path-sql.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted, until } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted, until } from '../../support/backends/redis-fixture.js';
 
 /** Produces about a hundred pages of row versions. */
 const HAND_OFFS = 3_000;
@@ -21,12 +21,12 @@ describe.each([
   { when: 'before ANALYZE', look: '' },
   { when: 'when the server has found them nearly empty', look: 'ANALYZE' },
 ])('with an open PostgreSQL snapshot, $when,', ({ look }) => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   let reader: pg.Client;
   let client: pg.Client;
 
   beforeAll(async () => {
-    trial = await PostgresTrial.open('autovacuum=off');
+    trial = await PostgresFixture.open('autovacuum=off');
     await trial.connect();
     const { url: connectionString } = trial.server;
     [reader, client] = [new pg.Client({ connectionString }), new pg.Client({ connectionString })];
@@ -102,7 +102,7 @@ describe.each([
 });
 
 it('a plan for an empty table finds the latest row version with a backward index scan', async () => {
-  const trial = await PostgresTrial.open();
+  const trial = await PostgresFixture.open();
   const { backend } = await trial.connect();
   await backend.release(await granted(backend, trial.claim()));
   const client = new pg.Client({ connectionString: trial.server.url });
@@ -126,7 +126,7 @@ describe('a process that locks one key repeatedly', () => {
     { when: 'even if the server reuses earlier pages', give: CYCLES / 4 },
     { when: 'even if there is always a waiter', give: CYCLES / 4, isWanted: true },
   ])('reads few pages under an open snapshot, $when', async ({ give, isWanted }) => {
-    const trial = await PostgresTrial.open('autovacuum=off');
+    const trial = await PostgresFixture.open('autovacuum=off');
     const { backend } = await trial.connect();
     const reader = new pg.Client({ connectionString: trial.server.url });
     await reader.connect();

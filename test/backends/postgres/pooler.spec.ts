@@ -5,11 +5,11 @@ import { keepsSession } from '../../../lib/backends/postgres/pooler.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { systemClock } from '../../../lib/common/clock.js';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 /** Expects a notification long before the waiter would poll. */
-async function wakesAtOnce(trial: PostgresTrial, url: string, settings = {}): Promise<void> {
+async function wakesAtOnce(trial: PostgresFixture, url: string, settings = {}): Promise<void> {
   const { backend, reports } = await trial.connect(postgres(url, settings));
   const grant = await granted(backend, trial.claim());
   const place = await busy(backend, trial.claim({ queue: true }));
@@ -22,7 +22,7 @@ async function wakesAtOnce(trial: PostgresTrial, url: string, settings = {}): Pr
 
 describe('[49] behind a session pooler', () => {
   it('waiters are notified', async () => {
-    const trial = await PostgresTrial.open();
+    const trial = await PostgresFixture.open();
     const bouncer = await Pgbouncer.start(trial.server, 20, 'session');
     try {
       await wakesAtOnce(trial, bouncer.url);
@@ -35,10 +35,10 @@ describe('[49] behind a session pooler', () => {
 });
 
 describe('[49] behind a transaction pooler', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   let bouncer: Pgbouncer;
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     bouncer = await Pgbouncer.start(trial.server);
   });
   afterAll(async () => {

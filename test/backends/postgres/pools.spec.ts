@@ -4,14 +4,14 @@ import pg from 'pg';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import type { Clock } from '../../../lib/common/clock.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('PostgreSQL pools', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   const pools: pg.Pool[] = [];
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
   });
   afterEach(async () => {
     await trial.stopAll();

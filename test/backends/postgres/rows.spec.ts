@@ -4,15 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, failureOf, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
 
 const HOUR_US = 3_600_000_000n;
 
 describe('lock rows on PostgreSQL', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     await trial.connect();
   });
   afterEach(async () => {

@@ -6,15 +6,15 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { LockConfigurationError } from '../../../lib/common/errors.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, failureOf, granted, until } from '../../support/backends/redis-trial.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, failureOf, granted, until } from '../../support/backends/redis-fixture.js';
 import { freePort } from '../../support/network/ports.js';
 
 describe('startup on PostgreSQL', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   const pools: pg.Pool[] = [];
   beforeAll(async () => {
-    trial = await PostgresTrial.open('max_connections=40');
+    trial = await PostgresFixture.open('max_connections=40');
     await trial.server.query(`CREATE ROLE ann LOGIN PASSWORD 'right'`);
     await trial.server.query('CREATE SCHEMA closed');
   });

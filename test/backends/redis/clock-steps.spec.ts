@@ -4,7 +4,14 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import type { Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { ClockShim } from '../../support/servers/clock-shim.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, granted, listenTo, RedisTrial, until, waitFor } from '../../support/backends/redis-trial.js';
+import {
+  busy,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+  waitFor,
+} from '../../support/backends/redis-fixture.js';
 
 const HOUR_MS = 3_600_000;
 const TTL_MS = 1_000;
@@ -13,12 +20,12 @@ const SLACK_MS = 15_000;
 
 describe('a Redis server whose clock is set', () => {
   let shim: ClockShim;
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   let backend: LockBackend;
 
   beforeEach(async () => {
     shim = await ClockShim.compile();
-    trial = await RedisTrial.over(await RedisServer.launch({ environment: shim.environment }));
+    trial = await RedisFixture.over(await RedisServer.launch({ environment: shim.environment }));
     ({ backend } = await trial.connect());
   });
   afterEach(async () => {

@@ -1,10 +1,10 @@
 import { expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
-import type { BackendTrial, Client } from '../../support/backends/backend-trial.js';
-import type { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import type { BackendFixture, Client } from '../../support/backends/backend-fixture.js';
+import type { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-trial.js';
+import { busy, granted, listenTo, until, waitFor } from '../../support/backends/redis-fixture.js';
 
 export const modes = [
   { mode: 'exclusive' },
@@ -14,8 +14,8 @@ export const modes = [
 
 /** What has to hold while slots and offices change hands, whatever client the locks are on. */
 export function testMoves(
-  trial: BackendTrial,
-  world: () => RedisClusterWorld,
+  trial: BackendFixture,
+  world: () => RedisClusterTopology,
   connect: () => Promise<Client>,
 ): void {
   it('[45] follows a slot to another primary with every verb', async () => {
@@ -99,7 +99,7 @@ export function testMoves(
     const next = waitForThroughErrors(backend, trial.claim({ queue: true }));
     await victim.call('WAIT', 1, 1000);
     await victim.kill();
-    await world().inOffice(replica);
+    await world().untilPromoted(replica);
     await until(() => doubts.includes(undefined), 'the doubt');
     await until(
       async () => (await backend.release(grant).catch(() => 'failed')) === 'released',
@@ -115,7 +115,7 @@ export function testMoves(
     const grant = await granted(backend, trial.claim());
     await victim.call('WAIT', 1, 1000);
     victim.freeze();
-    await world().inOffice(replica);
+    await world().untilPromoted(replica);
     const renewed = async (): Promise<boolean> => {
       const silence = sleep(200, ['unknown']);
       return (await Promise.race([backend.renew([grant]).catch(() => ['failed']), silence]))[0] === 'renewed';

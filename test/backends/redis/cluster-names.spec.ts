@@ -1,16 +1,16 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from '../../../lib/backends/redis/index.js';
 import type { NodeHealth } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { clusterWithNames, TLS_PORTS_ABOVE as TLS } from '../../support/servers/cluster-with-names.js';
-import type { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
-import { granted, until } from '../../support/backends/redis-trial.js';
+import type { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
+import { granted, until } from '../../support/backends/redis-fixture.js';
 
 describe('a cluster whose nodes announce their names', () => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   let certificate: Certificate;
-  let world: RedisClusterWorld;
+  let world: RedisClusterTopology;
   beforeAll(async () => {
     certificate = await Certificate.issue('DNS:localhost');
     world = await clusterWithNames(certificate);

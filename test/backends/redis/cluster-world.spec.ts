@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
 
 describe('a world of a cluster', () => {
-  let world: RedisClusterWorld;
+  let world: RedisClusterTopology;
   beforeAll(async () => {
-    world = await RedisClusterWorld.start();
+    world = await RedisClusterTopology.start();
   });
   afterAll(() => world.stop());
 
@@ -41,7 +41,7 @@ describe('a world of a cluster', () => {
     const before = await world.primaryOf('b');
     const replica = await world.replicaOf(before);
     before.freeze();
-    const after = await world.inOffice(replica);
+    const after = await world.untilPromoted(replica);
     await after.call('SET', 'b', '2');
     await world.heal();
     expect(await world.replicaOf(after)).toBe(before);

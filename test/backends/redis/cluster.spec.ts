@@ -6,20 +6,20 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
 import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
-import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
-import { messagesShareAConnection } from '../../support/backends/ioredis-line.js';
+import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
+import { messagesShareAConnection } from '../../support/backends/ioredis-version.js';
 import { listed } from '../../support/backends/listed.js';
-import { loopMsOf } from '../../support/loop-watch.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { loopMsOf } from '../../support/event-loop-monitor.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
 import { modes, testMoves } from './cluster-moves.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('locks on a Redis cluster', () => {
-  const trial = new BackendTrial();
-  let world: RedisClusterWorld;
+  const trial = new BackendFixture();
+  let world: RedisClusterTopology;
   beforeAll(async () => {
-    world = await RedisClusterWorld.start();
+    world = await RedisClusterTopology.start();
   });
   afterEach(async () => {
     await trial.stopAll();

@@ -5,12 +5,12 @@ import { redisError } from '../../../lib/backends/redis/redis-error.js';
 import { Certificate } from '../../support/servers/certificate.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { freeClusterPort, freePort } from '../../support/network/ports.js';
-import { failureOf, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 describe('what a Redis server refuses', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open(
+    trial = await RedisFixture.open(
       '--enable-debug-command',
       'local',
       '--busy-reply-threshold',
@@ -191,7 +191,7 @@ describe('TLS to a Redis server', () => {
 
   it('works with a certificate that is trusted, and says in a sentence that it is not', async () => {
     const files = ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile];
-    const trial = await RedisTrial.open('--tls-port', '0', '--tls-auth-clients', 'no', ...files);
+    const trial = await RedisFixture.open('--tls-port', '0', '--tls-auth-clients', 'no', ...files);
     try {
       const [port] = await freeTlsPort(trial);
       const { message } = await failureOf(trial.connect(redis(`rediss://localhost:${port}`)));
@@ -225,7 +225,7 @@ describe('TLS to a Redis server', () => {
     ];
     const tlsPort = port + 5_000;
     const settings = ['--tls-port', String(tlsPort), '--tls-auth-clients', 'no', ...files];
-    const trial = await RedisTrial.over(await RedisServer.launch({ port, settings }));
+    const trial = await RedisFixture.over(await RedisServer.launch({ port, settings }));
     try {
       const tls = { ca: await own.read() };
       const cluster = [`rediss://localhost:${tlsPort}`];
@@ -244,7 +244,7 @@ describe('TLS to a Redis server', () => {
   });
 
   it('says in a sentence that the server does not speak it', async () => {
-    const trial = await RedisTrial.open();
+    const trial = await RedisFixture.open();
     try {
       const { message } = await failureOf(trial.connect(redis(`rediss://127.0.0.1:${trial.server.port}`)));
       expect(message).toContain(
@@ -256,7 +256,7 @@ describe('TLS to a Redis server', () => {
   });
 
   /** Any that is free; the server opens it while it runs. */
-  async function freeTlsPort(trial: RedisTrial): Promise<[number]> {
+  async function freeTlsPort(trial: RedisFixture): Promise<[number]> {
     const port = await freePort();
     await trial.admin.config('SET', 'tls-port', String(port));
     return [port];

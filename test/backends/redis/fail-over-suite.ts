@@ -1,10 +1,10 @@
 import { expect, it } from '@jest/globals';
 import {
-  FailOverTrial,
-  type Battlefield,
-  type FailOverReport,
-  type Strike,
-} from '../../support/backends/fail-over-trial.js';
+  FailoverScenario,
+  type FailoverTarget,
+  type FailoverReport,
+  type FailoverKind,
+} from '../../support/backends/failover-scenario.js';
 
 const RECOVERY_LIMIT_MS = 6_000;
 
@@ -12,7 +12,7 @@ const RECOVERY_LIMIT_MS = 6_000;
 const asked = Number(process.env['INTERLOCK_FAILOVERS'] ?? 0);
 
 /** The strikes of a suite: the usual ones, or as many as were asked for, in turn. */
-export function strikes(usual: Strike[], whenAsked = usual): [run: number, strike: Strike][] {
+export function strikes(usual: FailoverKind[], whenAsked = usual): [run: number, strike: FailoverKind][] {
   const kinds = asked ? whenAsked : usual;
   return Array.from({ length: asked || usual.length }, (_, at) => [
     at + 1,
@@ -21,7 +21,7 @@ export function strikes(usual: Strike[], whenAsked = usual): [run: number, strik
 }
 
 /** Only where runs were asked for: an ordinary test has no opinion on speed. */
-export function expectQuickRecovery({ recoveredMs }: FailOverReport): void {
+export function expectQuickRecovery({ recoveredMs }: FailoverReport): void {
   if (asked) expect(recoveredMs).toBeLessThan(RECOVERY_LIMIT_MS);
 }
 
@@ -29,19 +29,19 @@ export function expectQuickRecovery({ recoveredMs }: FailOverReport): void {
 export function testFailOvers(
   topology: string,
   sentence: string,
-  field: () => Battlefield,
-  runs: readonly [run: number, strike: Strike][],
-  check: (report: FailOverReport, strike: Strike) => void,
+  field: () => FailoverTarget,
+  runs: readonly [run: number, strike: FailoverKind][],
+  check: (report: FailoverReport, strike: FailoverKind) => void,
 ): void {
   it.each(runs)(`${sentence} (run %i, %s)`, async (run, strike) => {
-    const report = await FailOverTrial.run(field(), strike);
+    const report = await FailoverScenario.run(field(), strike);
     if (asked) process.stdout.write(`${line(topology, run, strike, report)}\n`);
     expect(report.violations).toEqual([]);
     check(report, strike);
   });
 }
 
-function line(title: string, run: number, strike: Strike, report: FailOverReport): string {
+function line(title: string, run: number, strike: FailoverKind, report: FailoverReport): string {
   const ms = (value: number): string => (Number.isFinite(value) ? `${Math.round(value)} ms` : '–');
   const told = Object.entries(report.lost)
     .map(([why, count]) => `${count} ${why}`)

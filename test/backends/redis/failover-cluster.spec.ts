@@ -1,21 +1,21 @@
 import { afterAll, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { clusterField } from '../../support/backends/battlefields.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { clusterTarget } from '../../support/backends/failover-targets.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
 
 describe('a fail-over in a cluster', () => {
-  let world: RedisClusterWorld;
+  let world: RedisClusterTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
-    world = await RedisClusterWorld.start();
+    world = await RedisClusterTopology.start();
   });
   afterAll(() => world.stop());
 
   testFailOvers(
     'Cluster',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
-    () => clusterField(world),
+    () => clusterTarget(world),
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);
@@ -30,7 +30,7 @@ describe('a fail-over in a cluster', () => {
   testFailOvers(
     'Cluster with replicas: 1',
     '[46] loses no acknowledged lock with replicas: 1',
-    () => clusterField(world, { replicas: 1 }),
+    () => clusterTarget(world, { replicas: 1 }),
     strikes(['losing', 'frozen'], ['losing']),
     ({ lost, doubles }) => {
       expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });

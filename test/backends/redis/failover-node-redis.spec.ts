@@ -2,19 +2,19 @@ import { afterAll, afterEach, beforeAll, describe, expect } from '@jest/globals'
 import { Logger } from '@nestjs/common';
 import { createCluster, createSentinel } from 'redis';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { clusterField, sentinelField } from '../../support/backends/battlefields.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { clusterTarget, sentinelTarget } from '../../support/backends/failover-targets.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
 
 describe('a fail-over under clients of node-redis', () => {
-  let sentinels: RedisSentinelWorld;
-  let cluster: RedisClusterWorld;
+  let sentinels: RedisSentinelTopology;
+  let cluster: RedisClusterTopology;
   const clients: { destroy(): unknown }[] = [];
   beforeAll(async () => {
     Logger.overrideLogger(false);
-    sentinels = await RedisSentinelWorld.start();
-    cluster = await RedisClusterWorld.start();
+    sentinels = await RedisSentinelTopology.start();
+    cluster = await RedisClusterTopology.start();
   });
   afterEach(async () => {
     await Promise.all(clients.splice(0).map(async (client) => client.destroy()));
@@ -40,7 +40,7 @@ describe('a fail-over under clients of node-redis', () => {
   testFailOvers(
     'Sentinel, node-redis',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind, by Sentinels',
-    () => ({ ...sentinelField(sentinels), backend: bySentinels }),
+    () => ({ ...sentinelTarget(sentinels), backend: bySentinels }),
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);
@@ -53,7 +53,7 @@ describe('a fail-over under clients of node-redis', () => {
   testFailOvers(
     'Cluster, node-redis',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
-    () => ({ ...clusterField(cluster), backend: inCluster }),
+    () => ({ ...clusterTarget(cluster), backend: inCluster }),
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);

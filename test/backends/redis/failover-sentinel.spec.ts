@@ -1,21 +1,21 @@
 import { afterAll, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { sentinelField } from '../../support/backends/battlefields.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { sentinelTarget } from '../../support/backends/failover-targets.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
 
 describe('a fail-over by Sentinels', () => {
-  let world: RedisSentinelWorld;
+  let world: RedisSentinelTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   });
   afterAll(() => world.stop());
 
   testFailOvers(
     'Sentinel',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
-    () => sentinelField(world),
+    () => sentinelTarget(world),
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);
@@ -28,7 +28,7 @@ describe('a fail-over by Sentinels', () => {
   testFailOvers(
     'Sentinel with replicas: 1',
     '[46] loses no acknowledged lock with replicas: 1',
-    () => sentinelField(world, { replicas: 1 }),
+    () => sentinelTarget(world, { replicas: 1 }),
     strikes(['losing', 'frozen'], ['losing']),
     (report) => {
       expectQuickRecovery(report);

@@ -2,18 +2,18 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { setTimeout as sleep } from 'node:timers/promises';
 import { redis } from '../../../lib/backends/redis/index.js';
 import type { Claim, Grant } from '../../../lib/spi/lock-backend.js';
-import { patiently } from '../../../lib/testing/contract/strain.js';
+import { retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import {
   busy,
   failureOf,
   granted,
   listenTo,
-  RedisTrial,
+  RedisFixture,
   until,
   waitFor,
-} from '../../support/backends/redis-trial.js';
-import { Wire } from '../../support/network/wire.js';
+} from '../../support/backends/redis-fixture.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 const NAME = '{trial:key}';
 const HOUR_MS = 3_600_000;
@@ -21,9 +21,9 @@ const HOUR_MS = 3_600_000;
 const SLACK_MS = 15_000;
 
 describe('a Redis server in trouble', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
@@ -116,7 +116,7 @@ describe('a Redis server in trouble', () => {
     it.each([{ mode: 'shared' }, { mode: 'permits', of: 2 }] as const)(
       '[38] lets a $mode lock run for no more than its ttl',
       (wish) =>
-        patiently(async () => {
+        retryOnOverload(async () => {
           await trial.clear();
           const { backend } = await trial.connect();
           const first = await granted(backend, trial.claim({ ...wish, ttlMs: 400 }));
@@ -249,7 +249,7 @@ describe('a Redis server in trouble', () => {
   });
 
   it('[10] leaves a connection whose handshake nobody answers', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const clock = new ManualClock();
     const backend = redis(wire.url);
     const context = { clock, identity: 'trial', doubt: () => undefined, report: () => undefined };
@@ -266,7 +266,7 @@ describe('a Redis server in trouble', () => {
   });
 
   it('[14] leaves a subscription whose handshake nobody answers, when it has a new connection', async () => {
-    await using wire = await Wire.to(trial.server.port);
+    await using wire = await FaultProxy.to(trial.server.port);
     const { backend } = await trial.connect(redis(wire.url, { protocol: 2, db: 3 }));
     await granted(backend, trial.claim({ ttlMs: 50 }));
     const [, commands = ''] =

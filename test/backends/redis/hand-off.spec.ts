@@ -3,12 +3,19 @@ import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+} from '../../support/backends/redis-fixture.js';
 
 describe('a claim right behind a release of the same key, on one backend', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());

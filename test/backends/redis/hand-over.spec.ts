@@ -6,22 +6,22 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
 import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
 import { handOverSuite } from '../../conformance/hand-over-suite.js';
-import { busy, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { busy, granted, listenTo, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 /** So long after its last sign of life a place is kept. */
 const SILENCE_MS = 1_000;
 
 describe('on Redis', () => {
   handOverSuite(async () => {
-    const trial = await RedisTrial.open();
+    const trial = await RedisFixture.open();
     return { trial, make: (options = {}) => redis(trial.server.url, options), close: () => trial.close() };
   });
 });
 
 describe('a release on Redis with somebody of another process at the head of the line', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
@@ -39,7 +39,7 @@ describe('a release on Redis with somebody of another process at the head of the
 
 describe('a message that was under way for longer than the lease that it brings', () => {
   it('is not believed, though the one who waits has taken a place anew', async () => {
-    const trial = await RedisTrial.open();
+    const trial = await RedisFixture.open();
     const client = new Redis({ port: trial.server.port, protocol: 2 });
     const messages = secondLineOf(client);
     try {
@@ -68,11 +68,11 @@ describe('a message that was under way for longer than the lease that it brings'
 });
 
 describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol) => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   let client: Redis;
   let here: LockBackend;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   beforeEach(async () => {
     client = new Redis({ port: trial.server.port, protocol, ...onceAgain() });

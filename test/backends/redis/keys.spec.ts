@@ -7,13 +7,13 @@ import { Locks } from '../../../lib/core/locks.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { failure } from '../../support/failure.js';
 import { listed, listedKeys } from '../../support/backends/listed.js';
-import { busy, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
-import { Wire } from '../../support/network/wire.js';
+import { busy, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 describe('the keys on a Redis server', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
@@ -186,7 +186,9 @@ describe('the keys on a Redis server', () => {
     });
 
     /** A service whose clock goes on by a tenth of its `callTimeout` with each page that it asks the server for. */
-    async function onASlowServer(wire: Wire): Promise<{ locks: Locks; clock: ManualClock; pages: number }> {
+    async function onASlowServer(
+      wire: FaultProxy,
+    ): Promise<{ locks: Locks; clock: ManualClock; pages: number }> {
       const clock = new ManualClock();
       const client = new Redis({ port: wire.port, disconnectTimeout: 50 });
       clients.push(client);
@@ -204,7 +206,7 @@ describe('the keys on a Redis server', () => {
     }
 
     it('are listed, though that takes many times as long as one call may take', async () => {
-      await using wire = await Wire.to(trial.server.port);
+      await using wire = await FaultProxy.to(trial.server.port);
       const slow = await onASlowServer(wire);
       const { backend } = await trial.connect();
       for (const key of ['trial:a', 'trial:b']) await granted(backend, trial.claim({ key }));
@@ -216,14 +218,14 @@ describe('the keys on a Redis server', () => {
     });
 
     it('are not waited for when the server falls silent on the way', async () => {
-      await using wire = await Wire.to(trial.server.port);
+      await using wire = await FaultProxy.to(trial.server.port);
       const slow = await onASlowServer(wire);
       const failed = failure(slow.locks.list().next());
       await until(() => slow.pages > 20, 'some pages');
-      wire.silent('replies');
+      wire.pause('replies');
       await slow.clock.advance(CALL_TIMEOUT_MS);
       expect(await failed).toMatchObject({ name: 'LockUnavailableError' });
-      wire.audible();
+      wire.resume();
       await slow.locks.stop();
     });
   });

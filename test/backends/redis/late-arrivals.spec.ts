@@ -1,17 +1,17 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { failureOf, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
-import { SlowRoad } from '../../support/network/slow-road.js';
+import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
+import { DelayingProxy } from '../../support/network/delaying-proxy.js';
 
 const NAME = '{trial:key}';
 
 describe('a claim that reaches a Redis server long after it was sent', () => {
-  let trial: RedisTrial;
-  let road: SlowRoad;
+  let trial: RedisFixture;
+  let road: DelayingProxy;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
-    road = await SlowRoad.to(trial.server.port);
+    trial = await RedisFixture.open();
+    road = await DelayingProxy.to(trial.server.port);
   });
   afterEach(() => trial.clear());
   afterAll(async () => {
@@ -26,9 +26,9 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     async (wish) => {
       const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}`));
       const claim = trial.claim(wish);
-      road.keep();
+      road.hold();
       const lost = failureOf(backend.claim(claim));
-      await until(() => road.isKeeping, 'the claim on its way');
+      await until(() => road.isHolding, 'the claim on its way');
       road.hangUp();
       const deliver = road.open();
       expect(await lost).toMatchObject({ certainty: 'unknown' });
@@ -49,9 +49,9 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
   it('[11] is not sent again by a client of ours, whatever the URL says', async () => {
     const late = 'autoResendUnfulfilledCommands=true&maxRetriesPerRequest=20&enableOfflineQueue=true';
     const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}?${late}`));
-    road.keep();
+    road.hold();
     const lost = failureOf(backend.claim(trial.claim()));
-    await until(() => road.isKeeping, 'the claim on its way');
+    await until(() => road.isHolding, 'the claim on its way');
     road.hangUp();
     road.open();
     expect(await lost).toMatchObject({ certainty: 'unknown' });
@@ -64,7 +64,7 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
       callTimeout: '200ms',
     });
     await locks.start();
-    road.keep();
+    road.hold();
     const failure: unknown = await locks.acquire('key', { wait: 0 }).catch((error: unknown) => error);
     expect(String(failure)).toContain('did not respond');
     road.hangUp();
@@ -95,9 +95,9 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}`));
     const { backend: other } = await trial.connect();
     const grant = await granted(backend, trial.claim());
-    road.keep();
+    road.hold();
     const late = [failureOf(backend.renew([grant])), failureOf(backend.release(grant))];
-    await until(() => road.isKeeping, 'both on their way');
+    await until(() => road.isHolding, 'both on their way');
     road.hangUp();
     const deliver = road.open();
     await Promise.all(late);

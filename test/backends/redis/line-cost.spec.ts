@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Claim, Grant, LockBackend, LockMode, Place } from '../../../lib/spi/lock-backend.js';
-import { patiently } from '../../../lib/testing/contract/strain.js';
-import { busy, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
+import { busy, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 const FEW = 100;
 const MANY = 1_000;
@@ -19,10 +19,10 @@ interface Work {
 type Step = (nth: number) => Promise<unknown>;
 
 describe('the line on a Redis server', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   let backend: LockBackend;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
@@ -119,7 +119,7 @@ describe('the line on a Redis server', () => {
 
   it('[39] lets a crowd of readers in by hints alone, whoever of them asks first', () =>
     // whoever shows no life for a second is not told
-    patiently(async () => {
+    retryOnOverload(async () => {
       await trial.clear();
       ({ backend } = await trial.connect());
       const writer = await granted(backend, trial.claim());

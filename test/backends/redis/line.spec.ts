@@ -4,16 +4,16 @@ import {
   busy,
   granted,
   listenTo,
-  RedisTrial,
+  RedisFixture,
   until,
   waitFor,
   type Client,
-} from '../../support/backends/redis-trial.js';
+} from '../../support/backends/redis-fixture.js';
 
 describe('the line on a Redis server', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());

@@ -1,21 +1,21 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { createCluster } from 'redis';
 import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
-import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
-import { granted, until } from '../../support/backends/redis-trial.js';
+import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
+import { granted, until } from '../../support/backends/redis-fixture.js';
 import { modes, testMoves } from './cluster-moves.js';
 
-const clusterOf = ({ nodes }: RedisClusterWorld, options: object) =>
+const clusterOf = ({ nodes }: RedisClusterTopology, options: object) =>
   createCluster({ rootNodes: nodes.map((socket) => ({ socket })), ...options });
 type ClusterClient = ReturnType<typeof clusterOf>;
 
 describe('locks on a Redis cluster, with a client of node-redis', () => {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const clients: ClusterClient[] = [];
-  let world: RedisClusterWorld;
+  let world: RedisClusterTopology;
   beforeAll(async () => {
-    world = await RedisClusterWorld.start();
+    world = await RedisClusterTopology.start();
   });
   afterEach(async () => {
     await trial.stopAll();

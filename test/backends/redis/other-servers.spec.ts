@@ -1,17 +1,17 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
-import { speaking, type Dialect } from '../../support/backends/dialect.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
+import { emulate, type Dialect } from '../../support/backends/dialect.js';
 import { listed } from '../../support/backends/listed.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { failureOf, granted, RedisTrial, until, waitFor } from '../../support/backends/redis-trial.js';
+import { failureOf, granted, RedisFixture, until, waitFor } from '../../support/backends/redis-fixture.js';
 
 it('warns of a Redis that grants locks without the replicas that it is told to have', async () => {
-  const trial = await RedisTrial.open('--min-replicas-to-write', '1');
+  const trial = await RedisFixture.open('--min-replicas-to-write', '1');
   const warningsOf = async (version: string): Promise<string[]> => {
     const info = (text: string): string => text.replace(/redis_version:.*/, `redis_version:${version}`);
-    await using wire = await speaking({ info }, trial.server.port);
+    await using wire = await emulate({ info }, trial.server.port);
     const { backend, reports } = await trial.connect(redis(wire.url));
     await backend.stop();
     return reports.map(({ message }) => message);
@@ -30,7 +30,7 @@ it('warns of a Redis that grants locks without the replicas that it is told to h
 
 describe('a cluster behind one address', () => {
   let server: RedisServer;
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   beforeAll(async () => {
     server = await RedisServer.start('--cluster-enabled', 'yes');
     await server.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16_383);
@@ -55,7 +55,7 @@ describe('a cluster behind one address', () => {
     ['scripts with keys of two slots', { info }],
     ['scripts without keys either', { info, refusal: withoutKeys }],
   ])('keeps locks, though it takes no %s', async (_, dialect) => {
-    await using wire = await speaking(dialect, server.port);
+    await using wire = await emulate(dialect, server.port);
     const { backend, reports } = await trial.start(redis(wire.url));
     const grants = [];
     for (let n = 0; n < 5; n++) {
@@ -74,7 +74,7 @@ describe('a cluster behind one address', () => {
   it('says what to allow a user whose rights hide it', async () => {
     const rules = ['on', '>x', '&*', '+@all'];
     await server.call('ACL', 'SETUSER', 'ann', ...rules, '~{trial*');
-    await using wire = await speaking({ info }, server.port);
+    await using wire = await emulate({ info }, server.port);
     const url = wire.url.replace('//', '//ann:x@');
     const { backend } = await trial.start(redis(url));
     const { certainty, message } = await failureOf(backend.claim(trial.claim()));
@@ -89,7 +89,7 @@ describe('a cluster behind one address', () => {
       command === 'eval' && source?.includes(':held')
         ? 'ERR script tried accessing undeclared key'
         : undefined;
-    await using wire = await speaking({ info, refusal }, server.port);
+    await using wire = await emulate({ info, refusal }, server.port);
     const { certainty, message } = await failureOf(trial.start(redis(wire.url)));
     expect(message).toContain(
       'its scripts cannot access the keys of a lock (ERR script tried accessing undeclared key)',

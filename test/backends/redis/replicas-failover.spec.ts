@@ -1,20 +1,20 @@
 import { expect, it } from '@jest/globals';
 import { redis } from '../../../lib/backends/redis/index.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 
 const FAIL_OVERS = 3;
 
-class Trial extends BackendTrial implements AsyncDisposable {
+class Trial extends BackendFixture implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stopAll();
   }
 }
 
 it('[46] no lock that replicas acknowledged is lost in a fail-over that loses what they do not have', async () => {
-  await using world = await RedisSentinelWorld.start();
+  await using world = await RedisSentinelTopology.start();
   for (let round = 0; round < FAIL_OVERS; round++) {
     await using trial = new Trial();
     // both: whichever becomes primary has the lock
@@ -45,7 +45,7 @@ it('[46] no lock that replicas acknowledged is lost in a fail-over that loses wh
 });
 
 it('[46] replicas acknowledge on whichever server of a cluster has the lock', async () => {
-  await using world = await RedisClusterWorld.start();
+  await using world = await RedisClusterTopology.start();
   await using trial = new Trial();
   const { backend } = await trial.start(
     redis({ cluster: world.nodes, replicas: 1, replicaTimeout: '300ms' }),

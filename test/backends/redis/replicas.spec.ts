@@ -3,20 +3,20 @@ import { Redis } from 'ioredis';
 import { redis, type RedisLockSettings } from '../../../lib/backends/redis/index.js';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { loopMsOf } from '../../support/loop-watch.js';
+import { loopMsOf } from '../../support/event-loop-monitor.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, failureOf, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { busy, failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 const NAME = '{trial:key}';
 
 describe('locks that replicas have to acknowledge', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   let replica: RedisServer;
   const services: Locks[] = [];
   const own: Redis[] = [];
 
   beforeAll(async () => {
-    trial = await RedisTrial.open('--repl-diskless-sync-delay', '0');
+    trial = await RedisFixture.open('--repl-diskless-sync-delay', '0');
     replica = await RedisServer.start();
     await replica.call('REPLICAOF', '127.0.0.1', trial.server.port);
     await until(() => isFollowing(), 'the replica to follow');

@@ -10,8 +10,8 @@ import {
 import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
-import { failureOf, granted, RedisTrial, until } from '../../support/backends/redis-trial.js';
-import { Wire, type CommandFilter } from '../../support/network/wire.js';
+import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
+import { FaultProxy, type CommandFilter } from '../../support/network/fault-proxy.js';
 
 const runs =
   ({ sha }: { readonly sha: string }): CommandFilter =>
@@ -19,15 +19,15 @@ const runs =
     name === 'evalsha' && hash === sha;
 
 describe('a client that was handed in, and sends again what was in flight when its connection broke', () => {
-  let trial: RedisTrial;
-  let wire: Wire;
+  let trial: RedisFixture;
+  let wire: FaultProxy;
   let client: Redis;
   let locks: Locks | undefined;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   beforeEach(async () => {
-    wire = await Wire.to(trial.server.port);
+    wire = await FaultProxy.to(trial.server.port);
     client = new Redis({ port: wire.port, retryStrategy: () => 200 });
     client.on('error', () => undefined);
   });
@@ -132,14 +132,14 @@ describe('a client that was handed in, and sends again what was in flight when i
 
   it('is given nothing to keep for later while its connection is being closed', async () => {
     const { backend } = await trial.connect(redis(client));
-    wire.silent();
+    wire.pause();
     client.disconnect(true);
     expect(client.status).toBe('ready');
     const claim = trial.claim();
     const { certainty, message } = await failureOf(backend.claim(claim));
     expect(certainty).toBe('denied');
     expect(message).toContain('there is no connection (closing)');
-    wire.audible();
+    wire.resume();
     wire.cut();
     const isBack = (): Promise<boolean> =>
       granted(backend, trial.claim({ key: 'trial:other' })).then(

@@ -5,15 +5,15 @@ import { runInNewContext } from 'node:vm';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Lease } from '../../../lib/core/lease/lease.js';
-import { RedisTrial, until } from '../../support/backends/redis-trial.js';
+import { RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 const SECOND_MS = 1_000;
 
 describe('a crowd on a Redis server', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   const services: Locks[] = [];
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(async () => {
     await Promise.all(services.splice(0).map((locks) => locks.stop()));

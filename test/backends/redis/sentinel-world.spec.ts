@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 
 describe('a world of Sentinels', () => {
-  let world: RedisSentinelWorld;
+  let world: RedisSentinelTopology;
   beforeAll(async () => {
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   });
   afterAll(() => world.stop());
 

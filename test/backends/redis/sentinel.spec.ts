@@ -2,17 +2,17 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Redis } from 'ioredis';
 import type { Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { BackendTrial, type Client } from '../../support/backends/backend-trial.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 import { freePort } from '../../support/network/ports.js';
 
 describe('locks behind Redis Sentinels', () => {
-  const trial = new BackendTrial();
-  let world: RedisSentinelWorld;
+  const trial = new BackendFixture();
+  let world: RedisSentinelTopology;
   beforeAll(async () => {
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   });
   afterEach(async () => {
     await trial.stopAll();
@@ -36,7 +36,7 @@ describe('locks behind Redis Sentinels', () => {
       'sentinel up',
     ]);
     const [replica] = await world.replicas();
-    const [, guard] = world.guards;
+    const [, guard] = world.sentinelServers;
     await Promise.all([replica!.kill(), guard!.kill()]);
     const after = await backend.nodes();
     expect(after.filter(({ state }) => state === 'down')).toEqual([
@@ -167,7 +167,7 @@ describe('locks behind Redis Sentinels', () => {
   });
 
   it('says in a sentence what is behind an address that was mistaken for another', async () => {
-    const [guard] = world.guards;
+    const [guard] = world.sentinelServers;
     const [server] = world.servers;
     const address = (of: RedisServer | undefined): object => ({ host: '127.0.0.1', port: of!.port });
     expect((await failureOf(trial.start(redis(guard!.url)))).message).toContain(
@@ -188,7 +188,7 @@ describe('locks behind Redis Sentinels', () => {
   });
 
   it('works when the first Sentinel is dead, and when it is frozen', async () => {
-    const [first] = world.guards;
+    const [first] = world.sentinelServers;
     await first!.kill();
     const { backend } = await connect();
     await granted(backend, trial.claim());

@@ -10,7 +10,14 @@ import { checkAclScript, allScripts } from '../../../lib/backends/redis/scripts/
 import { assertUsable, parseInfo } from '../../../lib/backends/redis/servers/redis-server-info.js';
 import { listed } from '../../support/backends/listed.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { busy, failureOf, granted, listenTo, RedisTrial, until } from '../../support/backends/redis-trial.js';
+import {
+  busy,
+  failureOf,
+  granted,
+  listenTo,
+  RedisFixture,
+  until,
+} from '../../support/backends/redis-fixture.js';
 import { Tunnel } from '../../support/network/tunnel.js';
 import { freePort } from '../../support/network/ports.js';
 
@@ -19,9 +26,9 @@ const page = readFileSync(new URL('../../../docs/backends/redis.md', import.meta
 const rulesOnPage = /^ACL SETUSER locks on >secret (.+)$/m.exec(page)?.[1] ?? '';
 
 describe('starting on a Redis server', () => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
@@ -167,7 +174,7 @@ describe('starting on a Redis server', () => {
     await using tunnel = await Tunnel.to(trial.server.port);
     const { backend } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}`));
     try {
-      tunnel.leadTo(next.port);
+      tunnel.redirectTo(next.port);
       await trial.admin.call('REPLICAOF', '127.0.0.1', String(next.port));
       const { message } = await failureOf(backend.claim(trial.claim()));
       expect(message).toContain('READONLY');
@@ -203,7 +210,7 @@ describe('starting on a Redis server', () => {
     await using next = await RedisServer.start('--databases', '2');
     await using tunnel = await Tunnel.to(trial.server.port);
     const { backend, reports } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}/3`));
-    tunnel.leadTo(next.port);
+    tunnel.redirectTo(next.port);
     tunnel.heal();
     await until(() => reports.length > 0, 'the report');
     for (let tries = 0; tries < 20; tries++) {
@@ -214,7 +221,7 @@ describe('starting on a Redis server', () => {
       expect.stringContaining('ERR DB index is out of range'),
     );
     expect(await next.call('DBSIZE')).toBe(0);
-    tunnel.leadTo(trial.server.port);
+    tunnel.redirectTo(trial.server.port);
     await until(() => backend.claim(trial.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
   });
 

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { granted, RedisTrial } from '../../support/backends/redis-trial.js';
+import { granted, RedisFixture } from '../../support/backends/redis-fixture.js';
 
 interface Command {
   readonly name: string;
@@ -32,12 +32,12 @@ function trace(client: Redis): string[] {
 }
 
 describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i', (protocol) => {
-  let trial: RedisTrial;
+  let trial: RedisFixture;
   let client: Redis;
   let spans: string[];
   let backend: LockBackend;
   beforeAll(async () => {
-    trial = await RedisTrial.open();
+    trial = await RedisFixture.open();
   });
   beforeEach(async () => {
     client = new Redis({ port: trial.server.port, protocol });

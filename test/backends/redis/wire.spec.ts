@@ -5,19 +5,19 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/until.js';
-import { nth, Wire, type CommandFilter } from '../../support/network/wire.js';
+import { nth, FaultProxy, type CommandFilter } from '../../support/network/fault-proxy.js';
 import { realProcess } from '../../support/real-process.js';
 
 const isGet: CommandFilter = ([name]) => name === 'get';
 
 describe('a wire', () => {
   let server: RedisServer;
-  let wire: Wire;
+  let wire: FaultProxy;
   beforeAll(async () => {
     server = await RedisServer.start();
   });
   beforeEach(async () => {
-    wire = await Wire.to(server.port);
+    wire = await FaultProxy.to(server.port);
   });
   afterEach(() => wire.stop());
   afterAll(() => server.stop());
@@ -68,7 +68,7 @@ describe('a wire', () => {
       await held.arrived;
       await server.call('PING');
       expect(order).toEqual([]);
-      held.letGo();
+      held.release();
       await Promise.all(replies);
       expect(order).toEqual(['held', 'ping']);
     });
@@ -85,16 +85,16 @@ describe('a wire', () => {
     });
 
     it('holds everything back in silence, and delivers it afterwards', async () => {
-      wire.silent('replies');
+      wire.pause('replies');
       const reply = client.incr('silent');
       await until(async () => (await server.call('GET', 'silent')) !== null, 'the command is carried out');
-      wire.audible();
+      wire.resume();
       await reply;
-      wire.silent();
+      wire.pause();
       const later = client.incr('silent');
       const before = await server.call('GET', 'silent');
       expect(await server.call('GET', 'silent')).toBe(before);
-      wire.audible();
+      wire.resume();
       expect(await later).toBe(Number(before) + 1);
     });
   });
@@ -111,7 +111,7 @@ describe('a wire', () => {
       await until(() => wire.messagesHeld > 0, 'the message');
       expect(await asking.echo('at once')).toBe('at once');
       expect(heard).toEqual([]);
-      wire.letMessagesGo();
+      wire.releaseMessages();
       await until(() => heard.length > 0, 'the late message');
       expect(wire.messagesHeld).toBe(0);
     } finally {
@@ -166,7 +166,7 @@ describe('a wire', () => {
       await lost.arrived;
       const renewed = wire.holdReply(runs(renewScript));
       await renewed.arrived;
-      renewed.letGo();
+      renewed.release();
       await until(() => lease.expiresInMs > 1_000, 'the next renewal');
       expect(await lease.release()).toBe(true);
     });

@@ -59,15 +59,15 @@ class Play {
     return this;
   }
 
-  private async disturb({ roads }: SimulatedClient): Promise<void> {
-    const road = roads[this.random.integer(0, this.size - 1)]!;
+  private async disturb({ connections }: SimulatedClient): Promise<void> {
+    const road = connections[this.random.integer(0, this.size - 1)]!;
     const dice = this.random.integer(0, 99);
     if (this.random.chance(0.1)) road.holdMessages();
-    else if (this.random.chance(0.3)) road.letMessagesGo();
+    else if (this.random.chance(0.3)) road.releaseMessages();
     if (dice < 5) road.freeze();
     else if (dice < 25) road.thaw();
-    else if (dice < 30) road.holdAnswers();
-    else if (dice < 45) road.letAnswersGo();
+    else if (dice < 30) road.holdResponses();
+    else if (dice < 45) road.releaseResponses();
     else if (dice < 60) road.isDown = dice < 49;
     else if (dice < 61)
       this.quorum.nodes[this.random.integer(0, this.size - 1)]!.restartEmpty(this.abstainsForMs);

@@ -2,19 +2,19 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { redlock, type RedisOptions } from '../../../lib/backends/redis/index.js';
 import { isGrant } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { RedisQuorum } from '../../support/servers/redis-quorum.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { until } from '../../support/until.js';
 
-const trial = new BackendTrial();
+const trial = new BackendFixture();
 let singles: RedisQuorum;
-let world: RedisSentinelWorld;
+let world: RedisSentinelTopology;
 
 beforeEach(async () => {
   [singles, world] = await Promise.all([
     RedisQuorum.start(2),
-    RedisSentinelWorld.start('--appendonly', 'yes'),
+    RedisSentinelTopology.start('--appendonly', 'yes'),
   ]);
 });
 

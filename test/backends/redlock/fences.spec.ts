@@ -21,7 +21,8 @@ async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
   for (let n = 0; n < grants; n++) {
     if (n % 10 === 0) {
       const away = [Math.floor(random.next() * 5), Math.floor(random.next() * 5)];
-      for (const { roads } of clients) roads.forEach((road, nth) => (road.isDown = away.includes(nth)));
+      for (const { connections } of clients)
+        connections.forEach((road, nth) => (road.isDown = away.includes(nth)));
     }
     const { backend } = clients[Math.floor(random.next() * CLIENTS)]!;
     const claim: Claim = {

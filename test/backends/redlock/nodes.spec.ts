@@ -13,13 +13,13 @@ import {
 } from '../../../lib/backends/redlock/vote-scripts.js';
 import { Locks } from '../../../lib/core/locks.js';
 import { isGrant } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisQuorum } from '../../support/servers/redis-quorum.js';
 import { until } from '../../support/until.js';
-import { Wire } from '../../support/network/wire.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
 
-const trial = new BackendTrial();
+const trial = new BackendFixture();
 const services: Locks[] = [];
 let quorum: RedisQuorum;
 
@@ -176,7 +176,7 @@ describe('of nodes that keep their writes on disk', () => {
   });
 
   it('[44] a connection that was cut after the claim was sent leaves no key that outlives the release', async () => {
-    await using wire = await Wire.to(quorum.server(0).port);
+    await using wire = await FaultProxy.to(quorum.server(0).port);
     const nodes = [wire.url, ...quorum.urls.slice(1)];
     const locks = await serve({ nodes }, 30_000);
     for (let round = 0; round < 5; round++) {
@@ -296,7 +296,7 @@ describe('of nodes that forget everything when they are restarted', () => {
 
 it('[44, 45] a node may be a cluster, whose vote decides while another node is away', async () => {
   quorum = await RedisQuorum.start(2);
-  const world = await RedisClusterWorld.start();
+  const world = await RedisClusterTopology.start();
   try {
     const nodes = [...quorum.urls, { cluster: world.nodes }];
     const [one, other] = [

@@ -8,17 +8,17 @@ import { pipeline } from 'node:stream';
 import { LockModule, OncePerTick } from 'nestjs-interlock';
 import { Locks } from '../../../lib/core/locks.js';
 import { runAttemptMix } from '../../support/backends/attempt-mix.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { granted } from '../../support/backends/claim-results.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { RedisQuorum } from '../../support/servers/redis-quorum.js';
 import { until } from '../../support/until.js';
 import { variants } from '../../support/variants.js';
-import { Wire } from '../../support/network/wire.js';
+import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 const LIMIT_MS = 15_000;
 const DURABLE = ['--appendonly', 'yes'];
-const trial = new BackendTrial();
+const trial = new BackendFixture();
 let quorum: RedisQuorum;
 
 afterEach(async () => {
@@ -74,7 +74,7 @@ it('counts a server once while a repointed address leads to it too', async () =>
 
 it('does not count a vote in a renewal while its withdrawal waits for the reconnection', async () => {
   quorum = await RedisQuorum.start(3, DURABLE);
-  await using wire = await Wire.to(quorum.server(0).port);
+  await using wire = await FaultProxy.to(quorum.server(0).port);
   const backend = quorum.backend({ nodes: [wire.url, ...quorum.urls.slice(1)], nodeTimeout: '2s' });
   let onDoubt: (() => void) | undefined;
   await backend.start({

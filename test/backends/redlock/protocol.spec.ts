@@ -44,8 +44,11 @@ async function refused(backend: LockBackend, claim = claimOf()): Promise<void> {
 }
 
 /** For nodes by their number from 1 on. */
-function set(numbers: readonly number[], change: (road: SimulatedClient['roads'][number]) => void): void {
-  for (const number of numbers) change(client.roads[number - 1]!);
+function set(
+  numbers: readonly number[],
+  change: (road: SimulatedClient['connections'][number]) => void,
+): void {
+  for (const number of numbers) change(client.connections[number - 1]!);
 }
 
 /** Nodes 4 and 5 are away while it is claimed, and back then: a bare majority. */
@@ -98,15 +101,15 @@ describe('a holder', () => {
 
   it('[44] gets the vote of a node that was away, though somebody gave up a try there meanwhile', async () => {
     const grant = await grantedByThree();
-    const { backend, roads } = await quorum.connect();
+    const { backend, connections } = await quorum.connect();
     // so it knows the time of the nodes
     await granted(backend, claimOf({ key: 'app:other' }));
     await clock.advance(1);
-    for (const road of roads) road.holdAnswers();
+    for (const road of connections) road.holdResponses();
     const claim = claimOf({ queue: true });
     void backend.claim(claim);
     void backend.abandon(claim);
-    for (const road of roads) road.letAnswersGo();
+    for (const road of connections) road.releaseResponses();
     await clock.advance(100);
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
@@ -172,10 +175,10 @@ describe('a holder', () => {
 
   it('[32] who is evicted gets no vote back, however late the other nodes hear of it', async () => {
     const grant = await granted(client.backend);
-    const { backend, roads } = await quorum.connect();
-    for (const road of roads) road.freeze();
+    const { backend, connections } = await quorum.connect();
+    for (const road of connections) road.freeze();
     const evicted = backend.evict(KEY);
-    for (const road of roads) {
+    for (const road of connections) {
       road.thaw();
       await clock.settle();
       await client.backend.renew([grant]);
@@ -195,7 +198,7 @@ describe('a holder', () => {
     await other.backend.release(later);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
     // as a vote that was on its way for long would be
-    for (const road of client.roads) road.restore(grant);
+    for (const road of client.connections) road.restore(grant);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 });
@@ -217,10 +220,10 @@ describe('a claim', () => {
 
   it('[26] is no grant when this process read the votes after the ttl', async () => {
     const claim = claimOf({ ttlMs: 200 });
-    set([1, 2, 3, 4, 5], (road) => road.holdAnswers());
+    set([1, 2, 3, 4, 5], (road) => road.holdResponses());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
     clock.skip(5_000);
-    set([1, 2, 3, 4, 5], (road) => road.letAnswersGo());
+    set([1, 2, 3, 4, 5], (road) => road.releaseResponses());
     expect(await answer).toMatchObject({ certainty: 'denied' });
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
@@ -241,7 +244,8 @@ describe('a claim', () => {
     set([4, 5], (road) => road.freeze());
     // two votes for somebody else, one for nobody: the frozen ones decide
     const rival = claimOf();
-    for (const road of other.roads.slice(0, 1)) await road.vote({ claim: rival, round: '1' }, undefined);
+    for (const road of other.connections.slice(0, 1))
+      await road.vote({ claim: rival, round: '1' }, undefined);
     const first = client.backend.claim(claimOf());
     await clock.advance(NODE_TIMEOUT_MS);
     assert(!isGrant(await first));
@@ -278,11 +282,11 @@ describe('a claim', () => {
 
   it('[44] is not blocked by votes that it got before', async () => {
     const claim = claimOf({ queue: true });
-    set([1, 2, 3], (road) => road.holdAnswers());
+    set([1, 2, 3], (road) => road.holdResponses());
     const lost = client.backend.claim(claim).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
     expect(await lost).toMatchObject({ certainty: 'unknown' });
-    set([1, 2, 3], (road) => road.letAnswersGo());
+    set([1, 2, 3], (road) => road.releaseResponses());
     const grant = await granted(client.backend, claim);
     expect(holders()).toEqual(Array(5).fill(claim.owner));
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
@@ -294,15 +298,15 @@ describe('a claim', () => {
     for (const { backend } of [client, other])
       await backend.release(await granted(backend, claimOf({ key: 'app:other' })));
     set([5], (road) => (road.isDown = true));
-    other.roads[4]!.isDown = true;
+    other.connections[4]!.isDown = true;
     // each reaches two nodes before the other
     set([3, 4], (road) => road.freeze());
-    for (const road of other.roads.slice(0, 2)) road.freeze();
+    for (const road of other.connections.slice(0, 2)) road.freeze();
     const sinceMs = clock.now();
     const asked = [client, other].map(({ backend }, nth) =>
       backend.claim(claimOf({ queue: true, sinceMs: sinceMs - nth })),
     );
-    for (const road of [...client.roads, ...other.roads]) road.thaw();
+    for (const road of [...client.connections, ...other.connections]) road.thaw();
     const places = await Promise.all(asked);
     const told = new Set<Place>();
     for (const place of places) {
@@ -323,12 +327,12 @@ describe('a claim', () => {
 
 describe('a waiter', () => {
   /** Refused by all nodes, and listening. */
-  async function waitBehind(holder: Grant): Promise<{ place: Place; roads: SimulatedClient['roads'] }> {
-    const { backend, roads } = await quorum.connect();
+  async function waitBehind(holder: Grant): Promise<{ place: Place; roads: SimulatedClient['connections'] }> {
+    const { backend, connections } = await quorum.connect();
     const place = await backend.claim(claimOf({ queue: true }));
     assert(!isGrant(place), `${holder.claim.owner} has it`);
     place.onHint(() => undefined);
-    return { place, roads };
+    return { place, roads: connections };
   }
 
   it('[15] has the lock with the message of the release, and a higher fence, without asking', async () => {
@@ -448,7 +452,7 @@ describe('a waiter', () => {
     await clock.advance(TTL_MS + 1);
     await granted(client.backend);
     assert(!isGrant(await place.retry()));
-    for (const road of roads) road.letMessagesGo();
+    for (const road of roads) road.releaseMessages();
     await clock.settle();
     expect(place.takeOver?.()).toBeUndefined();
   });
@@ -457,7 +461,7 @@ describe('a waiter', () => {
     const grant = await granted(client.backend);
     const { place, roads } = await waitBehind(grant);
     for (const road of roads) {
-      road.holdAnswers();
+      road.holdResponses();
       road.holdMessages();
     }
     void place.retry();
@@ -468,9 +472,9 @@ describe('a waiter', () => {
     const second = place.retry();
     await clock.advance(1);
     set([3], (road) => road.thaw());
-    for (const road of roads) road.letAnswersGo();
+    for (const road of roads) road.releaseResponses();
     assert(!isGrant(await second));
-    for (const road of roads) road.letMessagesGo();
+    for (const road of roads) road.releaseMessages();
     await clock.settle();
     expect(holders().slice(0, 2)).toEqual([undefined, undefined]);
     expect(place.takeOver?.()).toBeUndefined();
@@ -480,14 +484,14 @@ describe('a waiter', () => {
     const grant = await granted(client.backend);
     const { place, roads } = await waitBehind(grant);
     quorum.nodes[4]!.restartEmpty(0);
-    roads[4]!.holdAnswers();
+    roads[4]!.holdResponses();
     assert(!isGrant(await place.retry()));
     await clock.advance(1);
     await client.backend.release(grant);
     await clock.settle();
     const next = place.takeOver?.();
     assert(next);
-    roads[4]!.letAnswersGo();
+    roads[4]!.releaseResponses();
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(next.claim.owner));
   });
@@ -495,9 +499,9 @@ describe('a waiter', () => {
   it('[15] is not overtaken for ever by a process that never asked the node whose clock is ahead', async () => {
     quorum.nodes[0]!.skewMs = 60_000;
     const other = await quorum.connect();
-    other.roads[0]!.isDown = true;
+    other.connections[0]!.isDown = true;
     await granted(other.backend, claimOf({ key: 'app:other' }));
-    other.roads[0]!.isDown = false;
+    other.connections[0]!.isDown = false;
     // it is given the lock once
     const before = await granted(client.backend);
     const place = await other.backend.claim(claimOf({ queue: true }));
@@ -546,7 +550,7 @@ describe('a fence', () => {
   it('[47] is not one that was given before, when a vote comes after it was computed', async () => {
     // its votes are 1 to 3; 4 hears of it late
     set([4, 5], (road) => road.freeze());
-    set([1, 2, 3], (road) => road.holdAnswers());
+    set([1, 2, 3], (road) => road.holdResponses());
     const slow = client.backend.claim(claimOf());
     // the third forgets its vote, and somebody else is granted by 3 to 5 meanwhile
     quorum.nodes[2]!.restartEmpty(0);
@@ -554,7 +558,7 @@ describe('a fence', () => {
     const other = await quorum.connect();
     const between = await granted(other.backend);
     await other.backend.release(between);
-    set([1, 2, 3], (road) => road.letAnswersGo());
+    set([1, 2, 3], (road) => road.releaseResponses());
     await clock.settle();
     set([4, 5], (road) => road.thaw());
     const answer = await slow;

@@ -7,13 +7,13 @@ import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { Lease } from '../../../lib/core/lease/lease.js';
 import { Locks } from '../../../lib/core/locks.js';
-import type { BackendTrial } from '../../support/backends/backend-trial.js';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted } from '../../support/backends/redis-trial.js';
-import { MysqlLine, PostgresLine } from '../../support/network/sql-line.js';
-import { Wire, type LineKind } from '../../support/network/wire.js';
+import type { BackendFixture } from '../../support/backends/backend-fixture.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted } from '../../support/backends/redis-fixture.js';
+import { MysqlProxyConnection, PostgresProxyConnection } from '../../support/network/sql-protocol.js';
+import { FaultProxy, type ProxyProtocol } from '../../support/network/fault-proxy.js';
 
 /** A power of two, so that the table can be doubled until it is that long. */
 const HISTORY = 2 ** 20;
@@ -23,7 +23,7 @@ const TICK_MS = 1_000;
 const keyOf = (n: number): string => `history:${String(n).padStart(7, '0')}`;
 
 /** Runs every lock operation on existing keys. */
-async function runAllOperations(trial: BackendTrial, backend: LockBackend): Promise<void> {
+async function runAllOperations(trial: BackendFixture, backend: LockBackend): Promise<void> {
   for (const mode of ['exclusive', 'shared', 'permits'] as const) {
     const key = keyOf(700_000);
     const grant = await granted(backend, trial.claim({ key, mode }));
@@ -39,7 +39,7 @@ async function runAllOperations(trial: BackendTrial, backend: LockBackend): Prom
   }
 }
 
-async function renewAThousand(trial: BackendTrial, backend: LockBackend): Promise<void> {
+async function renewAThousand(trial: BackendFixture, backend: LockBackend): Promise<void> {
   const grants = [];
   for (let n = 0; n < LEASES; n++)
     grants.push(await granted(backend, trial.claim({ key: keyOf(n * 1_000), ttlMs: 300_000 })));
@@ -50,10 +50,10 @@ async function renewAThousand(trial: BackendTrial, backend: LockBackend): Promis
 /** Counts the statements per renewal interval while a service holds a thousand leases. */
 async function statementsOfATick(
   port: number,
-  kind: LineKind,
+  kind: ProxyProtocol,
   backendAt: (port: number) => LockBackend,
 ): Promise<number> {
-  const wire = await Wire.to(port, Math.random, kind);
+  const wire = await FaultProxy.to(port, Math.random, kind);
   const locks = new Locks(backendAt(wire.port), { ttl: 3 * TICK_MS, prefix: 'held' });
   try {
     await locks.start();
@@ -74,11 +74,11 @@ async function statementsOfATick(
 }
 
 describe('a million keys that were locked once, in PostgreSQL', () => {
-  let trial: PostgresTrial;
+  let trial: PostgresFixture;
   let pool: pg.Pool;
   const plans: string[] = [];
   beforeAll(async () => {
-    trial = await PostgresTrial.open();
+    trial = await PostgresFixture.open();
     await trial.connect();
     await trial.stopAll();
     const client = new pg.Client({ connectionString: trial.server.url });
@@ -138,16 +138,16 @@ describe('a million keys that were locked once, in PostgreSQL', () => {
   it('[28] renewing a thousand leases takes at most ten statements per interval', async () => {
     const backendAt = (port: number): LockBackend =>
       postgres(`postgres://postgres@127.0.0.1:${port}/postgres`);
-    const statements = await statementsOfATick(trial.server.port, PostgresLine, backendAt);
+    const statements = await statementsOfATick(trial.server.port, PostgresProxyConnection, backendAt);
     expect(statements).toBeGreaterThan(0);
     expect(statements).toBeLessThanOrEqual(10);
   });
 });
 
-describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database of $name', ({ start }) => {
-  let trial: MysqlTrial;
+describe.each(MYSQL_FLAVORS)('a million keys that were locked once, in a database of $name', ({ start }) => {
+  let trial: MysqlFixture;
   beforeAll(async () => {
-    trial = new MysqlTrial(await start());
+    trial = new MysqlFixture(await start());
     await trial.connect();
     await trial.stopAll();
     await fill(trial.server.url);
@@ -198,7 +198,7 @@ describe.each(MYSQL_WORLDS)('a million keys that were locked once, in a database
       url.port = String(port);
       return mysql(url.href);
     };
-    const statements = await statementsOfATick(trial.server.port, MysqlLine, backendAt);
+    const statements = await statementsOfATick(trial.server.port, MysqlProxyConnection, backendAt);
     expect(statements).toBeGreaterThan(0);
     expect(statements).toBeLessThanOrEqual(10);
   });

@@ -1,7 +1,7 @@
 import { describe, it } from '@jest/globals';
 import { readFile } from 'node:fs/promises';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { until } from '../../support/until.js';
 
 /** Returns the TCP keepalive timer of each connection to the port, in hundredths of a second. */
@@ -15,8 +15,8 @@ async function keepAliveTimers(port: number): Promise<readonly number[]> {
 }
 
 describe.each([
-  { name: 'PostgreSQL', open: () => PostgresTrial.open() },
-  { name: 'MariaDB', open: () => MysqlTrial.open() },
+  { name: 'PostgreSQL', open: () => PostgresFixture.open() },
+  { name: 'MariaDB', open: () => MysqlFixture.open() },
 ])('owned connections to $name', ({ open }) => {
   it('send a TCP keepalive after 10 idle seconds', async () => {
     const trial = await open();

@@ -1,24 +1,24 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Grant, KeySight, LockSnapshot } from '../../../lib/spi/lock-backend.js';
-import { patiently } from '../../../lib/testing/contract/strain.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, granted } from '../../support/backends/redis-trial.js';
+import { retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, granted } from '../../support/backends/redis-fixture.js';
 
 /** More than two pages. */
 const KEYS = 520;
 
 describe.each([
-  { name: 'PostgreSQL', open: () => PostgresTrial.open() },
-  { name: 'MariaDB', open: () => MysqlTrial.open() },
+  { name: 'PostgreSQL', open: () => PostgresFixture.open() },
+  { name: 'MariaDB', open: () => MysqlFixture.open() },
 ])('a listing of several pages on $name', ({ open }) => {
-  let trial: PostgresTrial | MysqlTrial;
+  let trial: PostgresFixture | MysqlFixture;
   beforeAll(async () => {
     trial = await open();
   });
   afterAll(() => trial.close());
 
-  it('contains each lock once, including awaited and shared ones', () => patiently(list));
+  it('contains each lock once, including awaited and shared ones', () => retryOnOverload(list));
 
   let round = 0;
   async function list(): Promise<void> {

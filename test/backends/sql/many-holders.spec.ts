@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { isGrant } from '../../../lib/spi/lock-backend.js';
 import { Random } from '../../faults/simulator/random.js';
-import { MYSQL_WORLDS } from '../../support/servers/mysql-by-url.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { granted, until } from '../../support/backends/redis-trial.js';
+import { MYSQL_FLAVORS } from '../../support/servers/mysql-by-url.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { granted, until } from '../../support/backends/redis-fixture.js';
 
 const HOLDERS = 1_000;
 /** The rows read if each holder scanned all earlier ones. */
@@ -16,9 +16,9 @@ const PERMITS = 120;
 
 interface Database {
   readonly name: string;
-  open(): Promise<PostgresTrial | MysqlTrial>;
+  open(): Promise<PostgresFixture | MysqlFixture>;
   /** Rows of holders that the server has read since it started. */
-  rowsRead(trial: PostgresTrial | MysqlTrial): Promise<number>;
+  rowsRead(trial: PostgresFixture | MysqlFixture): Promise<number>;
   /** Sets the ends of leases to a moment ago. */
   readonly past: string;
 }
@@ -26,7 +26,7 @@ interface Database {
 const DATABASES: readonly Database[] = [
   {
     name: 'PostgreSQL',
-    open: () => PostgresTrial.open(),
+    open: () => PostgresFixture.open(),
     rowsRead: async ({ server }) => {
       const rows = (): Promise<readonly Record<string, unknown>[]> =>
         server.query(
@@ -45,9 +45,9 @@ const DATABASES: readonly Database[] = [
     },
     past: `clock_timestamp() - interval '1 millisecond'`,
   },
-  ...MYSQL_WORLDS.map(({ name, start }): Database => ({
+  ...MYSQL_FLAVORS.map(({ name, start }): Database => ({
     name,
-    open: async () => new MysqlTrial(await start()),
+    open: async () => new MysqlFixture(await start()),
     rowsRead: async ({ server }) => {
       const rows = await server.query(
         `SHOW GLOBAL STATUS WHERE Variable_name IN ('Handler_read_rnd_next', 'Handler_read_next', 'Handler_read_prev')`,
@@ -59,7 +59,7 @@ const DATABASES: readonly Database[] = [
 ];
 
 describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past }) => {
-  let trial: PostgresTrial | MysqlTrial;
+  let trial: PostgresFixture | MysqlFixture;
   beforeAll(async () => {
     trial = await open();
     await trial.connect();
@@ -76,7 +76,7 @@ describe.each(DATABASES)('many shared holders on $name', ({ open, rowsRead, past
     const parts = (text: unknown): string[] => (typeof text === 'string' ? text.split(' ').slice(0, 5) : []);
     return { kept: parts(row?.['kept']), real: parts(row?.['heads']) };
   };
-  const column = (name: string): string => (trial instanceof PostgresTrial ? name : `\`${name}\``);
+  const column = (name: string): string => (trial instanceof PostgresFixture ? name : `\`${name}\``);
 
   it.each([{ mode: 'shared' }, { mode: 'permits', of: HOLDERS }] as const)(
     '[42] acquire, renew and release without scanning each other: %j',

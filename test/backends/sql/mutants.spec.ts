@@ -7,9 +7,9 @@ import { migrationStatements, mysql } from '../../../lib/backends/mysql/index.js
 import { FastPath } from '../../../lib/backends/shared/sql/fast-path.js';
 import { migration, postgres } from '../../../lib/backends/postgres/index.js';
 import type { Clock } from '../../../lib/common/clock.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { granted } from '../../support/backends/redis-trial.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { granted } from '../../support/backends/redis-fixture.js';
 import { CollectingRunner } from '../../testing/collecting-runner.js';
 import { Delegate } from '../../testing/mutants/delegate.js';
 
@@ -184,19 +184,19 @@ interface Database {
   readonly name: string;
   /** The code to mutate. */
   readonly kind: keyof SqlMutant['patch'];
-  open(): Promise<PostgresTrial | MysqlTrial>;
+  open(): Promise<PostgresFixture | MysqlFixture>;
   statements(name: string): readonly string[];
   backend(url: string, name: string): LockBackend;
   sweep(name: string): string;
 }
 
 const POSTGRES = {
-  open: () => PostgresTrial.open(),
+  open: () => PostgresFixture.open(),
   statements: (name: string) => [migration({ name })],
   sweep: (name: string) => `SELECT ${name}_sweep_v5('', 100)`,
 };
 const MARIADB = {
-  open: () => MysqlTrial.open(),
+  open: () => MysqlFixture.open(),
   statements: (name: string) => migrationStatements({ name }),
   sweep: (name: string) => `CALL ${name}_sweep_v7('', 100)`,
 };
@@ -244,7 +244,7 @@ const { isEligible } = FastPath.prototype;
 const HOUR_US = 3_600_000_000n;
 
 describe.each(DATABASES)('a mutant of $name', (database) => {
-  let trial: PostgresTrial | MysqlTrial;
+  let trial: PostgresFixture | MysqlFixture;
   let planted = 0;
   const isFastPath = database.kind.startsWith('fast');
   beforeAll(async () => {

@@ -3,7 +3,7 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { loopMsOf } from '../../support/loop-watch.js';
+import { loopMsOf } from '../../support/event-loop-monitor.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/until.js';

@@ -2,40 +2,40 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { mysql } from '../../../lib/backends/mysql/index.js';
 import { postgres } from '../../../lib/backends/postgres/index.js';
-import { MysqlTrial } from '../../support/backends/mysql-trial.js';
-import { PostgresTrial } from '../../support/backends/postgres-trial.js';
-import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-trial.js';
-import { MysqlLine, PostgresLine } from '../../support/network/sql-line.js';
-import { nth, Wire, type LineKind } from '../../support/network/wire.js';
+import { MysqlFixture } from '../../support/backends/mysql-fixture.js';
+import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
+import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
+import { MysqlProxyConnection, PostgresProxyConnection } from '../../support/network/sql-protocol.js';
+import { nth, FaultProxy, type ProxyProtocol } from '../../support/network/fault-proxy.js';
 
 interface Database {
   readonly name: string;
-  readonly kind: LineKind;
-  open(): Promise<PostgresTrial | MysqlTrial>;
+  readonly kind: ProxyProtocol;
+  open(): Promise<PostgresFixture | MysqlFixture>;
   backend(port: number): LockBackend;
 }
 
 const POSTGRES: Database = {
   name: 'PostgreSQL',
-  kind: PostgresLine,
-  open: () => PostgresTrial.open(),
+  kind: PostgresProxyConnection,
+  open: () => PostgresFixture.open(),
   backend: (port) => postgres(`postgres://postgres@127.0.0.1:${port}/postgres`),
 };
 const MARIADB: Database = {
   name: 'MariaDB',
-  kind: MysqlLine,
-  open: () => MysqlTrial.open(),
+  kind: MysqlProxyConnection,
+  open: () => MysqlFixture.open(),
   backend: (port) => mysql(`mysql://root@127.0.0.1:${port}/locks`),
 };
 
 describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open, backend }) => {
-  let trial: PostgresTrial | MysqlTrial;
-  let wire: Wire;
+  let trial: PostgresFixture | MysqlFixture;
+  let wire: FaultProxy;
   beforeAll(async () => {
     trial = await open();
   });
   beforeEach(async () => {
-    wire = await Wire.to(trial.server.port, Math.random, kind);
+    wire = await FaultProxy.to(trial.server.port, Math.random, kind);
   });
   afterEach(async () => {
     await trial.stopAll();
@@ -110,10 +110,10 @@ describe.each([POSTGRES, MARIADB])('a fault proxy to $name', ({ name, kind, open
     };
     const heard = await hintsOf('trial:heard');
     await until(() => heard.hints > 0, 'a hint');
-    wire.deaf = true;
+    wire.dropsNotifications = true;
     const unheard = await hintsOf('trial:unheard');
-    await until(() => wire.unheard > 0, 'a notification that is kept back');
-    wire.deaf = false;
+    await until(() => wire.droppedNotifications > 0, 'a notification that is kept back');
+    wire.dropsNotifications = false;
     const after = await hintsOf('trial:after');
     await until(() => after.hints > 0, 'a hint');
     expect(unheard.hints).toBe(0);

@@ -13,10 +13,10 @@ import { Certificate } from '../../support/servers/certificate.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { freePort } from '../../support/network/ports.js';
 import { until } from '../../support/until.js';
-import { ticketOn } from '../../support/network/zookeeper-line.js';
+import { ticketOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
-import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
-import { endSession } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
+import { endSession } from '../../support/backends/zookeeper-admin.js';
 
 let server: ZookeeperServer;
 beforeAll(async () => {
@@ -37,8 +37,8 @@ async function portOf(listener: Server): Promise<number> {
 describe('a server', () => {
   it('that is far away is reached', async () => {
     await using far = await ZookeeperServer.start('tickTime=2000');
-    await using trial = new ZookeeperTrial(far);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(far);
+    const wire = await trial.proxy();
     wire.latencyMs = 200;
     const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
     granted(await backend.claim(trial.claim()));
@@ -67,19 +67,19 @@ describe('a server', () => {
   });
 
   it('that is silent does not keep a process that stops', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim()));
     await backend.claim(trial.claim({ queue: true }));
-    wire.silent();
+    proxy.pause();
     void backend.stop();
     // by the session alone it would be ten seconds
-    await until(() => wire.connections === 0, 'the end of the connections', 6_000);
+    await until(() => proxy.connections === 0, 'the end of the connections', 6_000);
   });
 
   it('that is silent is left also by a process that is always late', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(server);
+    const wire = await trial.proxy();
     const clock: Clock = {
       now: () => systemClock.now(),
       setTimer: (callback, delayMs, background) => systemClock.setTimer(callback, delayMs + 100, background),
@@ -89,7 +89,7 @@ describe('a server', () => {
       { clock, tls: undefined, login: undefined, hosts, timeoutMs: 1_500 },
       { onResumed: () => undefined, onExpired: () => undefined },
     );
-    wire.silent();
+    wire.pause();
     await until(() => session.host === undefined, 'it notices', 10_000);
     session.disconnect();
   });
@@ -100,21 +100,21 @@ describe('a server', () => {
     ]);
     await strict.begin();
     await strict.untilUp();
-    await using trial = new ZookeeperTrial(strict);
+    await using trial = new ZookeeperFixture(strict);
     const failure = await failureOf(trial.client({ username: 'locks', password: 'secret' }));
     expect(failure).toMatchObject({ message: expect.stringMatching(/does not accept the credentials/) });
   });
 
   it('tells the time to each new session', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim({ ttlMs: 600_000 })));
-    const ticket = ticketOn(wire);
+    const ticket = ticketOn(proxy);
     await endSession(server.port, ticket);
     let snapshot: LockSnapshot | null | undefined;
     await until(async () => {
       snapshot = await backend.inspect(trial.key).catch(() => undefined);
-      return snapshot !== undefined && ticketOn(wire).id !== ticket.id;
+      return snapshot !== undefined && ticketOn(proxy).id !== ticket.id;
     }, 'a new session');
     expect(snapshot!.holders[0]!.expiresInMs).toBeLessThanOrEqual(600_000);
   });
@@ -141,7 +141,7 @@ describe('by TLS', () => {
   });
 
   it.each(['localhost', '127.0.0.1'])('a server whose certificate is for %s has the locks', async (host) => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const ca = await certificate.read();
     const { backend } = await trial.start(zookeeper(`${host}:${port}`, { tls: { ca } }));
     const grant = granted(await backend.claim(trial.claim()));
@@ -155,7 +155,7 @@ describe('by TLS', () => {
     ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
     ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
   ])('%s is refused in a sentence', async (_, portNow, tls, message) => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const failure = await failureOf(trial.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));
     expect(failure).toMatchObject({ message: expect.stringMatching(message) });
   });

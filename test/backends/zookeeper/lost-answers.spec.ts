@@ -4,10 +4,10 @@ import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { isGrant, type Grant, type Place } from '../../../lib/spi/lock-backend.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { until } from '../../support/until.js';
-import { isRelease, ticketOn } from '../../support/network/zookeeper-line.js';
+import { isRelease, ticketOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
-import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
-import { endSession } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
+import { endSession } from '../../support/backends/zookeeper-admin.js';
 
 let server: ZookeeperServer;
 beforeAll(async () => {
@@ -25,10 +25,10 @@ function granted(answer: Grant | Place): Grant {
 
 describe('when the answer is lost', () => {
   it('to the adoption of a handle, the next renewal finds it done', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [first, second] = [await trial.client(), await trial.client()];
     const grant = granted(await first.backend.claim(trial.claim()));
-    const { arrived } = second.wire.loseReply(isReplacement);
+    const { arrived } = second.proxy.loseReply(isReplacement);
     expect(await failureOf(second.backend.renew([grant]))).toMatchObject({ certainty: 'unknown' });
     await arrived;
     expect(await second.backend.renew([grant])).toEqual(['renewed']);
@@ -39,21 +39,21 @@ describe('when the answer is lost', () => {
   });
 
   it('to the adoption of a handle, and nobody asks again, the key is free after the ttl', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [first, second] = [await trial.client(), await trial.client()];
     const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 700 })));
-    second.wire.loseReply(isReplacement);
+    second.proxy.loseReply(isReplacement);
     await failureOf(second.backend.renew([grant]));
     expect(await trial.nodes()).toHaveLength(1);
     await until(async () => (await trial.nodes()).length === 0, 'the end of the lease');
   });
 
   it('to a renewal that makes a lease longer than any session, it is held all the same', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const longer = { ...grant, claim: { ...grant.claim, ttlMs: 600_000 } };
-    wire.loseReply(isReplacement);
+    proxy.loseReply(isReplacement);
     expect(await failureOf(backend.renew([longer]))).toMatchObject({ certainty: 'unknown' });
     expect(await backend.renew([longer])).toEqual(['renewed']);
     expect(await backend.release(longer)).toBe('released');
@@ -61,10 +61,10 @@ describe('when the answer is lost', () => {
   });
 
   it('to a claim that is longer than any session, its lease counts from the next one', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim({ ttlMs: 600_000 });
-    wire.loseReply(isReplacement);
+    proxy.loseReply(isReplacement);
     expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
     await sleep(500);
     const { sentAtMs } = granted(await backend.claim(claim));
@@ -75,12 +75,12 @@ describe('when the answer is lost', () => {
   });
 
   it('to a claim that is longer than any session, and the session ends too, it is found again', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim({ ttlMs: 600_000, queue: true });
-    wire.loseReply(isReplacement);
+    proxy.loseReply(isReplacement);
     await failureOf(backend.claim(claim));
-    await endSession(server.port, ticketOn(wire));
+    await endSession(server.port, ticketOn(proxy));
     await until(async () => {
       const answer = await backend.claim(claim).catch(() => undefined);
       return answer !== undefined && isGrant(answer);
@@ -91,12 +91,12 @@ describe('when the answer is lost', () => {
   });
 
   it('to the making of the node of a key, the next one still goes when it is empty', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
-    wire.loseReply(([name]) => name === 'container');
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
+    proxy.loseReply(([name]) => name === 'container');
     expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'unknown' });
     const asked: string[] = [];
-    wire.holdReply((words) => {
+    proxy.holdReply((words) => {
       asked.push(words.join(' '));
       return false;
     });
@@ -105,8 +105,8 @@ describe('when the answer is lost', () => {
   });
 
   it('each time that a container is asked for at startup, keys do without, and are removed by whoever leaves last', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(server);
+    const wire = await trial.proxy();
     const loseContainer = (): Promise<void> => wire.loseReply(([name]) => name === 'container').arrived;
     void loseContainer().then(loseContainer);
     const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));

@@ -11,10 +11,10 @@ import { granted, waiting } from '../../support/backends/claim-results.js';
 import { until } from '../../support/until.js';
 import { variants } from '../../support/variants.js';
 import { ZookeeperData } from '../../support/servers/zookeeper-data.js';
-import { isRelease, ticketsOn } from '../../support/network/zookeeper-line.js';
+import { isRelease, ticketsOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
-import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
-import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
+import { ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 
 const MAX_SEQUENCE = 2 ** 31 - 1;
 const LONG_TTL_MS = 600_000;
@@ -44,7 +44,7 @@ function untilRemoved(prefix: string): Promise<void> {
 
 describe('a key whose sequence counter is exhausted', () => {
   it.each(RECIPES)('has one holder at a time, with increasing tokens (%s)', async (recipe) => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [a, b] = [await trial.client({ recipe }), await trial.client()];
     const key = `full:${recipe}`;
     let fence = 0n;
@@ -58,7 +58,7 @@ describe('a key whose sequence counter is exhausted', () => {
   });
 
   it('gets a new counter once its holder has released it', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const key = 'full:queue';
     const grant = granted(await backend.claim(trial.claim({ key })));
@@ -70,8 +70,8 @@ describe('a key whose sequence counter is exhausted', () => {
   });
 
   it('names a foreign node that prevents the reset', async () => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(create('/interlock/full:foreign/note', 'persistent', OPEN_ACL));
     const { backend } = await trial.client();
     await expect(backend.claim(trial.claim({ key: 'full:foreign' }))).rejects.toThrow(/exhausted.*"note"/);
@@ -84,20 +84,20 @@ describe('a bystander that pauses after reading an expired lease', () => {
     ['claim', 'renew'],
     ['inspect', 'claim'],
   ] as const)('in %s() keeps the lease that %s() has restarted', async (read, restart) => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
-    const [holder, { backend, wire }] = [await trial.client(), await trial.client()];
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
+    const [holder, { backend, proxy }] = [await trial.client(), await trial.client()];
     const claim = trial.claim({ ttlMs: LONG_TTL_MS });
     const grant = granted(await holder.backend.claim(claim));
     const [path = ''] = await trial.nodes();
     await visitor.call(setData(path, `${claim.owner} -60000 ${grant.fence}`));
-    const pause = wire.holdReply(([name]) => name === 'get');
+    const pause = proxy.holdReply(([name]) => name === 'get');
     const reading = read === 'inspect' ? backend.inspect(trial.key) : backend.claim(trial.claim());
     await pause.arrived;
     if (restart === 'claim') granted(await holder.backend.claim(claim));
     // after a recreation, this would bring the node back to the version that was read
     expect(await holder.backend.renew([grant])).toEqual(['renewed']);
-    pause.letGo();
+    pause.release();
     const { owner } = claim;
     expect(await reading).toMatchObject(
       read === 'inspect' ? { holders: [{ owner }] } : { busy: { holder: owner } },
@@ -111,13 +111,13 @@ describe('server-side objects', () => {
     'return to their baseline after a mix of attempts ($recipe, seed $seed)',
     async ({ recipe, seed }) => {
       const watches = await server.figure('watch_count');
-      await using trial = new ZookeeperTrial(server);
+      await using trial = new ZookeeperFixture(server);
       const clients = [await trial.client({ recipe }), await trial.client({ recipe })];
       const outcomes = await runAttemptMix(trial, {
         seed,
         backends: clients.map(({ backend }) => backend),
         ttlsMs: [4_000, 20_000, 59_900, 60_001, LONG_TTL_MS, 86_400_000],
-        cut: () => clients.forEach(({ wire }) => wire.cut()),
+        cut: () => clients.forEach(({ proxy }) => proxy.cut()),
       });
       expect(outcomes).toEqual(['abandoned', 'busy', 'granted']);
       await untilRemoved('mix:');
@@ -126,9 +126,9 @@ describe('server-side objects', () => {
   );
 
   it('are removed after a connection dropped with several claims in flight', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const [{ backend, wire }, other] = [await trial.client(), await trial.client()];
-    wire.loseReply(([name]) => name === 'container');
+    await using trial = new ZookeeperFixture(server);
+    const [{ backend, proxy }, other] = [await trial.client(), await trial.client()];
+    proxy.loseReply(([name]) => name === 'container');
     await Promise.allSettled(['lost:a', 'lost:b'].map((key) => backend.claim(trial.claim({ key }))));
     const terms = { key: 'drop:k', mode: 'shared' } as const;
     const first = granted(await backend.claim(trial.claim(terms)));
@@ -140,32 +140,32 @@ describe('server-side objects', () => {
   });
 
   it('are removed after a release with minHold whose response was lost', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const grant = granted(await backend.claim(trial.claim({ key: 'linger:k' })));
-    wire.loseReply(isRelease);
+    proxy.loseReply(isRelease);
     await expect(backend.release(grant, 50)).rejects.toMatchObject({ certainty: 'unknown' });
     expect(await backend.release(grant, 50)).toBe('released');
     await untilRemoved('linger:');
   });
 
   it('are removed at the TTL when a resent claim is granted after the first was busy', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const [holder, { backend, wire }] = [await trial.client(), await trial.client()];
+    await using trial = new ZookeeperFixture(server);
+    const [holder, { backend, proxy }] = [await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim({ key: 'resent:k' })));
     const claim = trial.claim({ key: 'resent:k', ttlMs: 1_500 });
-    const pause = wire.holdReply(isRelease);
+    const pause = proxy.holdReply(isRelease);
     const results = Promise.all([backend.claim(claim), backend.claim(claim)]);
     await pause.arrived;
     await holder.backend.release(grant);
-    pause.letGo();
+    pause.release();
     expect((await results).map(isGrant)).toEqual([false, true]);
     await untilRemoved('resent:');
   });
 
   it('are swept if they are empty key nodes that the server would keep', async () => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(create('/swept', 'persistent', OPEN_ACL));
     for (const kind of ['persistent', 'container'] as const)
       await visitor.call(create(`/swept/app:${kind}`, kind, OPEN_ACL));
@@ -175,18 +175,18 @@ describe('server-side objects', () => {
   });
 
   it('include few sessions, however many TTLs are used', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const claims = Array.from({ length: 60 }, (_, n) =>
       trial.claim({ key: `ttl:${n}`, ttlMs: 10_000 + 50 * n }),
     );
     await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
-    expect(ticketsOn(wire).length).toBeLessThan(15);
+    expect(ticketsOn(proxy).length).toBeLessThan(15);
   });
 
   it('fit into the transaction that closes their session', async () => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     // long paths reach the limit with few locks
     const root = `/${'r'.repeat(5_000)}`;
     const { backend } = await trial.start(zookeeper(server.url + root));
@@ -208,13 +208,13 @@ describe('server-side objects', () => {
 });
 
 describe('a running client', () => {
-  async function advanceZxid(trial: ZookeeperTrial, backend: LockBackend, locks: number): Promise<void> {
+  async function advanceZxid(trial: ZookeeperFixture, backend: LockBackend, locks: number): Promise<void> {
     const claims = Array.from({ length: locks }, (_, n) => trial.claim({ key: `busy:${n}` }));
     await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
   }
 
   it('removes the released locks that a restore brings back, whether or not the server is behind it', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [early, late] = [await trial.client(), await trial.client()];
     const acquire = async (backend: LockBackend, key: string) =>
       granted(await backend.claim(trial.claim({ key, ttlMs: 30_000 })));
@@ -223,7 +223,7 @@ describe('a running client', () => {
     const second = await acquire(late.backend, 'ghost:late');
     const restore = await data.backUp();
     await Promise.all([early.backend.release(first), late.backend.release(second)]);
-    await late.wire.refuse();
+    await late.proxy.refuse();
     await advanceZxid(trial, early.backend, 300);
     const lost = await acquire(early.backend, 'restored:lost');
     await restore();
@@ -232,14 +232,14 @@ describe('a running client', () => {
     expect(await early.backend.renew([kept, lost])).toEqual(['renewed', 'gone']);
     expect(early.reports.join()).toContain('wiped or restored');
     await advanceZxid(trial, early.backend, 100);
-    await late.wire.accept();
+    await late.proxy.accept();
     await untilRemoved('ghost:');
     expect(await early.backend.release(kept)).toBe('released');
   });
 
   it('notifies holders and locks again after a wipe, also with a new tickTime', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(server);
+    const wire = await trial.proxy();
     const locks = new Locks(zookeeper(`127.0.0.1:${wire.port}`), { prefix: 'wiped', ttl: '50s' });
     await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
     const leases = [

@@ -21,10 +21,10 @@ import {
 import { zookeeper } from 'nestjs-interlock/zookeeper';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { until } from '../../support/until.js';
-import { isClaim, ticketOn } from '../../support/network/zookeeper-line.js';
+import { isClaim, ticketOn } from '../../support/network/zookeeper-protocol.js';
 import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
-import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
-import { endSession, ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
+import { endSession, ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 
 let server: ZookeeperServer;
 beforeAll(async () => {
@@ -49,10 +49,10 @@ const listen = (place: Place): Promise<void> =>
 
 describe('a connection that breaks', () => {
   it('behind a create leaves one node, and the next try has the lock by it', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim();
-    const { arrived } = wire.loseReply(isClaim);
+    const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
     expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
@@ -63,7 +63,7 @@ describe('a connection that breaks', () => {
   });
 
   it('and comes back within the time-out keeps the lock, its fence, and the place in the line', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const claim = trial.claim();
@@ -71,7 +71,7 @@ describe('a connection that breaks', () => {
     const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
     const behind = waiting(await holder.backend.claim(trial.claim({ queue: true })));
     const before = await trial.nodes();
-    for (const { wire } of [holder, waiter]) wire.cut();
+    for (const { proxy } of [holder, waiter]) proxy.cut();
     await until(async () => (await renewed(holder.backend, grant)) === 'renewed', 'the renewal');
     expect(granted(await holder.backend.claim(claim)).fence).toBe(grant.fence);
     expect(waiting(await place.retry()).busy).toMatchObject({ holder: claim.owner, ahead: 0 });
@@ -81,20 +81,20 @@ describe('a connection that breaks', () => {
   });
 
   it('and one of a user who logs in come back with all rights', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const login = { username: 'locks', password: 'secret' };
-    const { backend, wire } = await trial.client(login);
+    const { backend, proxy } = await trial.client(login);
     const key = 'private:key';
     const grant = granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
-    wire.cut();
+    proxy.cut();
     await until(async () => (await renewed(backend, grant)) === 'renewed', 'the renewal');
     expect(await backend.release(grant)).toBe('released');
     granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
   });
 
   it('during a release is made good, and the process can lock again', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(server);
+    const wire = await trial.proxy();
     const backend = zookeeper(`127.0.0.1:${wire.port}`);
     const locks = new Locks(backend, { prefix: 'good', ttl: '20s', callTimeout: 700 });
     const lease = await locks.acquire('k');
@@ -109,20 +109,20 @@ describe('a connection that breaks', () => {
   });
 
   it('silently is told to the holder before the next one has the lock', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const wire = await trial.wire();
+    await using trial = new ZookeeperFixture(server);
+    const wire = await trial.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
     const cutOff = new Locks(zookeeper(`127.0.0.1:${wire.port}`), settings);
     const other = new Locks(zookeeper(server.url), settings);
     const lease = await cutOff.acquire('k');
     let toldMs = Infinity;
     lease.signal.addEventListener('abort', () => (toldMs = performance.now()));
-    wire.silent();
+    wire.pause();
     const next = await other.acquire('k', { wait: '10s' });
     expect(toldMs).toBeLessThan(performance.now());
     expect(lease.signal.aborted).toBe(true);
     expect(next.fence).toBeGreaterThan(lease.fence);
-    wire.audible();
+    wire.resume();
     await next.release();
     await Promise.all([cutOff.stop(), other.stop()]);
   });
@@ -130,7 +130,7 @@ describe('a connection that breaks', () => {
 
 describe('a session that ends', () => {
   it('while its process stood still takes the old node along: it is nobody’s', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const claim = trial.claim({ ttlMs: 400 });
     const grant = granted(await backend.claim(claim));
@@ -141,12 +141,12 @@ describe('a session that ends', () => {
   });
 
   it('ends each call, tells of what was held, and is followed by a new one', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire, doubts } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy, doubts } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const place = waiting(await backend.claim(trial.claim({ queue: true })));
     const hint = listen(place);
-    await endSession(server.port, ticketOn(wire));
+    await endSession(server.port, ticketOn(proxy));
     const calls = [
       backend.renew([grant]),
       backend.inspect(trial.key),
@@ -160,31 +160,31 @@ describe('a session that ends', () => {
   });
 
   it('does not end while the server has much to tell', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim({ ttlMs: 10_000 })));
     waiting(await waiter.backend.claim(trial.claim({ queue: true, ttlMs: 500 })));
-    const { id } = ticketOn(waiter.wire);
+    const { id } = ticketOn(waiter.proxy);
     const [node = ''] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     const endMs = performance.now() + 3_000;
     while (performance.now() < endMs) {
       await visitor.call(setData(node, `${grant.claim.owner} 10000`));
       await sleep(10);
     }
-    expect(ticketOn(waiter.wire).id).toBe(id);
+    expect(ticketOn(waiter.proxy).id).toBe(id);
     expect(waiter.doubts).toEqual([]);
   });
 });
 
 describe('a lease that is longer than any session', () => {
   it('outlives the process that took it, and goes at its time', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const first = await trial.client();
     const second = await trial.client();
     const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 600_000 })));
-    await endSession(server.port, ticketOn(first.wire));
+    await endSession(server.port, ticketOn(first.proxy));
     const { busy } = waiting(await second.backend.claim(trial.claim()));
     expect(busy.expiresInMs).toBeGreaterThan(590_000);
     const short = { ...grant, claim: { ...grant.claim, ttlMs: 500 } };
@@ -206,21 +206,21 @@ describe('a lease that is longer than any session', () => {
 
 describe('whoever waits', () => {
   it('and gives up while its node is being made leaves none', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     const claim = trial.claim({ queue: true });
-    const held = wire.holdReply(isClaim);
+    const held = proxy.holdReply(isClaim);
     const asked = failureOf(backend.claim(claim));
     await held.arrived;
     const abandoned = backend.abandon(claim);
-    held.letGo();
+    held.release();
     await abandoned;
     expect(await asked).toMatchObject({ certainty: 'denied' });
     expect(await trial.nodes()).toEqual([]);
   });
 
   it('does not get in early when the one ahead gives up', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const middle = trial.claim({ queue: true });
@@ -237,19 +237,19 @@ describe('whoever waits', () => {
   });
 
   it('asks nothing when the one ahead goes, because it is told of that and of its own end', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [holder, waiter] = [await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
     const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
     const turn = listen(place);
-    waiter.wire.loseReply(([name = '']) => ['children', 'get', 'multi'].includes(name));
+    waiter.proxy.loseReply(([name = '']) => ['children', 'get', 'multi'].includes(name));
     await holder.backend.release(grant);
     await turn;
     expect(place.takeOver?.()).toMatchObject({ claim: { key: trial.key } });
   });
 
   it('holds from when its turn came, and not from when the servers last heard of it', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     let grant = granted(await holder.backend.claim(trial.claim()));
     const line: { readonly backend: LockBackend; readonly place: Place }[] = [];
@@ -268,7 +268,7 @@ describe('whoever waits', () => {
   });
 
   it('does not get in when the one ahead leaves, and the key busy for a while', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [holder, waiter] = [await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
     const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
@@ -282,7 +282,7 @@ describe('whoever waits', () => {
   });
 
   it('has no lock when its node was removed by hand while it was next', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
     const before = await trial.nodes();
@@ -290,7 +290,7 @@ describe('whoever waits', () => {
     const [own = ''] = (await trial.nodes()).filter((path) => !before.includes(path));
     const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
     const turns = [listen(robbed), listen(heir)];
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(remove(own));
     await holder.backend.release(grant);
     await Promise.all(turns);
@@ -300,7 +300,7 @@ describe('whoever waits', () => {
   });
 
   it('has no lock when its node is removed right behind that of the one ahead', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     granted(await holder.backend.claim(trial.claim()));
     const robbed = waiting(await next.backend.claim(trial.claim({ queue: true })));
@@ -308,49 +308,49 @@ describe('whoever waits', () => {
     const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
     const turns = [listen(robbed), listen(heir)];
     // what the server tells of both arrives in one piece
-    const held = next.wire.holdReply(([name]) => name === 'sync');
+    const held = next.proxy.holdReply(([name]) => name === 'sync');
     const look = next.backend.inspect('trial:nobody');
     await held.arrived;
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     for (const path of [ahead!, own!]) await visitor.call(remove(path));
     await turns[1];
-    held.letGo();
+    held.release();
     await Promise.all([look, turns[0]]);
     granted(heir.takeOver?.() ?? (await heir.retry()));
     waiting(robbed.takeOver?.() ?? (await robbed.retry()));
   });
 
   it('and gives up while it looks who is ahead is not told of its own end', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client();
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim()));
     const claim = trial.claim({ queue: true });
-    const held = wire.holdReply(isClaim);
+    const held = proxy.holdReply(isClaim);
     const asked = failureOf(backend.claim(claim));
     await held.arrived;
     const before = await server.figure('sum_node_deleted_watch_count');
     const abandoned = backend.abandon(claim);
-    held.letGo();
+    held.release();
     await Promise.all([abandoned, asked]);
     expect((await server.figure('sum_node_deleted_watch_count')) - before).toBe(0);
   });
 
   it('is granted at once when the one ahead goes before it can be watched', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim()));
     // the answer says that somebody is ahead, and is old when it comes
-    const held = waiter.wire.holdReply(([name]) => name === 'children');
+    const held = waiter.proxy.holdReply(([name]) => name === 'children');
     const asked = waiter.backend.claim(trial.claim({ queue: true }));
     await held.arrived;
     await holder.backend.release(grant);
-    held.letGo();
+    held.release();
     granted(await asked);
   });
 
   it('after a try without a wait has a place, and is told of its turn', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     const claim = trial.claim();
@@ -362,7 +362,7 @@ describe('whoever waits', () => {
   });
 
   it('is excluded by another lock of the same process', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     granted(await backend.claim(trial.claim()));
     const { busy } = waiting(await backend.claim(trial.claim()));
@@ -370,7 +370,7 @@ describe('whoever waits', () => {
   });
 
   it('is one of two hundred, of whom each hand-off wakes one, as the server counts it', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const clients = [await trial.client(), await trial.client(), await trial.client(), await trial.client()];
     const [first] = clients;
     let grant = granted(await first!.backend.claim(trial.claim()));
@@ -400,7 +400,7 @@ describe('whoever waits', () => {
   });
 
   it('leaves no watch behind ten thousand tries without a wait', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
     for (let round = 0; round < 100; round++) {
@@ -436,7 +436,7 @@ describe('the simple recipe', () => {
   const [READS_NODE, READS_LINE] = [getData('/').type, getChildren('/').type];
 
   it('leaves the next holder his `lock` when a claim finds the key taken, and its line empty a moment later', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const [late, other] = [
       await trial.client({ recipe: 'simple' }),
       await trial.client({ recipe: 'simple' }),
@@ -454,8 +454,8 @@ describe('the simple recipe', () => {
   });
 
   it('grants a claim whose `lock` is removed right after its making, with the fence of its own node', async () => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     const { backend } = await trial.client({ recipe: 'simple' });
     const gate = `/interlock/${trial.key}/lock`;
     const replaceGate = async (): Promise<void> => {
@@ -469,7 +469,7 @@ describe('the simple recipe', () => {
   });
 
   it('excludes the usual one, which can take a lock away from it', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const usual = await trial.client();
     const simple = await trial.client({ recipe: 'simple' });
     const first = granted(await usual.backend.claim(trial.claim()));
@@ -488,10 +488,10 @@ describe('the simple recipe', () => {
   });
 
   it('leaves one node, and the lock, when the answer to its making is lost', async () => {
-    await using trial = new ZookeeperTrial(server);
-    const { backend, wire } = await trial.client({ recipe: 'simple' });
+    await using trial = new ZookeeperFixture(server);
+    const { backend, proxy } = await trial.client({ recipe: 'simple' });
     const claim = trial.claim();
-    wire.loseReply(([name]) => name === 'multi');
+    proxy.loseReply(([name]) => name === 'multi');
     expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
     const nodes = await trial.nodes();
     const grant = granted(await backend.claim(claim));
@@ -501,7 +501,7 @@ describe('the simple recipe', () => {
   });
 
   it('wakes all who wait by each release, and lets one of them in', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client({ recipe: 'simple' });
     const grant = granted(await backend.claim(trial.claim()));
     const places = [];
@@ -516,17 +516,17 @@ describe('the simple recipe', () => {
 
 describe('the nodes of a key', () => {
   it('may be removed while nobody is there: the next lock has a higher fence', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const first = granted(await backend.claim(trial.claim()));
     await backend.release(first);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(remove(`/interlock/${trial.key}`));
     expect(granted(await backend.claim(trial.claim())).fence).toBeGreaterThan(first.fence);
   });
 
   it('are removed by the server when they are not used any more', async () => {
-    await using trial = new ZookeeperTrial(server);
+    await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     await backend.release(granted(await backend.claim(trial.claim({ key: 'trial:once' }))));
     const isThere = async (): Promise<boolean> =>
@@ -535,8 +535,8 @@ describe('the nodes of a key', () => {
   });
 
   it('may have children that are somebody else’s, which are left alone', async () => {
-    await using trial = new ZookeeperTrial(server);
-    await using visitor = await ZookeeperVisitor.connect(server.port);
+    await using trial = new ZookeeperFixture(server);
+    await using visitor = await ZookeeperAdmin.connect(server.port);
     const { backend } = await trial.client();
     await backend.release(granted(await backend.claim(trial.claim())));
     const foreign = ['note', '_c_1234-lock-0000000000'].map((name) => `/interlock/${trial.key}/${name}`);

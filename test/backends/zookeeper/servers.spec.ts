@@ -2,16 +2,16 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockConfigurationError } from 'nestjs-interlock';
 import { zookeeper, type ZookeeperOptions } from 'nestjs-interlock/zookeeper';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import { BackendTrial } from '../../support/backends/backend-trial.js';
+import { BackendFixture } from '../../support/backends/backend-fixture.js';
 import { failureOf } from '../../support/apps/guarded-app.js';
 import { freePort } from '../../support/network/ports.js';
 import { ZookeeperEnsemble, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 import { until } from '../../support/until.js';
-import { ZookeeperTrial } from '../../support/backends/zookeeper-trial.js';
-import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
+import { ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const failure = await failureOf(trial.start(backend));
   await trial.stopAll();
   return failure as { message: string; certainty: string };
@@ -61,7 +61,7 @@ describe('one server', () => {
   });
 
   it('that allows only short sessions keeps longer leases by its clock', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(server.url));
     const claim = trial.claim({ ttlMs: 15_000 });
     const answer = await backend.claim(claim);
@@ -73,7 +73,7 @@ describe('one server', () => {
   });
 
   it('says how it is', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(server.url));
     const [node] = await backend.nodes();
     expect(node).toMatchObject({
@@ -82,7 +82,7 @@ describe('one server', () => {
       state: 'up',
       version: expect.stringMatching(/^3\./),
     });
-    await using _visitor = await ZookeeperVisitor.connect(server.port);
+    await using _visitor = await ZookeeperAdmin.connect(server.port);
     const [withVisitor] = await backend.nodes();
     expect([node?.connections, withVisitor?.connections]).toEqual([1, 2]);
     expect(node?.latencyMs).toBeGreaterThan(0);
@@ -92,14 +92,14 @@ describe('one server', () => {
   it('that has as many connections as it allows is told from one that is away', async () => {
     await using full = await ZookeeperServer.start('maxClientCnxns=3');
     const visitors = [];
-    for (let n = 0; n < 3; n++) visitors.push(await ZookeeperVisitor.connect(full.port));
+    for (let n = 0; n < 3; n++) visitors.push(await ZookeeperAdmin.connect(full.port));
     const { message } = await startFailure(zookeeper(full.url));
     expect(message).toMatch(/rejects connections: .*maxClientCnxns/);
     for (const visitor of visitors) await visitor[Symbol.asyncDispose]();
   });
 
   it('keeps the locks of a user who logs in from everybody else, with the remedy', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const address = `${server.url}/deep/down/here`;
     const { backend } = await trial.start(zookeeper(`zookeeper://locks:secret@${address}`));
     await backend.claim(trial.claim({ ttlMs: 1_000 }));
@@ -123,7 +123,7 @@ describe('three servers', () => {
   afterAll(() => ensemble.stop());
 
   it('keep a lock when the one that its holder is connected to is lost', async () => {
-    const trial = new BackendTrial();
+    const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(ensemble.url));
     const answer = await backend.claim(trial.claim({ ttlMs: 30_000 }));
     const grant = 'fence' in answer ? answer : undefined;
@@ -142,14 +142,14 @@ describe('three servers', () => {
   });
 
   it('give no lock by the word of a leader who has lost the others, and still answers', async () => {
-    await using trial = new ZookeeperTrial(await ensemble.leader());
+    await using trial = new ZookeeperFixture(await ensemble.leader());
     const holder = await trial.client();
     const waiter = await trial.client();
     const claim = trial.claim({ queue: true });
     const grant = await holder.backend.claim(trial.claim());
     const place = await waiter.backend.claim(claim);
     if (!('fence' in grant) || 'fence' in place) throw new Error('one holds, and one waits');
-    waiter.wire.deaf = true;
+    waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
     const others = await ensemble.followers();
     await Promise.all(others.map((server) => server.freeze()));
@@ -157,7 +157,7 @@ describe('three servers', () => {
     expect(await failureOf(place.retry())).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
     await Promise.all(others.map((server) => server.thaw()));
     await ensemble.untilUp();
-    waiter.wire.deaf = false;
+    waiter.proxy.dropsNotifications = false;
     await until(async () => 'fence' in (await place.retry().catch(() => place)), 'its turn');
   });
 
@@ -173,7 +173,7 @@ describe('three servers', () => {
 
 it('a server that has lost the others, and goes on for readers, gives no lock and is called down', async () => {
   await using ensemble = await ZookeeperEnsemble.startWith(['readonlymode.enabled=true']);
-  const trial = new BackendTrial();
+  const trial = new BackendFixture();
   const { backend } = await trial.start(zookeeper(ensemble.url));
   const [last, ...others] = ensemble.servers;
   for (const server of others) await server.kill();

@@ -1,6 +1,12 @@
-import { EtcdLine, isClaim, isRelease, isRenewal, leasesOn } from '../../support/network/etcd-line.js';
+import {
+  EtcdProxyConnection,
+  isClaim,
+  isRelease,
+  isRenewal,
+  leasesOn,
+} from '../../support/network/etcd-protocol.js';
 import type { EtcdServer } from '../../support/servers/etcd-server.js';
-import { nth, Wire, type StoppedReply } from '../../support/network/wire.js';
+import { nth, FaultProxy, type StoppedReply } from '../../support/network/fault-proxy.js';
 import type { Road, Verb } from './road.js';
 
 const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;
@@ -10,12 +16,14 @@ export class EtcdRoad implements Road {
   private readonly revoked = new Set<string>();
 
   private constructor(
-    private readonly wires: readonly Wire[],
+    private readonly wires: readonly FaultProxy[],
     private readonly servers: readonly EtcdServer[],
   ) {}
 
   static async to(servers: readonly EtcdServer[]): Promise<EtcdRoad> {
-    const wires = await Promise.all(servers.map(({ port }) => Wire.to(port, Math.random, EtcdLine)));
+    const wires = await Promise.all(
+      servers.map(({ port }) => FaultProxy.to(port, Math.random, EtcdProxyConnection)),
+    );
     return new EtcdRoad(wires, servers);
   }
 
@@ -29,7 +37,7 @@ export class EtcdRoad implements Road {
   }
 
   silence(): void {
-    for (const wire of this.wires) wire.silent();
+    for (const wire of this.wires) wire.pause();
   }
 
   cut(): void {
@@ -37,11 +45,11 @@ export class EtcdRoad implements Road {
   }
 
   deafen(): void {
-    for (const wire of this.wires) wire.deaf = true;
+    for (const wire of this.wires) wire.dropsNotifications = true;
   }
 
   holdReplies(): void {
-    for (const wire of this.wires) wire.silent('replies');
+    for (const wire of this.wires) wire.pause('replies');
   }
 
   watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
@@ -55,7 +63,7 @@ export class EtcdRoad implements Road {
   loseReply(verb: Verb): StoppedReply {
     const first = nth(1, STEPS[verb]);
     const stopped = this.wires.map((wire) => wire.loseReply(first));
-    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), letGo: () => undefined };
+    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), release: () => undefined };
   }
 
   /** Revokes all leases by which something was put this way, as an administrator would. */
@@ -74,7 +82,7 @@ export class EtcdRoad implements Road {
     for (const wire of this.wires) {
       Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
       wire.traps.clear();
-      wire.audible();
+      wire.resume();
     }
   }
 

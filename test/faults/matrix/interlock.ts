@@ -11,7 +11,7 @@ import {
   type LockService,
 } from '../../../lib/index.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
-import { Departures } from '../../support/backends/departures.js';
+import { SendTimeRecorder } from '../../support/backends/send-time-recorder.js';
 import { Ledger, type Proof } from '../../support/apps/ledger.js';
 import {
   CALL_TIMEOUT_MS,
@@ -48,7 +48,7 @@ export class Interlock implements Contestant {
     told: (proof: Proof) => void,
   ): Promise<Interlock> {
     const ledgers: Ledger[] = [];
-    const departures = new Departures({ now: nowMs });
+    const departures = new SendTimeRecorder({ now: nowMs });
     const backendOf = async ({ kind, target }: ActorPlan['backend']): Promise<LockBackend> => {
       const make = BACKENDS[kind];
       if (!make) throw new Error(`There is no backend ${kind}.`);

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Socket } from 'node:net';
 import { OwnerIds } from '../../../lib/core/owner.js';
 import type { BackendContext, Claim, Grant, LockBackend, Place } from '../../../lib/spi/lock-backend.js';
-import { Departures } from '../../support/backends/departures.js';
+import { SendTimeRecorder } from '../../support/backends/send-time-recorder.js';
 import { Ledger } from '../../support/apps/ledger.js';
 
 const owners = new OwnerIds('actor');
@@ -22,7 +22,7 @@ const LEAD_MS = 50_000;
 class Desk implements Disposable {
   nowMs = 0;
   private readonly clock = { now: (): number => this.nowMs };
-  private readonly departures = new Departures(this.clock);
+  private readonly departures = new SendTimeRecorder(this.clock);
   private readonly socket = new Socket().on('error', () => undefined);
   readonly ledger = new Ledger(this.clock, undefined, this.departures);
 

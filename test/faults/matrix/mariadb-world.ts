@@ -1,7 +1,7 @@
 import { createConnection, type Connection } from 'mysql2/promise';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
 import { mysqlLeftovers } from '../../support/backends/sql-leftovers.js';
-import { MysqlLine } from '../../support/network/sql-line.js';
+import { MysqlProxyConnection } from '../../support/network/sql-protocol.js';
 import { PREFIX } from './company.js';
 import { SqlRoad } from './sql-road.js';
 import { DISCONNECTED, SqlWorld, USER } from './sql-world.js';
@@ -79,7 +79,11 @@ export class MariadbWorld extends SqlWorld<Connection> {
   }
 
   protected makeRoad(): Promise<SqlRoad> {
-    return SqlRoad.to(this.database.port, MysqlLine, (port) => `mysql://${USER}@127.0.0.1:${port}/locks`);
+    return SqlRoad.to(
+      this.database.port,
+      MysqlProxyConnection,
+      (port) => `mysql://${USER}@127.0.0.1:${port}/locks`,
+    );
   }
 
   protected async forget(key: string): Promise<void> {

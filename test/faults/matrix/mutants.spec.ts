@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { describe, expect, it } from '@jest/globals';
-import { Ahead } from '../../../lib/testing/contract/ahead.js';
+import { LookaheadRunner } from '../../../lib/testing/contract/lookahead-runner.js';
 import { MUTANTS } from './mutants.js';
 import { ROOT } from './resource.js';
 
@@ -29,7 +29,7 @@ async function find(mutant: string, cell: string): Promise<void> {
 }
 
 describe('the fault matrix', () => {
-  const searches = new Ahead(
+  const searches = new LookaheadRunner(
     MUTANTS.map(
       ({ name, cells }) =>
         () =>

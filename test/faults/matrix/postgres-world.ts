@@ -3,7 +3,7 @@ import pg from 'pg';
 import { Pgbouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { sqlLeftovers } from '../../support/backends/sql-leftovers.js';
-import { PostgresLine } from '../../support/network/sql-line.js';
+import { PostgresProxyConnection } from '../../support/network/sql-protocol.js';
 import { PREFIX } from './company.js';
 import { nowMs } from './monotonic.js';
 import type { Road } from './road.js';
@@ -111,7 +111,11 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
   }
 
   private roadTo(port: number): Promise<SqlRoad> {
-    return SqlRoad.to(port, PostgresLine, (wirePort) => `postgres://${USER}@127.0.0.1:${wirePort}/postgres`);
+    return SqlRoad.to(
+      port,
+      PostgresProxyConnection,
+      (wirePort) => `postgres://${USER}@127.0.0.1:${wirePort}/postgres`,
+    );
   }
 
   /** For all connections but the one that sets it. */

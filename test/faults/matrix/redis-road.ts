@@ -5,8 +5,8 @@ import {
   renewScript,
 } from '../../../lib/backends/redis/scripts/redis-script.js';
 import * as votes from '../../../lib/backends/redlock/vote-scripts.js';
-import type { StoppedReply } from '../../support/network/wire.js';
-import { nth, Wire } from '../../support/network/wire.js';
+import type { StoppedReply } from '../../support/network/fault-proxy.js';
+import { nth, FaultProxy } from '../../support/network/fault-proxy.js';
 import type { Road, Verb } from './road.js';
 
 const SCRIPTS: Readonly<Record<Verb, readonly string[]>> = {
@@ -23,7 +23,7 @@ const SCRIPTS: Readonly<Record<Verb, readonly string[]>> = {
 /** A wire to each of the servers. */
 export class RedisRoad implements Road {
   private constructor(
-    private readonly wires: readonly Wire[],
+    private readonly wires: readonly FaultProxy[],
     readonly target: unknown,
     readonly careful: unknown,
     /** Whether all of them are asked the same: a reply is lost on each then. */
@@ -36,13 +36,13 @@ export class RedisRoad implements Road {
     targetOf: (portOf: (port: number) => number) => { target: unknown; careful?: unknown },
     isEach = false,
   ): Promise<RedisRoad> {
-    const wires = await Promise.all(ports.map((port) => Wire.to(port)));
+    const wires = await Promise.all(ports.map((port) => FaultProxy.to(port)));
     const { target, careful } = targetOf((port) => wires[ports.indexOf(port)]?.port ?? port);
     return new RedisRoad(wires, target, careful, isEach);
   }
 
   silence(): void {
-    for (const wire of this.wires) wire.silent();
+    for (const wire of this.wires) wire.pause();
   }
 
   cut(): void {
@@ -50,11 +50,11 @@ export class RedisRoad implements Road {
   }
 
   deafen(): void {
-    for (const wire of this.wires) wire.deaf = true;
+    for (const wire of this.wires) wire.dropsNotifications = true;
   }
 
   holdReplies(): void {
-    for (const wire of this.wires) wire.silent('replies');
+    for (const wire of this.wires) wire.pause('replies');
   }
 
   holdMessages(): void {
@@ -78,15 +78,15 @@ export class RedisRoad implements Road {
       /^evalsha$/i.test(name) && SCRIPTS[verb].includes(sha);
     const first = nth(1, isMeant);
     const stopped = this.wires.map((wire) => wire.loseReply(this.isEach ? nth(1, isMeant) : first));
-    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), letGo: () => undefined };
+    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), release: () => undefined };
   }
 
   mend(): void {
     for (const wire of this.wires) {
       Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
       wire.traps.clear();
-      wire.letMessagesGo();
-      wire.audible();
+      wire.releaseMessages();
+      wire.resume();
     }
   }
 

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { ClockShim } from '../../support/servers/clock-shim.js';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { PREFIX } from './company.js';
 import type { Letter } from './fault-table.js';
@@ -321,12 +321,12 @@ export class SentinelWorld extends RedisWorld {
   /** Of two services, each to the primary and to a Sentinel or two. */
   readonly connections = 8;
 
-  private constructor(private readonly world: RedisSentinelWorld) {
+  private constructor(private readonly world: RedisSentinelTopology) {
     super();
   }
 
   static async start(): Promise<SentinelWorld> {
-    return new SentinelWorld(await RedisSentinelWorld.start(...SETTINGS));
+    return new SentinelWorld(await RedisSentinelTopology.start(...SETTINGS));
   }
 
   get nodes(): readonly RedisServer[] {
@@ -346,11 +346,11 @@ export class SentinelWorld extends RedisWorld {
   }
 
   road(): Promise<Road> {
-    const { nodes, guards, name } = this.world;
+    const { nodes, sentinelServers, name } = this.world;
     return RedisRoad.to(
       nodes.map(({ port }) => port),
       (portOf) => {
-        const sentinels = guards.map(({ port }) => ({ host: '127.0.0.1', port: portOf(port) }));
+        const sentinels = sentinelServers.map(({ port }) => ({ host: '127.0.0.1', port: portOf(port) }));
         const natMap = natMapOf(nodes, portOf);
         const target = { sentinels, name, natMap };
         return { target, careful: { ...target, replicas: 1, replicaTimeout: 200 } };
@@ -378,12 +378,12 @@ export class ClusterWorld extends RedisWorld {
   readonly letter = 'C';
   readonly connections = 7;
 
-  private constructor(private readonly world: RedisClusterWorld) {
+  private constructor(private readonly world: RedisClusterTopology) {
     super();
   }
 
   static async start(): Promise<ClusterWorld> {
-    return new ClusterWorld(await RedisClusterWorld.start(...SETTINGS));
+    return new ClusterWorld(await RedisClusterTopology.start(...SETTINGS));
   }
 
   get nodes(): readonly RedisServer[] {

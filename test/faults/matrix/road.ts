@@ -1,4 +1,4 @@
-import type { StoppedReply } from '../../support/network/wire.js';
+import type { StoppedReply } from '../../support/network/fault-proxy.js';
 
 export type Verb = 'claim' | 'renew' | 'release';
 

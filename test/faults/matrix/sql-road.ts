@@ -1,10 +1,10 @@
 import {
   nth,
-  Wire,
+  FaultProxy,
   type CommandFilter,
-  type LineKind,
+  type ProxyProtocol,
   type StoppedReply,
-} from '../../support/network/wire.js';
+} from '../../support/network/fault-proxy.js';
 import type { Road, Verb } from './road.js';
 
 /** What carries a verb out; a release and the claim of the next one may go together. */
@@ -17,13 +17,13 @@ const STEPS: Readonly<Record<Verb, RegExp>> = {
 /** A wire to a database. */
 export class SqlRoad implements Road {
   private constructor(
-    private readonly wire: Wire,
+    private readonly wire: FaultProxy,
     readonly target: unknown,
   ) {}
 
   /** @param targetOf what a backend is made with, by the wire's port */
-  static async to(port: number, kind: LineKind, targetOf: (port: number) => unknown): Promise<SqlRoad> {
-    const wire = await Wire.to(port, Math.random, kind);
+  static async to(port: number, kind: ProxyProtocol, targetOf: (port: number) => unknown): Promise<SqlRoad> {
+    const wire = await FaultProxy.to(port, Math.random, kind);
     return new SqlRoad(wire, targetOf(wire.port));
   }
 
@@ -33,7 +33,7 @@ export class SqlRoad implements Road {
   }
 
   silence(): void {
-    this.wire.silent();
+    this.wire.pause();
   }
 
   cut(): void {
@@ -41,11 +41,11 @@ export class SqlRoad implements Road {
   }
 
   deafen(): void {
-    this.wire.deaf = true;
+    this.wire.dropsNotifications = true;
   }
 
   holdReplies(): void {
-    this.wire.silent('replies');
+    this.wire.pause('replies');
   }
 
   watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
@@ -64,7 +64,7 @@ export class SqlRoad implements Road {
   mend(): void {
     Object.assign(this.wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
     this.wire.traps.clear();
-    this.wire.audible();
+    this.wire.resume();
   }
 
   async close(): Promise<void> {

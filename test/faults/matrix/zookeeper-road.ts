@@ -1,12 +1,12 @@
-import { endSession } from '../../support/backends/zookeeper-visitor.js';
-import { nth, Wire, type StoppedReply } from '../../support/network/wire.js';
+import { endSession } from '../../support/backends/zookeeper-admin.js';
+import { nth, FaultProxy, type StoppedReply } from '../../support/network/fault-proxy.js';
 import {
   isClaim,
   isRelease,
   isRenewal,
   ticketsOn,
-  ZookeeperLine,
-} from '../../support/network/zookeeper-line.js';
+  ZookeeperProxyConnection,
+} from '../../support/network/zookeeper-protocol.js';
 import type { Road, Verb } from './road.js';
 
 const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;
@@ -14,12 +14,14 @@ const STEPS = { claim: isClaim, renew: isRenewal, release: isRelease } as const;
 /** A wire to each of the servers. */
 export class ZookeeperRoad implements Road {
   private constructor(
-    private readonly wires: readonly Wire[],
+    private readonly wires: readonly FaultProxy[],
     private readonly ports: readonly number[],
   ) {}
 
   static async to(ports: readonly number[]): Promise<ZookeeperRoad> {
-    const wires = await Promise.all(ports.map((port) => Wire.to(port, Math.random, ZookeeperLine)));
+    const wires = await Promise.all(
+      ports.map((port) => FaultProxy.to(port, Math.random, ZookeeperProxyConnection)),
+    );
     return new ZookeeperRoad(wires, ports);
   }
 
@@ -33,7 +35,7 @@ export class ZookeeperRoad implements Road {
   }
 
   silence(): void {
-    for (const wire of this.wires) wire.silent();
+    for (const wire of this.wires) wire.pause();
   }
 
   cut(): void {
@@ -41,11 +43,11 @@ export class ZookeeperRoad implements Road {
   }
 
   deafen(): void {
-    for (const wire of this.wires) wire.deaf = true;
+    for (const wire of this.wires) wire.dropsNotifications = true;
   }
 
   holdReplies(): void {
-    for (const wire of this.wires) wire.silent('replies');
+    for (const wire of this.wires) wire.pause('replies');
   }
 
   watchReplies(listener: ((chunk: Buffer) => void) | undefined): void {
@@ -59,7 +61,7 @@ export class ZookeeperRoad implements Road {
   loseReply(verb: Verb): StoppedReply {
     const first = nth(1, STEPS[verb]);
     const stopped = this.wires.map((wire) => wire.loseReply(first));
-    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), letGo: () => undefined };
+    return { arrived: Promise.race(stopped.map(({ arrived }) => arrived)), release: () => undefined };
   }
 
   /** Ends all sessions that went this way, by another connection that comes in their name. */
@@ -73,7 +75,7 @@ export class ZookeeperRoad implements Road {
     for (const wire of this.wires) {
       Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
       wire.traps.clear();
-      wire.audible();
+      wire.resume();
     }
   }
 

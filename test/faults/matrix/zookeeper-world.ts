@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { remove, type Request } from '../../../lib/backends/zookeeper/client/requests.js';
 import { zookeeperLeftovers } from '../../support/backends/zookeeper-leftovers.js';
 import { ZookeeperEnsemble, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
-import { ZookeeperVisitor } from '../../support/backends/zookeeper-visitor.js';
+import { ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 import { PREFIX } from './company.js';
 import type { Road } from './road.js';
 import type { Denial, Servers, World } from './world.js';
@@ -65,7 +65,7 @@ export class ZookeeperWorld implements World, Servers {
 
   /** The nodes of one key, or of all. */
   async wipe(key: string, nth: number): Promise<void> {
-    await using visitor = await ZookeeperVisitor.connect(this.server.port);
+    await using visitor = await ZookeeperAdmin.connect(this.server.port);
     const paths = await visitor.paths(nth % 2 === 0 ? FOLDER : `${FOLDER}/${PREFIX}:${key}`);
     // children first
     for (const path of paths.reverse()) await visitor.call(remove(path)).catch(() => undefined);
@@ -137,7 +137,7 @@ export class ZookeeperWorld implements World, Servers {
 
   /** What anybody may do in the folder of the locks. */
   private async allow(rights: number): Promise<void> {
-    await using visitor = await ZookeeperVisitor.connect(this.server.port);
+    await using visitor = await ZookeeperAdmin.connect(this.server.port);
     const setAcl: Request<void> = {
       type: 7,
       write: (to) => void to.text(FOLDER).int(1).int(rights).text('world').text('anyone').int(-1),

@@ -32,7 +32,7 @@ const { Cron, ScheduleModule } = await import('@nestjs/schedule');
 const { currentLease, LeaderService, LockModule, OnDeposed, OncePerTick, OnElected, systemClock } =
   await import('../../../lib/index.js');
 const { redis } = await import('../../../lib/backends/redis/index.js');
-const { LoopWatch } = await import('../../support/loop-watch.js');
+const { LoopWatch: EventLoopMonitor } = await import('../../support/event-loop-monitor.js');
 type Leadership = import('../../../lib/index.js').Leadership;
 
 /** What a replica tells. */
@@ -57,7 +57,7 @@ class Jobs {
   elected({ term, signal }: Leadership): void {
     tell('elected', term);
     // while its event loop stands still, a replica does nothing in that belief
-    const lateMs = (): number => watch.stolenMs(systemClock.now() - 20, systemClock.now());
+    const lateMs = (): number => watch.stalledMs(systemClock.now() - 20, systemClock.now());
     signal.addEventListener('abort', () => tell('over', term, lateMs()));
   }
 

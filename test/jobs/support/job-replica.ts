@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { until } from '../../support/backends/redis-trial.js';
+import { until } from '../../support/backends/redis-fixture.js';
 import { Tunnel } from '../../support/network/tunnel.js';
 import type { ChildLine } from './job-child.js';
 

@@ -1,9 +1,9 @@
 import { mysql } from 'nestjs-interlock/mysql';
-import { MYSQL_WORLDS, type MysqlWorld } from '../../support/servers/mysql-by-url.js';
+import { MYSQL_FLAVORS, type MysqlFlavor } from '../../support/servers/mysql-by-url.js';
 import { describeLatches } from './latches-suite.js';
 
-for (const world of MYSQL_WORLDS) {
-  let server: Awaited<ReturnType<MysqlWorld['start']>>;
+for (const world of MYSQL_FLAVORS) {
+  let server: Awaited<ReturnType<MysqlFlavor['start']>>;
 
   describeLatches(world.name, {
     open: async () => {

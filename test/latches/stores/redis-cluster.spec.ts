@@ -1,12 +1,12 @@
 import { EventEmitter } from 'node:events';
 import { redis } from 'nestjs-interlock/redis';
 import { createCluster } from 'redis';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { describeLatches } from './latches-suite.js';
 
-let world: RedisClusterWorld;
+let world: RedisClusterTopology;
 const open = async (): Promise<void> => {
-  world = await RedisClusterWorld.start();
+  world = await RedisClusterTopology.start();
 };
 const close = (): Promise<void> => world.stop();
 

@@ -1,13 +1,13 @@
 import { redis } from 'nestjs-interlock/redis';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { describeLatches } from './latches-suite.js';
 
-let world: RedisSentinelWorld;
+let world: RedisSentinelTopology;
 const target = () => ({ sentinels: world.sentinels, name: world.name });
 
 describeLatches('the Redis server that Sentinels name', {
   open: async () => {
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   },
   close: () => world.stop(),
   create: () => redis(target()),

@@ -1,13 +1,13 @@
 import { mysql } from 'nestjs-interlock/mysql';
-import { MYSQL_WORLDS, type MysqlWorld } from '../../support/servers/mysql-by-url.js';
+import { MYSQL_FLAVORS, type MysqlFlavor } from '../../support/servers/mysql-by-url.js';
 import { sqlEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
 /** On a busy machine a hundred statements at once take their time. */
 const settings = { ttl: '15s', callTimeout: '5s' } as const;
 
-for (const world of MYSQL_WORLDS) {
-  let server: Awaited<ReturnType<MysqlWorld['start']>>;
+for (const world of MYSQL_FLAVORS) {
+  let server: Awaited<ReturnType<MysqlFlavor['start']>>;
 
   describeSignals(world.name, {
     open: async () => {

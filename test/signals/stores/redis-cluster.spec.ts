@@ -1,15 +1,15 @@
 import { EventEmitter } from 'node:events';
 import { redis } from 'nestjs-interlock/redis';
 import { createCluster } from 'redis';
-import { RedisClusterWorld } from '../../support/servers/redis-cluster.js';
+import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { redisEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
-let world: RedisClusterWorld;
+let world: RedisClusterTopology;
 let client: ReturnType<typeof createCluster>;
 
 const open = async (): Promise<void> => {
-  world = await RedisClusterWorld.start();
+  world = await RedisClusterTopology.start();
 };
 const entries = async (prefix: string): Promise<string[]> => redisEntries(await world.primaries(), prefix);
 

@@ -1,13 +1,13 @@
 import { redis } from 'nestjs-interlock/redis';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { redisEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
-let world: RedisSentinelWorld;
+let world: RedisSentinelTopology;
 
 describeSignals('the Redis primary that Sentinels name', {
   open: async () => {
-    world = await RedisSentinelWorld.start();
+    world = await RedisSentinelTopology.start();
   },
   close: () => world.stop(),
   create: () => redis({ sentinels: world.sentinels, name: world.name }),

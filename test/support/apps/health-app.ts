@@ -14,7 +14,7 @@ import {
   type LockHealthOptions,
 } from 'nestjs-interlock/terminus';
 import { serve, type HttpApp } from './http-app.js';
-import { SECRET } from '../servers/troubled-servers.js';
+import { SECRET } from '../servers/health-scenarios.js';
 
 /** Set by the jest project. */
 declare const NEST_MAJOR: 10 | 11 | 12;

@@ -8,7 +8,7 @@ import {
   type RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
 import type { Clock } from '../../../lib/common/clock.js';
-import type { Departures } from '../backends/departures.js';
+import type { SendTimeRecorder } from '../backends/send-time-recorder.js';
 
 /** A grant or renewal confirmed by the server. */
 export interface Proof {
@@ -39,7 +39,7 @@ export class Ledger {
   constructor(
     private readonly clock: Pick<Clock, 'now'>,
     private readonly onProof: (proof: Proof) => void = () => undefined,
-    private readonly departures?: Departures,
+    private readonly departures?: SendTimeRecorder,
   ) {}
 
   /** Wraps a backend to record its confirmations. */

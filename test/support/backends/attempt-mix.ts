@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
-import type { BackendTrial } from './backend-trial.js';
+import type { BackendFixture } from './backend-fixture.js';
 import { until } from '../until.js';
 
 interface AttemptMix {
@@ -19,7 +19,7 @@ const WORKERS = 4;
  *
  * @returns the kinds of outcome that occurred
  */
-export async function runAttemptMix(trial: BackendTrial, mix: AttemptMix): Promise<string[]> {
+export async function runAttemptMix(fixture: BackendFixture, mix: AttemptMix): Promise<string[]> {
   const attempt = fc.record({
     backend: fc.constantFrom(...mix.backends),
     key: fc.oneof(fc.constant(0), fc.nat(30)).map((n) => `mix:${n}`),
@@ -32,7 +32,7 @@ export async function runAttemptMix(trial: BackendTrial, mix: AttemptMix): Promi
   const outcomes = new Set<string>();
   const work = async (): Promise<void> => {
     for (const [nth, { backend, action, ...terms }] of attempts) {
-      const claim = trial.claim({ ...terms, ...(terms.mode === 'permits' && { of: 2 }) });
+      const claim = fixture.claim({ ...terms, ...(terms.mode === 'permits' && { of: 2 }) });
       const abandon = (): Promise<void> => untilDone(() => backend.abandon(claim));
       if (action === 'resend') backend.claim(claim).catch(() => undefined);
       const sent = backend.claim(claim).catch(() => undefined);

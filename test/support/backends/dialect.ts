@@ -1,23 +1,23 @@
 import { isPush, RespFrames, wordsOf } from '../network/resp.js';
-import { Line, Wire } from '../network/wire.js';
+import { ProxyConnection, FaultProxy } from '../network/fault-proxy.js';
 
-/** How a server differs from Redis, as its documentation tells. */
+/** The documented differences between a Redis-compatible server and Redis. */
 export interface Dialect {
-  /** The error by which it refuses a command; undefined when it carries it out. */
+  /** Returns the error for an unsupported command, or undefined. */
   readonly refusal?: (words: readonly string[]) => string | undefined;
-  /** What it says of itself, in place of what Redis says. */
+  /** Rewrites the output of INFO. */
   readonly info?: (text: string) => string;
 }
 
-/** A real Redis, behind a wire that makes it answer like another server. */
-export function speaking(dialect: Dialect, port: number): Promise<Wire> {
-  return Wire.to(
+/** Starts a proxy that makes a real Redis respond like another server. */
+export function emulate(dialect: Dialect, port: number): Promise<FaultProxy> {
+  return FaultProxy.to(
     port,
     Math.random,
-    class extends Line {
+    class extends ProxyConnection {
       private readonly asked = new RespFrames();
       private readonly answered = new RespFrames();
-      /** What becomes of the replies that are still to come, in their order. */
+      /** The transforms for pending replies, in request order. */
       private readonly changes: ((frame: Buffer) => Buffer)[] = [];
 
       protected onRequest(chunk: Buffer): void {
@@ -25,7 +25,7 @@ export function speaking(dialect: Dialect, port: number): Promise<Wire> {
           const words = wordsOf(frame);
           const [command = ''] = words.map((word) => word.toLowerCase());
           const refusal = dialect.refusal?.([command, ...words.slice(1)]);
-          // it is answered by messages
+          // Subscription commands are answered by push messages.
           if (!command.endsWith('subscribe')) {
             const { info } = dialect;
             this.changes.push((reply) => {
@@ -33,7 +33,7 @@ export function speaking(dialect: Dialect, port: number): Promise<Wire> {
               return info && command === 'info' ? changed(reply, info) : reply;
             });
           }
-          // so that each request has a reply, and replies stay in order
+          // PING replaces a refused command so that replies stay in order.
           this.requests.send(refusal === undefined ? frame : Buffer.from('*1\r\n$4\r\nPING\r\n'));
         }
       }
@@ -46,7 +46,7 @@ export function speaking(dialect: Dialect, port: number): Promise<Wire> {
   );
 }
 
-/** Another text in the same frame, whose header tells its length. */
+/** Rewrites the string in a frame and updates its length header. */
 function changed(frame: Buffer, change: (text: string) => string): Buffer {
   const body = frame.indexOf('\r\n') + 2;
   const text = Buffer.from(change(frame.toString('utf8', body, frame.length - 2)));

@@ -1,4 +1,4 @@
-/** All distinct; many are the same to something on the way: a locale, a collation, a path, a script. */
+/** Distinct keys, many of which a locale, collation, path or script would treat as equal. */
 export const HOSTILE_KEYS: readonly string[] = [
   'a',
   'A',

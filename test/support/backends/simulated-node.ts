@@ -11,17 +11,17 @@ import type {
   Voter,
 } from '../../../lib/backends/redlock/voter.js';
 
-interface Given {
+interface StoredVote {
   readonly owner: string;
   readonly mark: '' | '?' | '|';
   readonly round: string;
   readonly fence: number;
   readonly untilMs: number;
-  /** The fence that was known before one was written with this vote. */
+  /** The last fencing token before this vote wrote one. */
   readonly before?: number;
 }
 
-interface Place {
+interface QueueEntry {
   readonly voter: SimulatedVoter;
   readonly ticket: number;
   readonly takesOver: boolean;
@@ -29,41 +29,40 @@ interface Place {
   readonly ttlMs: number;
 }
 
-/** Until now at the start, in µs: so that fences look like those of a server. */
+/** The start time in µs, so that fencing tokens resemble those of a real server. */
 const EPOCH_US = 1.7e15;
-const KEPT_MS = 50;
+const RESERVATION_MS = 50;
 const SILENT_MS = 1_000;
 const FENCE_MS = 600_000;
-/** A fence may be so far behind the clock where the last one is not known. */
+/** How far a fencing token may lag the clock when the last one is unknown. */
 const LATE_US = 50_000;
-/** A ticket that is further ahead of the clock is none. */
+/** A ticket further ahead of the clock is invalid. */
 const AHEAD_US = 1_000_000;
-/** Of those who came so close to each other, whoever needs no message comes first. */
+/** Among waiters that arrive this close together, the one that needs no notification goes first. */
 const TOGETHER_US = 1_000;
 
-/** What the scripts in `quorum/scripts` do, without a server: for orders of events that real servers cannot be brought to. */
+/** An in-memory model of the Redlock Lua scripts, for interleavings that real servers cannot be forced into. */
 export class SimulatedNode {
-  /** By how much its clock is wrong. */
   skewMs = 0;
-  /** Until then it gives no vote, because it may have forgotten some. */
+  /** The end of the restart quarantine, during which the node does not vote because it may have lost votes. */
   abstainsUntilMs = -Infinity;
-  private readonly votes = new Map<string, Given>();
+  private readonly votes = new Map<string, StoredVote>();
   private readonly fences = new Map<string, { readonly fence: number; readonly untilMs: number }>();
-  /** With the vote that they had. */
-  private readonly gone = new Map<string, Given | undefined>();
-  private readonly lines = new Map<string, Map<string, Place>>();
+  /** Tombstones, each with the vote that its owner had. */
+  private readonly gone = new Map<string, StoredVote | undefined>();
+  private readonly queues = new Map<string, Map<string, QueueEntry>>();
 
   constructor(private readonly clock: Clock) {}
 
-  /** It has lost its memory, and knows that for so long. */
+  /** Drops all data and starts a restart quarantine. */
   restartEmpty(abstainsForMs: number): void {
-    for (const memory of [this.votes, this.fences, this.gone, this.lines]) memory.clear();
+    for (const memory of [this.votes, this.fences, this.gone, this.queues]) memory.clear();
     this.abstainsUntilMs = this.clock.now() + abstainsForMs;
   }
 
   holderOf(key: string): string | undefined {
-    const given = this.at(key);
-    return given && given.mark + given.owner;
+    const stored = this.at(key);
+    return stored && stored.mark + stored.owner;
   }
 
   vote({ claim, round, fence }: VoteAttempt, ticket: string | undefined, voter: SimulatedVoter): Vote {
@@ -71,19 +70,19 @@ export class SimulatedNode {
     this.assertRemembers();
     if (this.gone.has(`${key} ${owner}`) || this.gone.has(`${key} ${owner} ${round}`))
       return { kind: 'gone' };
-    const given = this.at(key);
-    if (given && (given.owner !== owner || given.mark === '|')) {
-      const place = ticket === undefined ? '' : this.stand(key, claim, ticket, voter);
-      const leftMs = given.untilMs - this.clock.now();
+    const stored = this.at(key);
+    if (stored && (stored.owner !== owner || stored.mark === '|')) {
+      const place = ticket === undefined ? '' : this.enqueue(key, claim, ticket, voter);
+      const leftMs = stored.untilMs - this.clock.now();
       const atUs = ticket === undefined ? 0 : this.nowUs;
-      return { kind: 'no', holder: given.mark + given.owner, leftMs, ticket: place, atUs };
+      return { kind: 'no', holder: stored.mark + stored.owner, leftMs, ticket: place, atUs };
     }
     const vote = { owner, mark: '', round, untilMs: this.clock.now() + ttlMs } as const;
-    if (given?.mark === '' && given.fence > 0) {
-      this.votes.set(key, { ...given, ...vote });
-      return { kind: 'yes', floor: given.fence, fence: given.fence };
+    if (stored?.mark === '' && stored.fence > 0) {
+      this.votes.set(key, { ...stored, ...vote });
+      return { kind: 'yes', floor: stored.fence, fence: stored.fence };
     }
-    this.lines.get(key)?.delete(owner);
+    this.queues.get(key)?.delete(owner);
     const last = this.fenceOf(key);
     if (fence && fence > last && (last > 0 || fence + LATE_US >= this.nowUs)) {
       this.votes.set(key, { ...vote, fence, before: last });
@@ -95,13 +94,13 @@ export class SimulatedNode {
   }
 
   writeFence({ key, owner }: Claim, fence: number): number {
-    const given = this.at(key);
-    if (given?.owner !== owner || given.mark !== '') return 0;
-    if (given.fence === fence) return fence;
+    const stored = this.at(key);
+    if (stored?.owner !== owner || stored.mark !== '') return 0;
+    if (stored.fence === fence) return fence;
     const last = this.fenceOf(key);
     if (last >= fence) return -last;
     this.remember(key, fence);
-    this.votes.set(key, { ...given, fence });
+    this.votes.set(key, { ...stored, fence });
     return fence;
   }
 
@@ -112,22 +111,22 @@ export class SimulatedNode {
     voter: SimulatedVoter,
   ): void {
     const { key, owner } = claim;
-    const given = this.at(key);
-    const isHis = given?.owner === owner && given.mark === '' && given.round === round;
-    const his = isHis ? given : this.gone.get(`${key} ${owner}`);
-    if (his?.round === round && his.before !== undefined && this.fenceOf(key) === his.fence)
-      this.remember(key, his.before);
-    if (!isHis) return;
+    const stored = this.at(key);
+    const isOwner = stored?.owner === owner && stored.mark === '' && stored.round === round;
+    const ownVote = isOwner ? stored : this.gone.get(`${key} ${owner}`);
+    if (ownVote?.round === round && ownVote.before !== undefined && this.fenceOf(key) === ownVote.fence)
+      this.remember(key, ownVote.before);
+    if (!isOwner) return;
     this.votes.delete(key);
     if (ticket === undefined) return;
-    this.stand(key, claim, ticket, voter);
-    if (isSplit) this.passOn(key);
+    this.enqueue(key, claim, ticket, voter);
+    if (isSplit) this.handOff(key);
   }
 
   renew({ claim: { key, owner, ttlMs } }: Grant): boolean {
-    const given = this.at(key);
-    if (given?.owner !== owner || given.mark !== '') return false;
-    this.votes.set(key, { ...given, untilMs: this.clock.now() + ttlMs });
+    const stored = this.at(key);
+    if (stored?.owner !== owner || stored.mark !== '') return false;
+    this.votes.set(key, { ...stored, untilMs: this.clock.now() + ttlMs });
     return true;
   }
 
@@ -136,20 +135,20 @@ export class SimulatedNode {
     if (this.at(key) || this.gone.has(`${key} ${owner}`) || this.fenceOf(key) > number) return;
     const untilMs = this.clock.now() + ttlMs;
     this.votes.set(key, { owner, mark: '', round: '0', fence: number, untilMs });
-    this.lines.get(key)?.delete(owner);
+    this.queues.get(key)?.delete(owner);
     this.remember(key, number);
   }
 
   release({ key, owner }: Claim, lingerMs: number, nextFence: number): boolean {
-    const given = this.at(key);
-    if (given?.owner !== owner || given.mark === '?') {
-      this.lines.get(key)?.delete(owner);
+    const stored = this.at(key);
+    if (stored?.owner !== owner || stored.mark === '?') {
+      this.queues.get(key)?.delete(owner);
       return false;
     }
-    if (given.mark === '|') return true;
+    if (stored.mark === '|') return true;
     if (lingerMs > 0)
-      this.votes.set(key, { ...given, mark: '|', round: '0', untilMs: this.clock.now() + lingerMs });
-    else this.passOn(key, nextFence);
+      this.votes.set(key, { ...stored, mark: '|', round: '0', untilMs: this.clock.now() + lingerMs });
+    else this.handOff(key, nextFence);
     return true;
   }
 
@@ -161,39 +160,39 @@ export class SimulatedNode {
     voter: SimulatedVoter,
   ): readonly [boolean, Vote] {
     this.assertRemembers();
-    const given = this.at(key);
-    const isHis = given?.owner === owner && given.mark === '';
-    const first = Math.min(...[...(this.lines.get(key)?.values() ?? [])].map((place) => place.ticket));
-    if (!isHis) this.lines.get(key)?.delete(owner);
-    else if (first + TOGETHER_US < (Number(ticket) || Infinity)) this.passOn(key, nextFence);
+    const stored = this.at(key);
+    const isOwner = stored?.owner === owner && stored.mark === '';
+    const first = Math.min(...[...(this.queues.get(key)?.values() ?? [])].map((place) => place.ticket));
+    if (!isOwner) this.queues.get(key)?.delete(owner);
+    else if (first + TOGETHER_US < (Number(ticket) || Infinity)) this.handOff(key, nextFence);
     else this.votes.delete(key);
-    return [isHis, this.vote(attempt, ticket, voter)];
+    return [isOwner, this.vote(attempt, ticket, voter)];
   }
 
   abandon({ key, owner }: Claim): boolean {
-    const given = this.at(key);
-    this.lines.get(key)?.delete(owner);
-    const isHis = given?.owner === owner && given.mark !== '|';
-    this.gone.set(`${key} ${owner}`, isHis ? given : undefined);
-    if (!isHis) return false;
-    this.passOn(key);
-    return given.mark === '';
+    const stored = this.at(key);
+    this.queues.get(key)?.delete(owner);
+    const isOwner = stored?.owner === owner && stored.mark !== '|';
+    this.gone.set(`${key} ${owner}`, isOwner ? stored : undefined);
+    if (!isOwner) return false;
+    this.handOff(key);
+    return stored.mark === '';
   }
 
   evict(key: string): boolean {
-    const given = this.at(key);
-    if (!given || given.mark === '?') return false;
-    if (given.mark === '') this.gone.set(`${key} ${given.owner}`, undefined);
-    this.passOn(key);
+    const stored = this.at(key);
+    if (!stored || stored.mark === '?') return false;
+    if (stored.mark === '') this.gone.set(`${key} ${stored.owner}`, undefined);
+    this.handOff(key);
     return true;
   }
 
   inspect(key: string): NodeView {
-    const given = this.at(key);
+    const stored = this.at(key);
     return {
       holder: this.holderOf(key),
-      leftMs: given ? given.untilMs - this.clock.now() : 0,
-      waiting: this.lines.get(key)?.size ?? 0,
+      leftMs: stored ? stored.untilMs - this.clock.now() : 0,
+      waiting: this.queues.get(key)?.size ?? 0,
       fence: this.fenceOf(key),
     };
   }
@@ -207,9 +206,9 @@ export class SimulatedNode {
     return EPOCH_US + Math.round((this.clock.now() + this.skewMs) * 1000);
   }
 
-  private at(key: string): Given | undefined {
-    const given = this.votes.get(key);
-    return given && given.untilMs > this.clock.now() ? given : undefined;
+  private at(key: string): StoredVote | undefined {
+    const stored = this.votes.get(key);
+    return stored && stored.untilMs > this.clock.now() ? stored : undefined;
   }
 
   private fenceOf(key: string): number {
@@ -221,13 +220,13 @@ export class SimulatedNode {
     this.fences.set(key, { fence, untilMs: this.clock.now() + FENCE_MS });
   }
 
-  private stand(key: string, claim: Claim, ticket: string, voter: SimulatedVoter): string {
+  private enqueue(key: string, claim: Claim, ticket: string, voter: SimulatedVoter): string {
     const { owner, ttlMs } = claim;
-    let line = this.lines.get(key);
-    if (!line) this.lines.set(key, (line = new Map<string, Place>()));
+    let queue = this.queues.get(key);
+    if (!queue) this.queues.set(key, (queue = new Map<string, QueueEntry>()));
     const isNone = ticket === '' || Number(ticket) > this.nowUs + AHEAD_US;
-    const number = isNone ? Math.min(line.get(owner)?.ticket ?? Infinity, this.nowUs) : Number(ticket);
-    line.set(owner, {
+    const number = isNone ? Math.min(queue.get(owner)?.ticket ?? Infinity, this.nowUs) : Number(ticket);
+    queue.set(owner, {
       voter,
       ticket: number,
       takesOver: acceptsHandoff(claim, 0),
@@ -237,12 +236,12 @@ export class SimulatedNode {
     return String(number);
   }
 
-  private passOn(key: string, fence?: number): void {
+  private handOff(key: string, fence?: number): void {
     this.votes.delete(key);
-    const [next] = [...(this.lines.get(key) ?? [])].sort(([, a], [, b]) => a.ticket - b.ticket);
+    const [next] = [...(this.queues.get(key) ?? [])].sort(([, a], [, b]) => a.ticket - b.ticket);
     if (!next) return;
     const [owner, { voter, takesOver: takes, seenAtMs, ttlMs }] = next;
-    this.lines.get(key)?.delete(owner);
+    this.queues.get(key)?.delete(owner);
     const before = this.fenceOf(key);
     const nowMs = this.clock.now();
     if (takes && nowMs - seenAtMs < SILENT_MS && fence !== undefined && fence > before) {
@@ -250,25 +249,25 @@ export class SimulatedNode {
       this.remember(key, fence);
       voter.hint(owner, { fence: BigInt(fence), aliveUntil: this.nowUs });
     } else {
-      this.votes.set(key, { owner, mark: '?', round: '0', fence: 0, untilMs: nowMs + KEPT_MS });
+      this.votes.set(key, { owner, mark: '?', round: '0', fence: 0, untilMs: nowMs + RESERVATION_MS });
       voter.hint(owner);
     }
   }
 }
 
-/** A client's connection to such a node. What it does to steps is what a network can do: late, or never, but in order. */
+/** A client's connection to a simulated node. Like TCP, it can delay or drop requests but never reorders them. */
 export class SimulatedVoter implements Voter {
   isUnresponsive = false;
-  /** There is no connection: refused at once. */
+  /** Rejects requests immediately, as without a connection. */
   isDown = false;
-  /** Steps wait in the node's socket. */
+  /** Requests that the node has not read yet. */
   private frozen: (() => void)[] | undefined;
-  /** Answers wait in ours. */
+  /** Responses that the client has not read yet. */
   private unread: (() => void)[] | undefined;
-  /** Messages wait on their way. */
-  private unheard: (() => void)[] | undefined;
+  /** Notifications in flight. */
+  private heldMessages: (() => void)[] | undefined;
   private readonly listeners = new Map<string, WakeupListener>();
-  /** A message may come before the answer that it belongs to. */
+  /** Owners whose notification arrived before the response that it belongs to. */
   private readonly early = new Set<string>();
 
   constructor(
@@ -287,35 +286,35 @@ export class SimulatedVoter implements Voter {
     for (const step of steps) step();
   }
 
-  /** The node does what it is told, and nothing is heard of it. */
-  holdAnswers(): void {
+  /** The node executes requests, but its responses are delayed. */
+  holdResponses(): void {
     this.unread ??= [];
   }
 
-  letAnswersGo(): void {
+  releaseResponses(): void {
     const answers = this.unread ?? [];
     this.unread = undefined;
     for (const answer of answers) answer();
   }
 
-  /** Messages come over a connection of their own. */
+  /** Notifications use a separate connection. */
   hint(owner: string, handedOver?: Handoff): void {
     const tell = (): void => {
       const listener = this.listeners.get(owner);
       if (listener) listener.notify(handedOver);
       else this.early.add(owner);
     };
-    if (this.unheard) this.unheard.push(tell);
+    if (this.heldMessages) this.heldMessages.push(tell);
     else queueMicrotask(tell);
   }
 
   holdMessages(): void {
-    this.unheard ??= [];
+    this.heldMessages ??= [];
   }
 
-  letMessagesGo(): void {
-    const messages = this.unheard ?? [];
-    this.unheard = undefined;
+  releaseMessages(): void {
+    const messages = this.heldMessages ?? [];
+    this.heldMessages = undefined;
     for (const message of messages) message();
   }
 
@@ -350,7 +349,7 @@ export class SimulatedVoter implements Voter {
     ticket: string | undefined,
   ): ReleaseAndVote {
     const both = this.call(() => this.node.pass(released, nextFence, attempt, ticket, this));
-    return { released: both.then(([isHis]) => isHis), vote: both.then(([, vote]) => vote) };
+    return { released: both.then(([isOwner]) => isOwner), vote: both.then(([, vote]) => vote) };
   }
 
   abandon(claim: Claim): Promise<boolean> {
@@ -385,7 +384,7 @@ export class SimulatedVoter implements Voter {
   private call<T>(step: () => T): Promise<T> {
     if (this.isDown) return Promise.reject(new BackendError('there is no connection', 'denied'));
     return new Promise((resolve, reject) => {
-      const carryOut = (): void => {
+      const execute = (): void => {
         let answer: () => void;
         try {
           const value = step();
@@ -397,8 +396,8 @@ export class SimulatedVoter implements Voter {
         if (this.unread) this.unread.push(answer);
         else answer();
       };
-      if (this.frozen) this.frozen.push(carryOut);
-      else carryOut();
+      if (this.frozen) this.frozen.push(execute);
+      else execute();
     });
   }
 }

@@ -6,13 +6,13 @@ import { SimulatedNode, SimulatedVoter } from './simulated-node.js';
 
 export const NODE_TIMEOUT_MS = 250;
 
-/** One client of simulated nodes: the backend as it is, and the roads from it to each of them. */
+/** A real Redlock backend and its connections to the simulated nodes. */
 export interface SimulatedClient {
   readonly backend: LockBackend;
-  readonly roads: readonly SimulatedVoter[];
+  readonly connections: readonly SimulatedVoter[];
 }
 
-/** Nodes that a test can bring to anything. */
+/** A set of simulated Redlock nodes under the test's control. */
 export class SimulatedQuorum {
   readonly nodes: readonly SimulatedNode[];
 
@@ -24,12 +24,12 @@ export class SimulatedQuorum {
   }
 
   async connect(isFenced = true): Promise<SimulatedClient> {
-    const roads = this.nodes.map((node, nth) => new SimulatedVoter(node, `node-${nth + 1}`));
+    const connections = this.nodes.map((node, nth) => new SimulatedVoter(node, `node-${nth + 1}`));
     const backend = new QuorumBackend({
       isFenced,
       nodeTimeoutMs: NODE_TIMEOUT_MS,
       maxTtlMs: () => 30_000,
-      open: async () => ({ quorum: new Quorum(roads), close: async () => undefined }),
+      open: async () => ({ quorum: new Quorum(connections), close: async () => undefined }),
     });
     await backend.start({
       clock: this.clock,
@@ -37,6 +37,6 @@ export class SimulatedQuorum {
       doubt: () => undefined,
       report: () => undefined,
     });
-    return { backend, roads };
+    return { backend, connections };
   }
 }

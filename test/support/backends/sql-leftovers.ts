@@ -1,14 +1,14 @@
 type Query = (text: string) => Promise<readonly Record<string, unknown>[]>;
 
 /**
- * Whatever a lock left in the tables that counts still. Rows whose time is over are documented to stay until somebody
- * comes by: the last fence of a key, the dead, and marks of owners who gave up.
+ * Lists the lock rows that are still in effect. Expired rows (last fencing tokens, crashed owners, tombstones) are
+ * documented to remain until a later call removes them.
  */
 export function sqlLeftovers(query: Query, name = 'interlock'): Promise<string[]> {
   return leftovers(query, name, 'clock_timestamp()', "interval '1 second'");
 }
 
-/** The same where times are microseconds. */
+/** The same for MySQL, which stores times as microseconds. */
 export function mysqlLeftovers(query: Query, name = 'interlock'): Promise<string[]> {
   return leftovers(query, name, "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))", '1000000');
 }

@@ -1,6 +1,6 @@
 import type { ZookeeperServer } from '../servers/zookeeper-server.js';
 
-/** The nodes that hold a key or wait for it; those of the keys are removed by the server. */
+/** Lists the znodes of holders and waiters. The server removes their container nodes itself. */
 export async function zookeeperLeftovers(server: ZookeeperServer): Promise<string[]> {
   return (await server.paths('/interlock')).filter((path) => path.split('/').length > 3);
 }

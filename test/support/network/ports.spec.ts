@@ -11,7 +11,7 @@ const OF_CLUSTERS = 2_700;
 
 const rollFor = (port: number): number => (port - FIRST_OF_CLUSTERS + 0.5) / OF_CLUSTERS;
 
-/** The port that another process is given, whose first roll is that one. */
+/** Returns the port allocated by another process whose first random number is `roll`. */
 async function drawnElsewhere(roll: number): Promise<number> {
   const program = `
     const { freeClusterPort } = await import('./test/support/ports.ts');
@@ -25,15 +25,15 @@ async function drawnElsewhere(roll: number): Promise<number> {
 
 afterEach(() => void jest.restoreAllMocks());
 
-describe('the ports of the servers that tests start', () => {
-  it('are given once, though chance draws one again', async () => {
+describe('port allocation for test servers', () => {
+  it('never returns the same port twice', async () => {
     const first = await freeClusterPort();
     jest.spyOn(Math, 'random').mockReturnValueOnce(rollFor(first));
 
     expect(await freeClusterPort()).not.toBe(first);
   });
 
-  it('are not given to another process, though nobody listens on them yet', async () => {
+  it('reserves a port against other processes before it is bound', async () => {
     const mine = await freeClusterPort();
 
     const theirs = await drawnElsewhere(rollFor(mine));
@@ -45,8 +45,8 @@ describe('the ports of the servers that tests start', () => {
   it.each([
     ['it', 0],
     ['the port of its bus', 10_000],
-  ])('leave one out when somebody listens on %s', async (_, above) => {
-    // reserved by a process that has ended, so that only the listener speaks against it
+  ])('skips a port when another server listens on %s', async (_, above) => {
+    // The reserving process has exited, so only the listener makes the port unavailable.
     const taken = await drawnElsewhere(0.5);
     const stranger = createServer().listen(taken + above, '127.0.0.1');
     await once(stranger, 'listening');
@@ -57,7 +57,7 @@ describe('the ports of the servers that tests start', () => {
     expect(port).not.toBe(taken);
   });
 
-  it('are not looked for without end', async () => {
+  it('gives up after a bounded number of attempts', async () => {
     jest.spyOn(Math, 'random').mockReturnValue(0.5);
 
     await expect(freePort().then(freePort)).rejects.toThrow('No port from 11000 to 19999 was free');

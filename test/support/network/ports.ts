@@ -3,14 +3,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 
 const HOST = '127.0.0.1';
-const MOST_DRAWS = 1_000;
-/** How far above its own port a node of a Redis cluster talks to the others. */
+const MAX_ATTEMPTS = 1_000;
+/** The offset of a Redis Cluster node's bus port. */
 const CLUSTER_BUS = 10_000;
 
 /**
- * A port that nobody listens on, and that no caller in any process is given again while this one lives. It is below the
- * range from which systems take the ports of outgoing connections. So it stays free until its server is up, and while
- * one that was killed is to come back to it.
+ * Returns a free port, reserved across processes for the lifetime of this one. It lies below the ephemeral range, so it
+ * stays free while its server starts or restarts.
  */
 export function freePort(): Promise<number> {
   return draw(11_000, 20_000, [0]);
@@ -22,7 +21,7 @@ export function freeClusterPort(): Promise<number> {
 }
 
 async function draw(first: number, end: number, offsets: readonly number[]): Promise<number> {
-  for (let draws = 0; draws < MOST_DRAWS; draws++) {
+  for (let draws = 0; draws < MAX_ATTEMPTS; draws++) {
     const port = first + Math.floor(Math.random() * (end - first));
     if (!(await reserve(port))) continue;
     const free = await Promise.all(offsets.map((offset) => canListen(port + offset)));
@@ -31,7 +30,7 @@ async function draw(first: number, end: number, offsets: readonly number[]): Pro
   throw new Error(`No port from ${first} to ${end - 1} was free: end servers that were left running.`);
 }
 
-/** By the UDP port of that number: the system gives it to one, and takes it back however the process ends. */
+/** Binds the UDP port of the same number, which is exclusive and is released however the process exits. */
 async function reserve(port: number): Promise<boolean> {
   const socket = createSocket('udp4').unref();
   try {

@@ -4,7 +4,7 @@ const TEXTS = '$!=';
 const LISTS = '*~>';
 const PAIRS = '%|';
 
-/** Cuts what comes over a connection of Redis, in either direction, into whole frames. */
+/** Splits either direction of a Redis connection into RESP frames. */
 export class RespFrames {
   private rest: Buffer = Buffer.alloc(0);
 
@@ -19,7 +19,7 @@ export class RespFrames {
   }
 }
 
-/** The words of a request. */
+/** The command name and arguments of a request. */
 export function wordsOf(frame: Buffer): string[] {
   const words: string[] = [];
   let at = lineEnd(frame, 0);
@@ -32,12 +32,12 @@ export function wordsOf(frame: Buffer): string[] {
   return words;
 }
 
-/** Whether it answers no request: a message, or that one listens. */
+/** Whether the frame is a push: a message or a subscription confirmation. */
 export function isPush(frame: Buffer): boolean {
   return frame[0] === '>'.charCodeAt(0);
 }
 
-/** Whether it is what somebody published. */
+/** Whether the frame is a published message. */
 export function isMessage(frame: Buffer): boolean {
   return isPush(frame) && /^s?message$/.test(wordsOf(frame)[0] ?? '');
 }

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 
-/** A way to a server that can be cut, silently: connections stay open, and nothing comes through any more. */
+/** A TCP proxy that can simulate a partition: connections stay open but all data is dropped. */
 export class Tunnel implements AsyncDisposable {
   private readonly sockets = new Set<Socket>();
   private isCut = false;
@@ -23,8 +23,8 @@ export class Tunnel implements AsyncDisposable {
     return tunnel;
   }
 
-  /** For connections that are made from now on. */
-  leadTo(port: number): void {
+  /** Changes the target of new connections. */
+  redirectTo(port: number): void {
     this.farPort = port;
   }
 
@@ -32,7 +32,7 @@ export class Tunnel implements AsyncDisposable {
     this.isCut = true;
   }
 
-  /** What was said meanwhile is lost, and so are the connections on which it was. */
+  /** Ends the partition and closes the existing connections, whose data was lost. */
   heal(): void {
     this.isCut = false;
     for (const socket of this.sockets) socket.destroy();

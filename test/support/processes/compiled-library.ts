@@ -9,8 +9,8 @@ const root = join(import.meta.dirname, '../../..');
 const COMPANION_PACKAGES = 'test/companions/node_modules';
 
 /**
- * The library as JavaScript, for processes that are started again and again: to compile it each time, and to have each file
- * of Nest go through the hooks that do it, takes longer than all the rest of a start.
+ * The library precompiled to JavaScript for child processes. Compiling at each start, with all of Nest passing through
+ * the loader hooks, would dominate their startup time.
  */
 export class CompiledLibrary implements AsyncDisposable {
   private readonly known = new Set<string>();
@@ -20,12 +20,12 @@ export class CompiledLibrary implements AsyncDisposable {
     private readonly patches: readonly Patch[],
   ) {}
 
-  /** @param programs that use it, as they are called in the repository, without their ending */
+  /** @param programs entry points to compile too, as repository paths without extension */
   static make(...programs: string[]): Promise<CompiledLibrary> {
     return CompiledLibrary.withPatches([], ...programs);
   }
 
-  /** @param patches what is changed in the library */
+  /** @param patches mutations to apply to the library */
   static async withPatches(patches: readonly Patch[], ...programs: string[]): Promise<CompiledLibrary> {
     // inside the repository, where it finds its packages
     await mkdir(join(root, '.tmp'), { recursive: true });
@@ -38,7 +38,7 @@ export class CompiledLibrary implements AsyncDisposable {
     return library;
   }
 
-  /** @param file as it is called in the repository, without its ending */
+  /** @param file a repository path without extension */
   pathOf(file: string): string {
     return join(this.folder, `${file}.js`);
   }
@@ -53,7 +53,7 @@ export class CompiledLibrary implements AsyncDisposable {
     await Promise.all(fresh.map((file) => this.compile(file)));
   }
 
-  /** And what it needs. */
+  /** Compiles a file and its relative imports. */
   private async compile(file: string): Promise<void> {
     const source = join(root, `${file}.ts`);
     const target = this.pathOf(file);

@@ -2,5 +2,5 @@ interface Frozen {
   thaw(): void | Promise<void>;
 }
 
-/** The servers that stand still. A test that fails does not come to thaw its own: `after-failure.ts` does. */
+/** The paused servers. `after-failure.ts` resumes those that a failed test leaves behind. */
 export const frozen = new Set<Frozen>();

@@ -6,24 +6,24 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { frozen } from './frozen.js';
 
 /**
- * The shell starts the program, tells its process id, and waits for its own standard input to end. That ends with this
- * process, however it ends, and then the program is killed with all its children, even frozen ones.
+ * Starts the program, prints its pid and waits for stdin to close, which happens however this process exits. Then kills
+ * the program and its children, even paused ones.
  */
 const GUARD =
   '"$0" "$@" >server.log 2>&1 & echo $!; cat >/dev/null; kill -9 $! $(ps -o pid= --ppid $!) 2>/dev/null; wait';
 
-const MOST_LOOKS = 2_000;
+const MAX_POLLS = 2_000;
 
-/** A program, and the processes that it makes. It never outlives this process. */
+/** A child process tree that never outlives this process. */
 export class GuardedProcess {
   private constructor(
     private readonly guard: ChildProcess,
     readonly processId: number,
   ) {}
 
-  /** @param folder where it runs, and where its output goes: `server.log` */
-  static async start(folder: string, program: string, given: readonly string[]): Promise<GuardedProcess> {
-    const guard = spawn('sh', ['-c', GUARD, program, ...given], {
+  /** @param folder the working directory, which receives `server.log` */
+  static async start(folder: string, program: string, args: readonly string[]): Promise<GuardedProcess> {
+    const guard = spawn('sh', ['-c', GUARD, program, ...args], {
       cwd: folder,
       stdio: ['pipe', 'pipe', 'ignore'],
     });
@@ -35,14 +35,14 @@ export class GuardedProcess {
     return this.guard.exitCode === null && this.guard.signalCode === null;
   }
 
-  /** Stops all its processes, with their connections left open; resolves when they stand still. */
+  /** Pauses all its processes with SIGSTOP, leaving connections open. Resolves once they have stopped. */
   async freeze(): Promise<void> {
     frozen.add(this);
-    // the parent first: it makes no more of them then
+    // The parent first, so that it forks no more children.
     this.signal(this.processId, 'SIGSTOP');
     const children = await this.children();
     for (const child of children) this.signal(child, 'SIGSTOP');
-    for (const one of [this.processId, ...children]) await untilStill(one);
+    for (const one of [this.processId, ...children]) await untilStopped(one);
   }
 
   async thaw(): Promise<void> {
@@ -51,7 +51,7 @@ export class GuardedProcess {
     this.signal(this.processId, 'SIGCONT');
   }
 
-  /** All its processes, at once, as in a crash. */
+  /** Kills all its processes immediately, as in a crash. */
   async kill(): Promise<void> {
     frozen.delete(this);
     if (!this.alive) return;
@@ -70,20 +70,20 @@ export class GuardedProcess {
     try {
       process.kill(processId, signal);
     } catch {
-      // it ended meanwhile
+      // It has already exited.
     }
   }
 }
 
-/** On a busy machine some threads of a process go on for a while after the signal, and answer. */
-async function untilStill(processId: number): Promise<void> {
+/** On a busy machine, some threads keep running and responding for a while after SIGSTOP. */
+async function untilStopped(processId: number): Promise<void> {
   const folder = `/proc/${processId}/task`;
   const isMoving = async (): Promise<boolean> => {
     const tasks = await readdir(folder).catch(() => []);
     const stats = tasks.map((task) => readFile(`${folder}/${task}/stat`, 'utf8').catch(() => ''));
     return (await Promise.all(stats)).some((stat) => /\) [RSD] /.test(stat));
   };
-  for (let looks = 0; looks < MOST_LOOKS && (await isMoving()); looks++) await sleep(1);
+  for (let polls = 0; polls < MAX_POLLS && (await isMoving()); polls++) await sleep(1);
 }
 
 /** Runs the servers that refuse to run as root. Unlike `postgres` or `mysql`, it exists without their packages. */
@@ -98,9 +98,9 @@ const KEEP_FILE_ACCESS = [
 ];
 
 /** Wraps a command so that it runs as `user` when this process is root. */
-export function asUser(user: string, program: string, given: readonly string[]): [string, string[]] {
-  if (process.getuid?.() !== 0 || user === 'root') return [program, [...given]];
+export function asUser(user: string, program: string, args: readonly string[]): [string, string[]] {
+  if (process.getuid?.() !== 0 || user === 'root') return [program, [...args]];
   const identity = [`--reuid=${user}`, `--regid=${NOGROUP}`, '--clear-groups'];
   const canRead = spawnSync('setpriv', [...identity, 'test', '-r', import.meta.filename]).status === 0;
-  return ['setpriv', [...identity, ...(canRead ? [] : KEEP_FILE_ACCESS), program, ...given]];
+  return ['setpriv', [...identity, ...(canRead ? [] : KEEP_FILE_ACCESS), program, ...args]];
 }

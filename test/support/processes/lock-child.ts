@@ -1,11 +1,12 @@
 /**
- * A program that takes locks on a server and may be killed meanwhile. It is run as JavaScript, or, by hand:
+ * A child process that acquires locks and may be killed at any time. Arguments:
  *
- *     node --import ./scripts/ts.mjs test/support/processes/lock-child.ts redis <url> <prefix> hold <key> <ttlMs>
- *     node --import ./scripts/ts.mjs test/support/processes/lock-child.ts redis <url> <prefix> work <key> <turns>
- *     node --import ./scripts/ts.mjs test/support/processes/lock-child.ts redis <url> <prefix> crowd <key> <turns of each of four>
+ *     <backend> <url> <prefix> hold <key> <ttlMs>
+ *     <backend> <url> <prefix> work <key> <rounds>
+ *     <backend> <url> <prefix> crowd <key> <rounds for each of four callers>
  *
- * It tells what it does in lines of JSON. Times are those of `process.hrtime`, one clock for the whole machine.
+ * To run it manually, use `node --import ./scripts/ts.mjs`. It prints JSON lines with timestamps from `process.hrtime`,
+ * which is shared by all processes of a machine.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
@@ -17,8 +18,8 @@ import { zookeeper } from '../../../lib/backends/zookeeper/index.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { LockOptions } from '../../../lib/core/options.js';
 
-/** One stretch of time in which this process believed to hold the key. */
-export interface Turn {
+/** An interval during which this process believed that it held the key. */
+export interface HoldInterval {
   readonly fence: string;
   readonly enteredNs: string;
   readonly leftNs: string;
@@ -40,14 +41,14 @@ const make = BACKENDS[kind];
 if (!make) throw new Error(`There is no backend ${kind}.`);
 const locks = new Locks(make(target), { prefix });
 
-function tell(line: object): void {
+function emit(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
 async function hold(): Promise<void> {
   const lease = await locks.acquire(key, { ttl: Number(number) });
-  tell({ held: lease.fence.toString() });
-  // until somebody kills it
+  emit({ held: lease.fence.toString() });
+  // Wait to be killed.
   await sleep(60_000);
 }
 
@@ -58,14 +59,18 @@ async function work(options: LockOptions = {}): Promise<void> {
       await sleep(turn % 3);
       lease.assertHeld();
       const leftNs = process.hrtime.bigint();
-      tell({ fence: `${lease.fence}`, enteredNs: `${enteredNs}`, leftNs: `${leftNs}` } satisfies Turn);
+      emit({
+        fence: `${lease.fence}`,
+        enteredNs: `${enteredNs}`,
+        leftNs: `${leftNs}`,
+      } satisfies HoldInterval);
     });
   }
 }
 
 if (verb === 'hold') await hold();
 await locks.start();
-tell({ ready: true });
+emit({ ready: true });
 if (verb === 'crowd') await Promise.all(Array.from({ length: 4 }, () => work({ turns: '5ms' })));
 else await work();
 await locks.stop();

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
-/** Of this machine, issued by itself. */
+/** A self-signed certificate for localhost. */
 export class Certificate {
   private constructor(private readonly folder: string) {}
 
-  /** @param names of the hosts that it is for, as in `DNS:localhost` */
+  /** @param names subject alternative names, such as `DNS:localhost` */
   static async issue(names = 'DNS:localhost,IP:127.0.0.1'): Promise<Certificate> {
     const certificate = new Certificate(await mkdtemp(join(tmpdir(), 'interlock-tls-')));
     const { folder, file, keyFile } = certificate;
@@ -16,13 +16,13 @@ export class Certificate {
     const files = ['-keyout', keyFile, '-out', file];
     const kind = ['-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2'];
     await promisify(execFile)('openssl', ['req', ...kind, ...subject, ...files]);
-    // servers run as users of their own
+    // Servers run as other users.
     await chmod(folder, 0o755);
     await chmod(keyFile, 0o644);
     return certificate;
   }
 
-  /** Makes it one that ended yesterday. */
+  /** Reissues the certificate with an expiry of yesterday. */
   async expire(): Promise<void> {
     const { file, keyFile } = this;
     const signing = ['-in', file, '-signkey', keyFile, '-days', '-1', '-out', file];

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 const COMPILERS = ['cc', 'gcc', 'clang', 'tcc'];
 const SOURCE = join(import.meta.dirname, 'clock-shim.c');
 
-/** The time of day of a server, which a test can set wrong while it runs. Linux only. */
+/** Shifts the wall clock of a running server. Linux only. */
 export class ClockShim implements AsyncDisposable {
   private constructor(
     private readonly folder: string,
@@ -22,7 +22,7 @@ export class ClockShim implements AsyncDisposable {
     return shim;
   }
 
-  /** For the environment of the server. */
+  /** The environment variables that load the shim into a server. */
   get environment(): Record<string, string> {
     return {
       LD_PRELOAD: join(this.folder, 'clock-shim.so'),
@@ -30,7 +30,7 @@ export class ClockShim implements AsyncDisposable {
     };
   }
 
-  /** Sets the server's time of day so far ahead of the machine's, or behind it. */
+  /** Sets the offset of the server's clock from the machine's. */
   async shift(ms: number): Promise<void> {
     const value = Buffer.alloc(8);
     value.writeBigInt64LE(BigInt(ms));

@@ -1,12 +1,12 @@
 import type { Certificate } from './certificate.js';
-import { RedisClusterWorld } from './redis-cluster.js';
+import { RedisClusterTopology } from './redis-cluster.js';
 
-/** From the port of a node to the one on which it speaks TLS. */
+/** The offset of a node's TLS port. */
 export const TLS_PORTS_ABOVE = 5_000;
 
-/** A cluster whose nodes announce their names, not their addresses, and also speak TLS. */
-export function clusterWithNames({ file, keyFile }: Certificate): Promise<RedisClusterWorld> {
-  return RedisClusterWorld.of((port) =>
+/** Starts a TLS-enabled cluster whose nodes announce host names instead of addresses. */
+export function clusterWithNames({ file, keyFile }: Certificate): Promise<RedisClusterTopology> {
+  return RedisClusterTopology.of((port) =>
     [
       ['--cluster-announce-hostname', 'localhost', '--cluster-preferred-endpoint-type', 'hostname'],
       ['--tls-port', String(port + TLS_PORTS_ABOVE), '--tls-cluster', 'yes', '--tls-replication', 'yes'],

@@ -10,7 +10,7 @@ const BOOT_LIMIT_MS = 60_000;
 
 export const run = promisify(execFile);
 
-/** A folder of its own for a server, which that user may write to. */
+/** Creates a temporary directory that `user` can write to. */
 export async function scratchFolder(name: string, user: string, parent = tmpdir()): Promise<string> {
   const folder = await mkdtemp(join(parent, `interlock-${name}-`));
   if (process.getuid?.() === 0) await run('chown', [user, folder]);
@@ -27,11 +27,11 @@ export abstract class DatabaseServer implements AsyncDisposable {
     private readonly user: string,
   ) {}
 
-  /** The program, and how it is told to serve on that port and in that folder. */
+  /** The command line that starts the server on its port and directory. */
   protected abstract command(more: readonly string[]): readonly [string, ...string[]];
 
-  /** Rejects while it does not answer. */
-  protected abstract greet(): Promise<unknown>;
+  /** Rejects until the server responds. */
+  protected abstract ping(): Promise<unknown>;
 
   get address(): string {
     return `127.0.0.1:${this.port}`;
@@ -41,7 +41,7 @@ export abstract class DatabaseServer implements AsyncDisposable {
     return this.process !== undefined;
   }
 
-  /** Of the process that was started; undefined while there is none. */
+  /** Undefined while the server is not running. */
   protected get processId(): number | undefined {
     return this.process?.processId;
   }
@@ -55,13 +55,13 @@ export abstract class DatabaseServer implements AsyncDisposable {
     return this.running.thaw();
   }
 
-  /** Ends at once, as in a crash. */
+  /** Kills the server immediately, as in a crash. */
   async kill(): Promise<void> {
     await this.process?.kill();
     this.process = undefined;
   }
 
-  /** Comes back on the same port, with what was committed. */
+  /** Restarts on the same port with the committed data. */
   async restart(): Promise<void> {
     await this.kill();
     await this.boot();
@@ -93,7 +93,7 @@ export abstract class DatabaseServer implements AsyncDisposable {
     return this.stop();
   }
 
-  /** Resolves when it serves again after `load`. */
+  /** Ends the recovery started by `load` and waits until the server is ready. */
   async haveLoaded(): Promise<void> {
     await rm(this.loading, { force: true });
     await this.waitUntilUp();
@@ -104,7 +104,7 @@ export abstract class DatabaseServer implements AsyncDisposable {
     await this.waitUntilUp();
   }
 
-  /** Starts a server that has something to do before it serves, for as long as the file `loading` is there. */
+  /** Starts a server that stays in recovery while the file `loading` exists. */
   protected async load(...more: readonly string[]): Promise<void> {
     await writeFile(this.loading, 'to be read');
     await this.launch(...more);
@@ -115,8 +115,8 @@ export abstract class DatabaseServer implements AsyncDisposable {
   }
 
   protected async launch(...more: readonly string[]): Promise<void> {
-    const [program, ...given] = this.command(more);
-    this.process = await GuardedProcess.start(this.folder, ...asUser(this.user, program, given));
+    const [program, ...args] = this.command(more);
+    this.process = await GuardedProcess.start(this.folder, ...asUser(this.user, program, args));
   }
 
   protected async waitUntilUp(): Promise<void> {
@@ -132,7 +132,7 @@ export abstract class DatabaseServer implements AsyncDisposable {
   }
 
   private answers(): Promise<boolean> {
-    return this.greet().then(
+    return this.ping().then(
       () => true,
       () => false,
     );

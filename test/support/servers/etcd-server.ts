@@ -5,27 +5,27 @@ import { join } from 'node:path';
 import { findEtcd } from '../../../scripts/servers.mjs';
 import { DatabaseServer, run, scratchFolder } from './database-server.js';
 import { freePort } from '../network/ports.js';
-import { PeerRoad } from '../network/peer-road.js';
+import { PeerProxy } from '../network/peer-proxy.js';
 import { until } from '../until.js';
 
-/** It does not mind. */
+/** etcd can run as root. */
 const USER = 'root';
-/** It waits for the disk at each write, and cannot be told not to. What a killed process has written the memory still has. */
+/** etcd always syncs each write, so use a RAM disk, which also survives a killed process. */
 const PARENT = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
-const MOST_OUTPUT_BYTES = 2 ** 26;
+const MAX_OUTPUT_BYTES = 2 ** 26;
 
-/** Where a member of a cluster is found by the others. */
+/** The addresses of a cluster member. */
 interface Member {
   readonly name: string;
   readonly port: number;
   readonly peerPort: number;
-  /** Where the others do not come straight to its port. */
-  readonly road?: PeerRoad;
+  /** The proxy in front of its peer port, if any. */
+  readonly proxy?: PeerProxy;
 }
 
 /** A real etcd server on a free port and in a scratch folder. */
 export class EtcdServer extends DatabaseServer {
-  /** What `etcdctl` needs to be let in. */
+  /** The TLS flags for `etcdctl`. */
   private access: readonly string[] = [];
   private login: readonly string[] = [];
 
@@ -38,7 +38,7 @@ export class EtcdServer extends DatabaseServer {
     super(member.port, folder, USER);
   }
 
-  /** @param settings as in `--quota-backend-bytes=100000`, on top of those that all have */
+  /** @param settings additional flags, such as `--quota-backend-bytes=100000` */
   static async start(...settings: string[]): Promise<EtcdServer> {
     const member = await newMember('one');
     const server = await EtcdServer.make(member, [member], settings);
@@ -46,7 +46,7 @@ export class EtcdServer extends DatabaseServer {
     return server;
   }
 
-  /** One that clients reach by TLS alone, with a certificate that was issued by the same. */
+  /** Starts a server that requires mutual TLS with the given self-signed certificate. */
   static async startSecure(certFile: string, keyFile: string): Promise<EtcdServer> {
     const member = await newMember('one');
     const url = `https://127.0.0.1:${member.port}`;
@@ -76,7 +76,7 @@ export class EtcdServer extends DatabaseServer {
     return new EtcdServer(member, await scratchFolder('etcd', USER, PARENT), cluster, settings);
   }
 
-  /** As `etcd()` takes it. */
+  /** The URL to pass to `etcd()`. */
   get url(): string {
     return `${this.access.length > 0 ? 'https' : 'http'}://${this.address}`;
   }
@@ -85,38 +85,37 @@ export class EtcdServer extends DatabaseServer {
     return this.processId === undefined ? [] : [this.processId];
   }
 
-  /** What `etcdctl` prints. */
+  /** Runs `etcdctl` and returns its output. */
   ctl(...args: string[]): Promise<string> {
-    return this.tell('', args);
+    return this.runCtl('', args);
   }
 
-  /** A value may be longer than an argument. */
+  /** Passes the value on stdin, because it may exceed the argument size limit. */
   async put(key: string, value: string): Promise<void> {
-    await this.tell(value, ['put', key]);
+    await this.runCtl(value, ['put', key]);
   }
 
-  private async tell(input: string, args: readonly string[]): Promise<string> {
+  private async runCtl(input: string, args: readonly string[]): Promise<string> {
     const found = programs();
     const env = { ...process.env, ETCDCTL_API: '3' };
-    const options = { env, maxBuffer: MOST_OUTPUT_BYTES };
-    const told = run(
+    const options = { env, maxBuffer: MAX_OUTPUT_BYTES };
+    const execution = run(
       found.etcdctl,
       ['--endpoints', this.url, ...this.access, ...this.login, ...args],
       options,
     );
-    // it may have ended without reading; how it did is told by its exit
-    told.child.stdin?.on('error', () => undefined).end(input);
-    return (await told).stdout;
+    // It may exit without reading stdin. Its exit code reports failures.
+    execution.child.stdin?.on('error', () => undefined).end(input);
+    return (await execution).stdout;
   }
 
-  /** The names of all keys that begin with this. */
   async keys(prefix: string): Promise<string[]> {
     return (await this.ctl('get', '--prefix', '--keys-only', prefix)).split('\n').filter(Boolean);
   }
 
-  /** Forgets all revisions before now. */
+  /** Compacts the history up to the current revision. */
   async compact(): Promise<void> {
-    // a deletion passes where there is no space left
+    // A delete succeeds even when the quota is exhausted.
     const text = await this.ctl('del', 'nothing', '-w', 'json');
     await this.ctl('compact', /"revision":(\d+)/.exec(text)?.[1] ?? '');
   }
@@ -187,7 +186,7 @@ export class EtcdServer extends DatabaseServer {
     return /"version":"([^"]+)"/.exec(text)?.[1];
   }
 
-  /** As `etcdctl` calls it. */
+  /** The member id in the format of `etcdctl`. */
   async id(): Promise<string> {
     const status = await this.status();
     if (!status) throw new Error('the member does not answer');
@@ -198,7 +197,7 @@ export class EtcdServer extends DatabaseServer {
     const text = await this.ctl('endpoint', 'status', '-w', 'json', '--command-timeout', '1s').catch(
       () => '',
     );
-    // too long for numbers
+    // Member ids exceed the safe integer range.
     const found = (name: string): bigint => BigInt(new RegExp(`"${name}":(\\d+)`).exec(text)?.[1] ?? 0);
     return text.includes('member_id') ? { id: found('member_id'), leader: found('leader') } : undefined;
   }
@@ -208,7 +207,7 @@ export class EtcdServer extends DatabaseServer {
     return this.launch();
   }
 
-  /** Resolves when it serves, which takes a majority. */
+  /** Resolves when the member is ready, which requires a quorum. */
   untilUp(): Promise<void> {
     return this.waitUntilUp();
   }
@@ -226,7 +225,7 @@ export class EtcdServer extends DatabaseServer {
         `--listen-peer-urls=${peer}`,
         `--initial-advertise-peer-urls=${peerUrlOf(this.member)}`,
         `--initial-cluster=${this.cluster.map((one) => `${one.name}=${peerUrlOf(one)}`).join(',')}`,
-        // the shortest leases are a second long then
+        // These lower the minimum lease TTL to one second.
         '--heartbeat-interval=50',
         '--election-timeout=500',
         '--logger=zap',
@@ -237,38 +236,38 @@ export class EtcdServer extends DatabaseServer {
     return [programs().etcd, ...own.values()];
   }
 
-  protected async greet(): Promise<void> {
+  protected async ping(): Promise<void> {
     await this.ctl('get', 'nothing', '--command-timeout', '1s', '--dial-timeout', '500ms');
   }
 }
 
-/** Three servers that agree among themselves. */
+/** A three-member etcd cluster. */
 export class EtcdCluster implements AsyncDisposable {
   private constructor(
     readonly servers: readonly EtcdServer[],
-    private readonly roads: readonly PeerRoad[],
+    private readonly proxies: readonly PeerProxy[],
   ) {}
 
   static async start(...settings: string[]): Promise<EtcdCluster> {
     return EtcdCluster.of(await threeMembers(), settings);
   }
 
-  /** One that knows `cutOff`. */
-  static async startDivisible(): Promise<EtcdCluster> {
-    const withRoad = async (one: Member): Promise<Member> => ({
+  /** Starts a cluster that supports `isolate`. */
+  static async startPartitionable(): Promise<EtcdCluster> {
+    const withProxy = async (one: Member): Promise<Member> => ({
       ...one,
-      road: await PeerRoad.to(one.peerPort),
+      proxy: await PeerProxy.to(one.peerPort),
     });
-    return EtcdCluster.of(await Promise.all((await threeMembers()).map(withRoad)), []);
+    return EtcdCluster.of(await Promise.all((await threeMembers()).map(withProxy)), []);
   }
 
   private static async of(members: readonly Member[], settings: readonly string[]): Promise<EtcdCluster> {
     const servers = await Promise.all(members.map((member) => EtcdServer.make(member, members, settings)));
     const cluster = new EtcdCluster(
       servers,
-      members.flatMap(({ road }) => road ?? []),
+      members.flatMap(({ proxy }) => proxy ?? []),
     );
-    // none of them serves before there are two
+    // No member is ready until there is a quorum.
     await Promise.all(servers.map((server) => server.begin()));
     await cluster.untilUp();
     return cluster;
@@ -278,7 +277,7 @@ export class EtcdCluster implements AsyncDisposable {
     return this.servers.map(({ url }) => url).join(',');
   }
 
-  /** The one that leads; rejects while there is none. */
+  /** Rejects while there is no leader. */
   async leader(): Promise<EtcdServer> {
     for (const server of this.servers) if (await server.isLeader()) return server;
     throw new Error('the cluster has no leader');
@@ -289,10 +288,10 @@ export class EtcdCluster implements AsyncDisposable {
     return this.servers.filter((server) => server !== leader);
   }
 
-  /** It and the others hear nothing of each other any more; clients reach all of them still. */
-  async cutOff(server: EtcdServer): Promise<void> {
+  /** Partitions a member from its peers. Clients can still reach all members. */
+  async isolate(server: EtcdServer): Promise<void> {
     const id = await server.id();
-    this.roads.forEach((road, nth) => road.bar((from) => from === id || this.servers[nth] === server));
+    this.proxies.forEach((proxy, nth) => proxy.block((from) => from === id || this.servers[nth] === server));
   }
 
   async untilUp(): Promise<void> {
@@ -300,7 +299,7 @@ export class EtcdCluster implements AsyncDisposable {
   }
 
   async stop(): Promise<void> {
-    for (const road of this.roads) road.stop();
+    for (const proxy of this.proxies) proxy.stop();
     await Promise.all(this.servers.map((server) => server.stop()));
   }
 
@@ -317,8 +316,8 @@ async function threeMembers(): Promise<Member[]> {
   return [await newMember('one'), await newMember('two'), await newMember('three')];
 }
 
-function peerUrlOf({ road, peerPort }: Member): string {
-  return `http://127.0.0.1:${road?.port ?? peerPort}`;
+function peerUrlOf({ proxy, peerPort }: Member): string {
+  return `http://127.0.0.1:${proxy?.port ?? peerPort}`;
 }
 
 function programs(): { etcd: string; etcdctl: string } {

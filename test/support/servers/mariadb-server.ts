@@ -27,7 +27,7 @@ export class MariadbServer extends DatabaseServer {
       '--auth-root-authentication-method=normal',
       '--skip-test-db',
       `--datadir=${join(folder, 'data')}`,
-      // a server that starts removes what it takes for left-overs, also of others
+      // A starting server deletes temporary files, including those of other servers.
       `--tmpdir=${folder}`,
     ];
     await run(...asUser(UNPRIVILEGED, programs().install, install), { cwd: folder });
@@ -41,7 +41,7 @@ export class MariadbServer extends DatabaseServer {
     return this.urlOf('root');
   }
 
-  /** Of its threads, each of which the system counts by itself. */
+  /** The ids of its threads, which the kernel accounts for separately. */
   get processIds(): readonly number[] {
     const { processId } = this;
     if (processId === undefined) return [];
@@ -52,12 +52,12 @@ export class MariadbServer extends DatabaseServer {
     }
   }
 
-  /** @param user also as in `name:password` */
+  /** @param user `name` or `name:password` */
   urlOf(user: string, database = DATABASE): string {
     return `mysql://${user}@127.0.0.1:${this.port}/${database}`;
   }
 
-  /** One statement, over a connection of its own; rejects when no answer comes within `limitMs`. */
+  /** Runs one statement on a new connection, with a timeout of `limitMs`. */
   query(sql: string, database = DATABASE, limitMs?: number): Promise<Rows> {
     return queryMysql(this.urlOf('root', database), sql, limitMs);
   }
@@ -67,7 +67,7 @@ export class MariadbServer extends DatabaseServer {
     return terminateMysql((sql) => this.query(sql), DATABASE);
   }
 
-  /** Comes back, and greets nobody who connects until `haveLoaded`. */
+  /** Restarts, and withholds the handshake from clients until `haveLoaded`. */
   async restartLoading(): Promise<void> {
     await this.kill();
     const file = join(this.folder, 'first.sql');
@@ -76,7 +76,7 @@ export class MariadbServer extends DatabaseServer {
     await this.load(`--init-file=${file}`);
   }
 
-  /** Removes all rows of the locks, as a person might. */
+  /** Deletes all lock rows, as an operator might. */
   wipe(name?: string): Promise<void> {
     return wipeMysql((sql) => this.query(sql), name);
   }
@@ -93,14 +93,14 @@ export class MariadbServer extends DatabaseServer {
       `--pid-file=${join(this.folder, 'pid')}`,
       '--max-connections=300',
       '--innodb-buffer-pool-size=64M',
-      // what a killed process has written the system still has
+      // The page cache survives a killed process.
       '--innodb-flush-log-at-trx-commit=2',
       ...this.settings,
       ...more,
     ];
   }
 
-  protected greet(): Promise<unknown> {
+  protected ping(): Promise<unknown> {
     return this.query('SELECT 1', 'mysql');
   }
 }

@@ -5,7 +5,7 @@ import { MysqlServer } from './mysql-server.js';
 import { queryMysql, terminateMysql, wipeMysql, type Rows } from './mysql-database.js';
 import { variants } from '../variants.js';
 
-/** A MySQL server, and a database of our own on it. */
+/** A temporary database on a MySQL server. */
 export class MysqlByUrl {
   private constructor(
     private readonly given: URL,
@@ -13,7 +13,7 @@ export class MysqlByUrl {
     private readonly stopServer: (() => Promise<void>) | undefined,
   ) {}
 
-  /** @param stopServer when it is ours as well */
+  /** @param stopServer given if the test owns the server too */
   static async start(given: string, stopServer?: () => Promise<void>): Promise<MysqlByUrl> {
     const database = `interlock_${randomBytes(6).toString('hex')}`;
     const server = new MysqlByUrl(new URL(given), database, stopServer);
@@ -33,7 +33,7 @@ export class MysqlByUrl {
     return this.with(this.database);
   }
 
-  /** @param user with the password, as in `ann:secret`; 'root' for the user whom the URL names */
+  /** @param user `name:password`, or 'root' for the user of the URL */
   urlOf(user: string, database = this.database): string {
     const url = new URL(this.with(database));
     if (user !== 'root') [url.username = '', url.password = ''] = user.split(':');
@@ -64,24 +64,24 @@ export class MysqlByUrl {
   }
 }
 
-export interface MysqlWorld {
+export interface MysqlFlavor {
   readonly name: string;
-  /** @param settings for a server of our own, as in `--max-connections=20` */
+  /** @param settings flags for a server that the test starts, such as `--max-connections=20` */
   start(...settings: string[]): Promise<MariadbServer | MysqlByUrl>;
 }
 
-/** What a server of MySQL 8 starts with, and MariaDB does not: stricter, and with shorter lists. */
+/** Gives MariaDB the defaults of MySQL 8: a stricter SQL mode and a lower GROUP_CONCAT limit. */
 export const AS_MYSQL = [
   '--sql-mode=ONLY_FULL_GROUP_BY,STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION',
   '--group-concat-max-len=1024',
   '--character-set-server=utf8mb4',
-  // what MariaDB itself starts with from 11.6.2 on
+  // MariaDB's own default since 11.6.2.
   '--innodb-snapshot-isolation=ON',
 ];
 
 const url = mysqlUrl();
 
-export const MARIADB: MysqlWorld = {
+export const MARIADB: MysqlFlavor = {
   name: 'MariaDB',
   start: (...settings) => MariadbServer.start(...settings),
 };
@@ -90,12 +90,12 @@ export const MARIADB: MysqlWorld = {
  * The servers for behaviour that may differ between MariaDB and MySQL. A sampled run uses MySQL where it is available,
  * because all other tests use MariaDB.
  */
-export const MYSQL_WORLDS: readonly MysqlWorld[] = variants(
+export const MYSQL_FLAVORS: readonly MysqlFlavor[] = variants(
   [MARIADB, ...(url === undefined && !findMysql() ? [] : [{ name: 'MySQL', start: startOne }])],
   -1,
 );
 
-/** The one that `INTERLOCK_MYSQL_URL` names, or one that was fetched. */
+/** Uses the server at `INTERLOCK_MYSQL_URL`, or starts the downloaded one. */
 async function startOne(): Promise<MysqlByUrl> {
   if (url !== undefined) return MysqlByUrl.start(url);
   const own = await MysqlServer.start();

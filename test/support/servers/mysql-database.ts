@@ -5,7 +5,7 @@ const CALL_LIMIT_MS = 15_000;
 export type Rows = Record<string, unknown>[];
 type Query = (sql: string) => Promise<Rows>;
 
-/** One statement, over a connection of its own; rejects after a while without an answer. */
+/** Runs one statement on a new connection, with a timeout. */
 export async function queryMysql(uri: string, sql: string, limitMs = CALL_LIMIT_MS): Promise<Rows> {
   const connection = await createConnection({ uri, connectTimeout: CALL_LIMIT_MS });
   connection.on('error', () => undefined);
@@ -26,7 +26,7 @@ export async function terminateMysql(query: Query, database: string): Promise<nu
   return others.length;
 }
 
-/** Removes all rows of the locks, as a person might. */
+/** Deletes all lock rows, as an operator might. */
 export async function wipeMysql(query: Query, name = 'interlock'): Promise<void> {
   for (;;) {
     const rows = await query(`SELECT 1 FROM ${name}_lock LIMIT 1`);

@@ -38,7 +38,7 @@ export class MysqlServer extends DatabaseServer {
     ];
   }
 
-  protected greet(): Promise<unknown> {
+  protected ping(): Promise<unknown> {
     return queryMysql(this.url, 'SELECT 1');
   }
 }

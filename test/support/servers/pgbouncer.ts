@@ -12,7 +12,7 @@ import type { PostgresServer } from './postgres-server.js';
 
 const BOOT_LIMIT_MS = 60_000;
 
-/** A pooler before a PostgreSQL server, which hands each transaction to whichever connection is free. */
+/** PgBouncer in front of a PostgreSQL server, in transaction mode by default. */
 export class Pgbouncer implements AsyncDisposable {
   private constructor(
     readonly port: number,

@@ -9,7 +9,7 @@ import { freePort } from '../network/ports.js';
 
 const CALL_LIMIT_MS = 15_000;
 const USER = 'postgres';
-/** The name of the connections of `query`. */
+/** The application_name of the connections of `query`. */
 export const ASKING = 'asking';
 
 /** A real PostgreSQL server on a free port and in a scratch folder. */
@@ -36,7 +36,7 @@ export class PostgresServer extends DatabaseServer {
     return this.urlOf(USER);
   }
 
-  /** Of the server, and of what it made for each connection. */
+  /** The ids of the postmaster and its children. */
   get processIds(): readonly number[] {
     const { processId } = this;
     if (processId === undefined) return [];
@@ -52,7 +52,7 @@ export class PostgresServer extends DatabaseServer {
     return `postgres://${user}@127.0.0.1:${this.port}/${database}`;
   }
 
-  /** One statement, over a connection of its own; rejects when no answer comes. */
+  /** Runs one statement on a new connection, with a timeout. */
   async query(text: string, values: unknown[] = []): Promise<Record<string, unknown>[]> {
     const client = new pg.Client({
       connectionString: this.url,
@@ -70,7 +70,7 @@ export class PostgresServer extends DatabaseServer {
     }
   }
 
-  /** Ends all connections but our own, or those whose last statement is like that. */
+  /** Terminates the other connections whose last statement matches the LIKE pattern. */
   async terminate(like = '%'): Promise<number> {
     const rows = await this.query(
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -80,17 +80,17 @@ export class PostgresServer extends DatabaseServer {
     return rows.length;
   }
 
-  /** Comes back as from a backup, and turns everybody away until `haveLoaded`. */
+  /** Restarts in recovery mode, and rejects clients until `haveLoaded`. */
   async restartLoading(): Promise<void> {
     await this.kill();
     await writeFile(join(this.folder, 'data', 'recovery.signal'), '');
-    // a shell that outlives a killed server sees to its own end
+    // The loop also ends if the server is killed.
     await this.load(
       `restore_command=while [ -e '${this.loading}' ] && kill -0 $PPID; do sleep 0.05; done; false`,
     );
   }
 
-  /** Removes all rows of the locks, as a person might. */
+  /** Deletes all lock rows, as an operator might. */
   async wipe(name = 'interlock'): Promise<void> {
     await this.query(`TRUNCATE ${name}_lock, ${name}_holder, ${name}_waiter, ${name}_gone`);
   }
@@ -100,7 +100,7 @@ export class PostgresServer extends DatabaseServer {
     return [...plan().serve(this.port), ...settings];
   }
 
-  protected greet(): Promise<unknown> {
+  protected ping(): Promise<unknown> {
     return this.query('SELECT 1');
   }
 }

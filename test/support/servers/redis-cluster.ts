@@ -10,7 +10,7 @@ const PRIMARIES = 3;
 const SETTLE_LIMIT_MS = 60_000;
 const PAUSE_MS = 50;
 
-/** Replicas take over however old their data is: what was lost is the business of the test. */
+/** Replicas are promoted however stale they are, because tests provoke data loss. */
 const CLUSTER_NODE = [
   ['--cluster-enabled', 'yes', '--cluster-config-file', 'nodes.conf'],
   ['--cluster-node-timeout', String(NODE_TIMEOUT_MS), '--cluster-replica-validity-factor', '0'],
@@ -30,30 +30,30 @@ interface Member {
 }
 
 /** Three primaries with a replica each, all of them real servers that can be killed, frozen and restarted by themselves. */
-export class RedisClusterWorld implements AsyncDisposable {
+export class RedisClusterTopology implements AsyncDisposable {
   private constructor(
-    /** The primaries of the beginning come first. */
+    /** The initial primaries come first. */
     readonly servers: readonly RedisServer[],
   ) {}
 
-  /** @param settings of all nodes, as on the command line of redis-server */
-  static start(...settings: string[]): Promise<RedisClusterWorld> {
-    return RedisClusterWorld.of(() => settings);
+  /** @param settings redis-server flags for all nodes */
+  static start(...settings: string[]): Promise<RedisClusterTopology> {
+    return RedisClusterTopology.of(() => settings);
   }
 
-  /** @param settingsOf the node on that port */
-  static async of(settingsOf: (port: number) => readonly string[]): Promise<RedisClusterWorld> {
+  /** @param settingsOf returns the flags for the node on a port */
+  static async of(settingsOf: (port: number) => readonly string[]): Promise<RedisClusterTopology> {
     const launch = async (): Promise<RedisServer> => {
       const port = await freeClusterPort();
       return RedisServer.launch({ port, settings: [...CLUSTER_NODE, ...settingsOf(port)] });
     };
-    const world = new RedisClusterWorld(await Promise.all([0, 1, 2, 3, 4, 5].map(launch)));
+    const topology = new RedisClusterTopology(await Promise.all([0, 1, 2, 3, 4, 5].map(launch)));
     try {
-      await world.form();
-      await world.settle();
-      return world;
+      await topology.form();
+      await topology.settle();
+      return topology;
     } catch (error) {
-      await world.stop();
+      await topology.stop();
       throw error;
     }
   }
@@ -69,7 +69,7 @@ export class RedisClusterWorld implements AsyncDisposable {
     return Number(await server.call('CLUSTER', 'KEYSLOT', key));
   }
 
-  /** Who serves the slot, or the slot of the key, as most nodes see it. */
+  /** The primary of a slot or key, according to the majority of nodes. */
   async primaryOf(slotOrKey: number | string): Promise<RedisServer> {
     const slot = typeof slotOrKey === 'number' ? slotOrKey : await this.slotOf(slotOrKey);
     let found: RedisServer | undefined;
@@ -83,12 +83,12 @@ export class RedisClusterWorld implements AsyncDisposable {
   }
 
   async primaries(): Promise<RedisServer[]> {
-    const facts = await Promise.all(this.servers.map((server) => factsOf(server)));
+    const facts = await Promise.all(this.servers.map((server) => replicationInfoOf(server)));
     return this.servers.filter((_, at) => facts[at]?.get('role') === 'master');
   }
 
   async replicaOf(primary: RedisServer): Promise<RedisServer> {
-    const facts = await Promise.all(this.servers.map((server) => factsOf(server)));
+    const facts = await Promise.all(this.servers.map((server) => replicationInfoOf(server)));
     const replica = this.servers.find(
       (_, at) => facts[at]?.get('role') === 'slave' && facts[at].get('master_port') === String(primary.port),
     );
@@ -101,7 +101,7 @@ export class RedisClusterWorld implements AsyncDisposable {
     const replica = await this.replicaOf(primary);
     const insist = async (): Promise<boolean> => {
       await replica.call('CLUSTER', 'FAILOVER').catch(() => undefined);
-      return (await factsOf(replica))?.get('role') === 'master';
+      return (await replicationInfoOf(replica))?.get('role') === 'master';
     };
     await until(insist, 'the replica becomes primary', SETTLE_LIMIT_MS, 500);
     return replica;
@@ -119,20 +119,20 @@ export class RedisClusterWorld implements AsyncDisposable {
     await stopReplication(primary);
     await meanwhile();
     await primary.kill();
-    return this.inOffice(replica);
+    return this.untilPromoted(replica);
   }
 
-  /** Resolves when this replica has taken over by itself and serves. */
-  async inOffice(replica: RedisServer): Promise<RedisServer> {
+  /** Resolves when the replica has been promoted automatically and is ready. */
+  async untilPromoted(replica: RedisServer): Promise<RedisServer> {
     const serves = async (): Promise<boolean> => {
-      if ((await factsOf(replica))?.get('role') !== 'master') return false;
+      if ((await replicationInfoOf(replica))?.get('role') !== 'master') return false;
       return String(await replica.call('CLUSTER', 'INFO')).includes('cluster_state:ok');
     };
     await until(serves, 'the replica takes over', SETTLE_LIMIT_MS, PAUSE_MS);
     return replica;
   }
 
-  /** A slot on its way to another primary; until it is moved, requests for it meet ASK and TRYAGAIN. */
+  /** Starts a slot migration. Until it finishes, requests for the slot can receive ASK and TRYAGAIN. */
   async beginMove(slot: number, to: RedisServer): Promise<SlotMove> {
     const from = await this.primaryOf(slot);
     assert(from !== to, `slot ${slot} is elsewhere`);
@@ -148,14 +148,14 @@ export class RedisClusterWorld implements AsyncDisposable {
     await move.finish();
   }
 
-  /** Thaws and restarts whatever is not running, and waits until all are in their places again. */
+  /** Resumes or restarts all stopped nodes and waits until the cluster is healthy. */
   async heal(): Promise<void> {
     for (const node of this.servers) if (node.alive) node.thaw();
     await Promise.all(this.servers.filter(({ alive }) => !alive).map((node) => node.restart()));
     await this.settle();
   }
 
-  /** Resolves when every node finds the cluster well and sees the same owner for each slot. */
+  /** Resolves when all nodes report a healthy cluster and agree on the slot owners. */
   async settle(): Promise<void> {
     await until(() => this.isSettled(), 'all nodes agree that all is well', SETTLE_LIMIT_MS, PAUSE_MS);
   }
@@ -207,14 +207,14 @@ export class RedisClusterWorld implements AsyncDisposable {
   private async isSettled(): Promise<boolean> {
     try {
       const views = await Promise.all(this.servers.map(membersSeenBy));
-      const opinions = new Set(views.map(opinionOf));
+      const opinions = new Set(views.map(canonicalView));
       const states = await Promise.all(this.servers.map((server) => server.call('CLUSTER', 'INFO')));
       const facts = await Promise.all(this.servers.map((server) => server.info('replication')));
       return (
         opinions.size === 1 &&
         !opinions.has(undefined) &&
         states.every((state) => String(state).includes('cluster_state:ok')) &&
-        facts.every(isInStep)
+        facts.every(isInSync)
       );
     } catch {
       return false;
@@ -222,16 +222,16 @@ export class RedisClusterWorld implements AsyncDisposable {
   }
 }
 
-/** See {@link RedisClusterWorld.beginMove}. */
+/** See {@link RedisClusterTopology.beginMove}. */
 export class SlotMove {
   constructor(
-    private readonly world: RedisClusterWorld,
+    private readonly topology: RedisClusterTopology,
     private readonly slot: number,
     private readonly from: RedisServer,
     private readonly to: RedisServer,
   ) {}
 
-  /** @param names default: all keys of the slot; some of them make a request that needs both halves meet TRYAGAIN */
+  /** @param names default: all keys of the slot. Moving only some causes TRYAGAIN for requests that span both nodes. */
   async moveKeys(names?: readonly string[]): Promise<void> {
     const moved =
       names ?? ((await this.from.call('CLUSTER', 'GETKEYSINSLOT', this.slot, 100_000)) as string[]);
@@ -240,17 +240,17 @@ export class SlotMove {
   }
 
   async finish(): Promise<void> {
-    await this.hand(this.to);
+    await this.assignTo(this.to);
   }
 
   /** Leaves the slot where it was; keys that were moved must have been moved back. */
   async giveUp(): Promise<void> {
-    await this.hand(this.from);
+    await this.assignTo(this.from);
   }
 
-  private async hand(owner: RedisServer): Promise<void> {
+  private async assignTo(owner: RedisServer): Promise<void> {
     const id = await idOf(owner);
-    const rest = (await this.world.primaries()).filter(
+    const rest = (await this.topology.primaries()).filter(
       (server) => server !== this.to && server !== this.from,
     );
     for (const server of [this.to, this.from, ...rest])
@@ -262,11 +262,11 @@ async function idOf(server: RedisServer): Promise<string> {
   return String(await server.call('CLUSTER', 'MYID'));
 }
 
-async function factsOf(server: RedisServer): Promise<ReadonlyMap<string, string> | undefined> {
+async function replicationInfoOf(server: RedisServer): Promise<ReadonlyMap<string, string> | undefined> {
   return server.alive ? server.info('replication').catch(() => undefined) : undefined;
 }
 
-function isInStep(facts: ReadonlyMap<string, string>): boolean {
+function isInSync(facts: ReadonlyMap<string, string>): boolean {
   return facts.get('role') === 'master'
     ? facts.get('slave0')?.includes('state=online') === true
     : facts.get('master_link_status') === 'up';
@@ -298,8 +298,8 @@ function serves({ flags, slots }: Member, slot: number): boolean {
   });
 }
 
-/** The same for all who see the same; undefined when not all is well. */
-function opinionOf(members: readonly Member[]): string | undefined {
+/** A canonical form of one node's view of the cluster; undefined if the view is unhealthy. */
+function canonicalView(members: readonly Member[]): string | undefined {
   const isWell = members.every(({ flags, connected }) => connected && flags.length === 1);
   if (members.length !== 2 * PRIMARIES || !isWell) return undefined;
   const lines = members.map(({ id, flags, follows, slots }) => [id, flags, follows, slots].join(' '));

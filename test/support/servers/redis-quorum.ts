@@ -6,10 +6,10 @@ import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redlock, type RedlockOptions } from '../../../lib/backends/redis/index.js';
 import { RedisServer } from './redis-server.js';
 
-/** With a log of its writes a server may vote as soon as it is up. */
+/** A node with a synced append-only file may vote immediately after a restart. */
 const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
 
-/** A key is kept for whoever comes next for 50 ms. */
+/** Longer than the 50 ms for which a key is reserved for the next waiter. */
 const SETTLED_MS = 150;
 const LEFT = `
   local left = {}
@@ -28,8 +28,8 @@ export class RedisQuorum implements AsyncDisposable {
   private constructor(readonly servers: readonly RedisServer[]) {}
 
   /**
-   * @param settings of each server; by default they keep their writes on disk
-   * @param environment of each, on top of our own
+   * @param settings flags for each server; durable by default
+   * @param environment additional environment variables
    */
   static async start(
     size: number,
@@ -54,7 +54,7 @@ export class RedisQuorum implements AsyncDisposable {
     return redlock({ nodes: this.urls, durable: true, ...options });
   }
 
-  /** Killed, and back without anything that it knew. */
+  /** Kills a node and restarts it without its data. */
   async restartEmpty(nth: number): Promise<void> {
     const server = this.server(nth);
     const [, folder] = (await server.call('CONFIG', 'GET', 'dir')) as [string, string];
@@ -64,13 +64,13 @@ export class RedisQuorum implements AsyncDisposable {
     await server.restart();
   }
 
-  /** What is on a node, apart from the last fences and the marks of what was given up; and whatever would stay for ever. */
+  /** A node's keys, excluding fencing tokens and tombstones unless they lack an expiry. */
   async names(nth: number): Promise<string[]> {
     const names = (await this.server(nth).call('EVAL', LEFT, 0)) as string[];
     return names.sort();
   }
 
-  /** What is left on any node when those that were told last have done it too. */
+  /** The keys left on any node after in-flight requests have settled. */
   async leftovers(): Promise<string[]> {
     const look = async (): Promise<string[]> =>
       (await Promise.all(this.servers.map((_, nth) => this.names(nth)))).flat();
@@ -80,7 +80,7 @@ export class RedisQuorum implements AsyncDisposable {
     return (await look()).filter((name) => before.includes(name));
   }
 
-  /** Cuts the connections over which hints come, with either line of ioredis. */
+  /** Drops the subscriber connections, with either major version of ioredis. */
   async killNotifications(): Promise<void> {
     const killed = await Promise.all(this.servers.map(killSubscribers));
     assert(

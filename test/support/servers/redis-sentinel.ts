@@ -5,67 +5,69 @@ import { stopReplication } from './replication.js';
 import { until } from '../until.js';
 
 const DOWN_AFTER_MS = 500;
-/** An election that was lost is tried again after twice that; the promoted replica has so long to say that it is primary. */
+/** The time allowed for a promotion. A failed election is retried after twice this time. */
 const FAILOVER_TIMEOUT_MS = 2_000;
 const SETTLE_LIMIT_MS = 60_000;
 const FIRST_SETTLE_LIMIT_MS = 20_000;
 const PAUSE_MS = 50;
 
-/** Streams to a new replica as soon as that is called online, and lets go of a peer that is silent. */
+/** Streams to a replica as soon as it is reported online, and drops unresponsive peers. */
 const DATA_NODE = ['--repl-diskless-sync', 'no', '--repl-timeout', '5', '--repl-ping-replica-period', '1'];
 
 /**
  * One primary, two replicas, and three Sentinels of which two must agree. Each of the six is a real server that can
  * be killed, frozen, thawed and restarted by itself.
  */
-export class RedisSentinelWorld implements AsyncDisposable {
-  /** What the Sentinels call the primary. */
+export class RedisSentinelTopology implements AsyncDisposable {
+  /** The master name known to the Sentinels. */
   readonly name = 'locks';
 
   private constructor(
-    /** The primary of the beginning is the first. */
+    /** The initial primary comes first. */
     readonly servers: readonly RedisServer[],
-    readonly guards: readonly RedisServer[],
+    readonly sentinelServers: readonly RedisServer[],
   ) {}
 
-  /** @param settings of the data nodes, as on the command line of redis-server */
-  static async start(...settings: string[]): Promise<RedisSentinelWorld> {
+  /** @param settings redis-server flags for the data nodes */
+  static async start(...settings: string[]): Promise<RedisSentinelTopology> {
     try {
-      return await RedisSentinelWorld.launch(settings, FIRST_SETTLE_LIMIT_MS);
+      return await RedisSentinelTopology.launch(settings, FIRST_SETTLE_LIMIT_MS);
     } catch {
-      // seldom Sentinels that begin together never agree
-      return RedisSentinelWorld.launch(settings, SETTLE_LIMIT_MS);
+      // Occasionally, Sentinels that start together never converge.
+      return RedisSentinelTopology.launch(settings, SETTLE_LIMIT_MS);
     }
   }
 
-  private static async launch(settings: readonly string[], limitMs: number): Promise<RedisSentinelWorld> {
+  private static async launch(settings: readonly string[], limitMs: number): Promise<RedisSentinelTopology> {
     const servers = await Promise.all(
       [0, 1, 2].map(() => RedisServer.launch({ settings: [...DATA_NODE, ...settings] })),
     );
-    const guards: RedisServer[] = [];
-    const world = new RedisSentinelWorld(servers, guards);
+    const sentinelServers: RedisServer[] = [];
+    const topology = new RedisSentinelTopology(servers, sentinelServers);
     try {
-      await world.replicate();
-      guards.push(...(await Promise.all([0, 1, 2].map(() => RedisServer.launch(world.guardPlan())))));
-      await Promise.all(guards.map(hurry));
-      await world.settle(limitMs);
-      return world;
+      await topology.replicate();
+      sentinelServers.push(
+        ...(await Promise.all([0, 1, 2].map(() => RedisServer.launch(topology.sentinelOptions())))),
+      );
+      await Promise.all(sentinelServers.map(shortenPeriods));
+      await topology.settle(limitMs);
+      return topology;
     } catch (error) {
-      await world.stop();
+      await topology.stop();
       throw error;
     }
   }
 
   /** For the option of the same name of ioredis. */
   get sentinels(): { host: string; port: number }[] {
-    return this.guards.map(({ port }) => ({ host: '127.0.0.1', port }));
+    return this.sentinelServers.map(({ port }) => ({ host: '127.0.0.1', port }));
   }
 
   get nodes(): readonly RedisServer[] {
-    return [...this.servers, ...this.guards];
+    return [...this.servers, ...this.sentinelServers];
   }
 
-  /** The one that two Sentinels or more call the primary; waits for them to agree. */
+  /** Waits until at least two Sentinels agree on the primary, and returns it. */
   async primary(): Promise<RedisServer> {
     let found: RedisServer | undefined;
     const agreed = async (): Promise<boolean> => {
@@ -82,14 +84,14 @@ export class RedisSentinelWorld implements AsyncDisposable {
     return this.servers.filter((server) => server !== primary);
   }
 
-  /** Makes a replica the primary while all are well. The old one takes writes until it is told. */
+  /** Promotes a replica while all nodes are healthy. The old primary accepts writes until it is demoted. */
   async failOver(): Promise<RedisServer> {
     const before = await this.primary();
-    const [guard] = this.guards.filter(({ alive }) => alive);
-    assert(guard, 'a Sentinel is alive');
-    // one that is under way, or was given up, is told by an error, or not at all
+    const [sentinel] = this.sentinelServers.filter(({ alive }) => alive);
+    assert(sentinel, 'a Sentinel is alive');
+    // Retry: a failover in progress causes an error, and an aborted one is not reported.
     const insist = async (): Promise<boolean> => {
-      await guard.call('SENTINEL', 'FAILOVER', this.name).catch(() => undefined);
+      await sentinel.call('SENTINEL', 'FAILOVER', this.name).catch(() => undefined);
       return (await this.elected()) !== before;
     };
     await until(insist, 'the fail-over begins', SETTLE_LIMIT_MS, PAUSE_MS);
@@ -108,25 +110,25 @@ export class RedisSentinelWorld implements AsyncDisposable {
     return this.successorOf(before);
   }
 
-  /** Resolves with the one that took over from `before`, when it takes writes. */
+  /** Resolves with the new primary once it accepts writes. */
   async successorOf(before: RedisServer): Promise<RedisServer> {
     let successor = before;
-    const inOffice = async (): Promise<boolean> => {
+    const isPromoted = async (): Promise<boolean> => {
       successor = (await this.elected()) ?? before;
       return successor !== before && (await roleOf(successor)) === 'master';
     };
-    await until(inOffice, 'a replica becomes primary', SETTLE_LIMIT_MS, PAUSE_MS);
+    await until(isPromoted, 'a replica becomes primary', SETTLE_LIMIT_MS, PAUSE_MS);
     return successor;
   }
 
-  /** Thaws and restarts whatever is not running, and waits until all are in their places again. */
+  /** Resumes or restarts all stopped nodes and waits until the topology is healthy. */
   async heal(): Promise<void> {
     for (const node of this.nodes) if (node.alive) node.thaw();
     await Promise.all(this.nodes.filter(({ alive }) => !alive).map((node) => node.restart()));
     await this.settle();
   }
 
-  /** Resolves when both replicas follow the primary, and no Sentinel is worried or busy. */
+  /** Resolves when both replicas follow the primary and all Sentinels are stable. */
   async settle(limitMs = SETTLE_LIMIT_MS): Promise<void> {
     await until(() => this.isSettled(), 'the replicas follow, and the Sentinels agree', limitMs, PAUSE_MS);
   }
@@ -148,7 +150,7 @@ export class RedisSentinelWorld implements AsyncDisposable {
     }
   }
 
-  private guardPlan(): { settings: string[]; file: string[] } {
+  private sentinelOptions(): { settings: string[]; file: string[] } {
     const { name } = this;
     const [primary] = this.servers;
     assert(primary);
@@ -166,8 +168,8 @@ export class RedisSentinelWorld implements AsyncDisposable {
 
   private async elected(): Promise<RedisServer | undefined> {
     const votes = await Promise.all(
-      this.guards.map((guard) =>
-        guard.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', this.name).catch(() => null),
+      this.sentinelServers.map((sentinel) =>
+        sentinel.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', this.name).catch(() => null),
       ),
     );
     const ports = votes.map((vote) => Number(Array.isArray(vote) ? vote[1] : NaN));
@@ -182,32 +184,34 @@ export class RedisSentinelWorld implements AsyncDisposable {
         this.servers.map((server) => (server === primary ? leads(server) : follows(server, primary))),
       );
       if (standing.includes(false)) return false;
-      return (await Promise.all(this.guards.map((guard) => this.isCalm(guard, primary)))).every(Boolean);
+      return (
+        await Promise.all(this.sentinelServers.map((sentinel) => this.isStable(sentinel, primary)))
+      ).every(Boolean);
     } catch {
       return false;
     }
   }
 
-  /** It knows all the others, finds them well, and is not in the middle of a fail-over. */
-  private async isCalm(guard: RedisServer, primary: RedisServer): Promise<boolean> {
-    const summary = (await guard.info('sentinel')).get('master0');
+  /** Whether the Sentinel sees all other nodes as healthy and has no failover in progress. */
+  private async isStable(sentinel: RedisServer, primary: RedisServer): Promise<boolean> {
+    const summary = (await sentinel.info('sentinel')).get('master0');
     if (summary !== `name=${this.name},status=ok,address=${primary.address},slaves=2,sentinels=3`)
       return false;
     const [own, replicas, others] = await Promise.all(
       ['MASTER', 'REPLICAS', 'SENTINELS'].map(async (what) =>
-        JSON.stringify(await guard.call('SENTINEL', what, this.name)),
+        JSON.stringify(await sentinel.call('SENTINEL', what, this.name)),
       ),
     );
     if (/s_down|disconnected|failover_in_progress/.test(`${own}${replicas}${others}`)) return false;
-    // one that was just told to be a replica would be told once more, in the middle of the next fail-over
+    // A node that was just demoted would be demoted again during the next failover.
     return !/"role-reported"[,:]"master"/.test(`${replicas}`);
   }
 }
 
-/** From 7.0 on, a Sentinel looks around and puts a returned primary in its place sooner than in ten seconds. */
-async function hurry(guard: RedisServer): Promise<void> {
+/** Shortens the Sentinel's polling periods (Redis 7.0+), so that it demotes an old primary in under ten seconds. */
+async function shortenPeriods(sentinel: RedisServer): Promise<void> {
   const periods = ['INFO-PERIOD', '500', 'PUBLISH-PERIOD', '500', 'PING-PERIOD', '200', 'ASK-PERIOD', '200'];
-  await guard.call('SENTINEL', 'DEBUG', ...periods).catch(() => undefined);
+  await sentinel.call('SENTINEL', 'DEBUG', ...periods).catch(() => undefined);
 }
 
 async function roleOf(server: RedisServer): Promise<string | undefined> {

@@ -13,33 +13,32 @@ import { freePort } from '../network/ports.js';
 
 const BOOT_LIMIT_MS = 60_000;
 const CALL_LIMIT_MS = 15_000;
-/** For one that we froze ourselves, and that will not answer. */
+/** The call timeout for a server that the test has paused. */
 const FROZEN_LIMIT_MS = 500;
 const CONFIGURATION = 'redis.conf';
 
 /**
- * The shell starts the server, tells its process id, and waits for its own standard input to end. That ends
- * with this process, however it ends, and then the server is killed, even a frozen one.
+ * Starts the server, prints its pid and waits for stdin to close, which happens however this process exits. Then kills
+ * the server, even a paused one.
  */
 const GUARD = '"$0" "$@" >redis.log 2>&1 & echo $!; cat >/dev/null; kill -9 $! 2>/dev/null; wait';
 
-/** How a server is to be started. */
-export interface RedisServerPlan {
+export interface RedisServerOptions {
   /** Default: redis-server. */
   readonly program?: string;
   readonly port?: number;
-  /** As on the command line; they win over the file at each start. */
+  /** Command-line flags, which override the file at each start. */
   readonly settings?: readonly string[];
   /** The lines of its configuration file, which the server itself may rewrite. */
   readonly file?: readonly string[];
-  /** On top of our own. */
+  /** Additional environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
 }
 
 /** A real redis-server on a free port and in a scratch folder. */
 export class RedisServer implements AsyncDisposable {
   private guard: ChildProcess | undefined;
-  /** Of the server that runs now. */
+  /** Changes at each restart. */
   processId = 0;
 
   private constructor(
@@ -55,7 +54,7 @@ export class RedisServer implements AsyncDisposable {
     return RedisServer.launch({ settings });
   }
 
-  static async launch(plan: RedisServerPlan): Promise<RedisServer> {
+  static async launch(plan: RedisServerOptions): Promise<RedisServer> {
     const { program = findRedisServer(), port, settings = [], file = [], environment = {} } = plan;
     if (!program) throw new Error('redis-server is missing: run `node scripts/prerequisites.mjs`.');
     const folder = await mkdtemp(join(tmpdir(), 'interlock-redis-'));
@@ -77,8 +76,8 @@ export class RedisServer implements AsyncDisposable {
     return this.guard !== undefined;
   }
 
-  /** One command, over a connection of its own, so that it works in every state; rejects when no reply comes. */
-  async call(command: string, ...given: (string | number)[]): Promise<unknown> {
+  /** Runs one command with a timeout. Uses a new connection, so it works in any server state. */
+  async call(command: string, ...args: (string | number)[]): Promise<unknown> {
     const limitMs = frozen.has(this) ? FROZEN_LIMIT_MS : CALL_LIMIT_MS;
     const client = new Redis({
       port: this.port,
@@ -92,14 +91,14 @@ export class RedisServer implements AsyncDisposable {
     const limit = setTimeout(() => client.disconnect(), limitMs);
     try {
       await client.connect();
-      return await client.call(command, ...given);
+      return await client.call(command, ...args);
     } finally {
       clearTimeout(limit);
       client.disconnect();
     }
   }
 
-  /** What the server says of itself under that heading, by name. */
+  /** The fields of an INFO section. */
   async info(section: string): Promise<ReadonlyMap<string, string>> {
     const text = String(await this.call('INFO', section));
     return new Map(
@@ -118,7 +117,7 @@ export class RedisServer implements AsyncDisposable {
     frozen.delete(this);
   }
 
-  /** Ends at once, as in a crash. */
+  /** Kills the server immediately, as in a crash. */
   async kill(): Promise<void> {
     const { guard } = this;
     if (!guard) return;
@@ -129,7 +128,7 @@ export class RedisServer implements AsyncDisposable {
     await exit;
   }
 
-  /** Comes back on the same port and with its configuration; empty, unless the settings make it durable. */
+  /** Restarts with the same port and configuration. Data is lost unless persistence is enabled. */
   async restart(): Promise<void> {
     await this.kill();
     await this.boot();
@@ -137,7 +136,7 @@ export class RedisServer implements AsyncDisposable {
 
   async stop(): Promise<void> {
     await this.kill();
-    // a child that rewrites the log goes on for a moment
+    // An AOF rewrite child may still be running.
     await rm(this.folder, { recursive: true, force: true, maxRetries: 5 });
   }
 
@@ -147,8 +146,8 @@ export class RedisServer implements AsyncDisposable {
 
   private async boot(): Promise<void> {
     const basics = ['--port', String(this.port), '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'];
-    const given = [join(this.folder, CONFIGURATION), ...basics, '--dir', this.folder, ...this.settings];
-    const guard = spawn('sh', ['-c', GUARD, this.program, ...given], {
+    const args = [join(this.folder, CONFIGURATION), ...basics, '--dir', this.folder, ...this.settings];
+    const guard = spawn('sh', ['-c', GUARD, this.program, ...args], {
       cwd: this.folder,
       env: { ...process.env, ...this.environment },
       stdio: ['pipe', 'pipe', 'ignore'],
@@ -171,7 +170,7 @@ export class RedisServer implements AsyncDisposable {
     }
   }
 
-  /** Any reply will do; one that wants a password is up as well. */
+  /** Any reply but LOADING counts, including an authentication error. */
   private async answers(): Promise<boolean> {
     const socket = createConnection(this.port, '127.0.0.1');
     try {

@@ -1,4 +1,4 @@
-/** One of several servers that agree by majority. */
+/** A member of a consensus cluster. */
 export interface Peer {
   freeze(): Promise<void>;
   thaw(): Promise<void>;
@@ -6,12 +6,12 @@ export interface Peer {
   restart(): Promise<void>;
 }
 
-/** Servers that agree by majority, and choose one to lead. */
+/** A consensus cluster with an elected leader: ZooKeeper or etcd. */
 export interface Ensemble {
   readonly servers: readonly Peer[];
-  /** Rejects while there is none. */
+  /** Rejects while there is no leader. */
   leader(): Promise<Peer>;
   followers(): Promise<readonly Peer[]>;
-  /** Resolves when all serve. */
+  /** Resolves when all members are ready. */
   untilUp(): Promise<void>;
 }

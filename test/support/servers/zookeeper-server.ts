@@ -7,16 +7,16 @@ import { findZookeeper } from '../../../scripts/servers.mjs';
 import { DatabaseServer, scratchFolder } from './database-server.js';
 import { freePort } from '../network/ports.js';
 import { until } from '../until.js';
-import { ZookeeperVisitor } from '../backends/zookeeper-visitor.js';
+import { ZookeeperAdmin } from '../backends/zookeeper-admin.js';
 
-/** It does not mind. */
+/** ZooKeeper can run as root. */
 const USER = 'root';
 const CALL_LIMIT_MS = 5_000;
 /** Three servers on a busy machine were seen to need ten seconds. */
 const AGREEMENT_LIMIT_MS = 15_000;
-const MOST_TRIES = 3;
+const MAX_ATTEMPTS = 3;
 
-/** Where a member of an ensemble is found by the others. */
+/** The addresses of an ensemble member. */
 interface Member {
   readonly id: number;
   readonly port: number;
@@ -24,10 +24,10 @@ interface Member {
   readonly votePort: number;
 }
 
-/** A small heap and a compiler that is soon done: it starts in a second or two. */
+/** A small heap and minimal JIT compilation cut the startup time to a second or two. */
 const FLAGS = ['-Xmx96m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xshare:auto'];
 const PROPERTIES = [
-  // what a killed process has written the system still has
+  // The page cache survives a killed process.
   'zookeeper.forceSync=no',
   'zookeeper.preAllocSize=256',
   'zookeeper.snapCount=100000',
@@ -55,7 +55,7 @@ export class ZookeeperServer extends DatabaseServer {
     super(port, folder, USER);
   }
 
-  /** @param settings as in `maxClientCnxns=5`, on top of those that all have */
+  /** @param settings additional settings, such as `maxClientCnxns=5` */
   static async start(...settings: string[]): Promise<ZookeeperServer> {
     const server = await ZookeeperServer.make(await freePort(), settings);
     await server.boot();
@@ -78,7 +78,7 @@ export class ZookeeperServer extends DatabaseServer {
     return new ZookeeperServer(port, folder, properties);
   }
 
-  /** As `zookeeper()` takes it. */
+  /** The connection string to pass to `zookeeper()`. */
   get url(): string {
     return this.address;
   }
@@ -87,7 +87,7 @@ export class ZookeeperServer extends DatabaseServer {
     return this.processId === undefined ? [] : [this.processId];
   }
 
-  /** What it answers to one of its four-letter words; rejects when it does not. */
+  /** Runs a four-letter command, with a timeout. */
   async ask(word: string): Promise<string> {
     const socket = createConnection(this.port, '127.0.0.1');
     const limit = setTimeout(() => socket.destroy(new Error('no answer')), CALL_LIMIT_MS);
@@ -101,16 +101,16 @@ export class ZookeeperServer extends DatabaseServer {
     }
   }
 
-  /** A figure out of `mntr`, like `watch_count`. */
+  /** A metric from `mntr`, such as `watch_count`. */
   async figure(name: string): Promise<number> {
     const found = new RegExp(`^zk_${name}\\s+(\\S+)`, 'm').exec(await this.ask('mntr'));
     return Number(found?.[1]);
   }
 
-  /** All nodes below one. */
+  /** Lists all descendants of a znode. */
   async paths(folder: string): Promise<string[]> {
-    await using visitor = await ZookeeperVisitor.connect(this.port);
-    return await visitor.paths(folder);
+    await using admin = await ZookeeperAdmin.connect(this.port);
+    return await admin.paths(folder);
   }
 
   /** leader, follower or standalone; undefined while it does not serve. */
@@ -137,12 +137,12 @@ export class ZookeeperServer extends DatabaseServer {
     return [found.java, ...FLAGS, ...properties, '-cp', found.classPath, main, join(this.folder, 'zoo.cfg')];
   }
 
-  protected async greet(): Promise<void> {
+  protected async ping(): Promise<void> {
     if ((await this.mode()) === undefined) throw new Error('it does not serve yet');
   }
 }
 
-/** Three servers that agree among themselves. */
+/** A three-member ZooKeeper ensemble. */
 export class ZookeeperEnsemble implements AsyncDisposable {
   private constructor(readonly servers: readonly ZookeeperServer[]) {}
 
@@ -150,7 +150,7 @@ export class ZookeeperEnsemble implements AsyncDisposable {
     return ZookeeperEnsemble.startWith([], settings);
   }
 
-  /** @param properties of Java, as in `readonlymode.enabled=true` */
+  /** @param properties Java system properties, such as `readonlymode.enabled=true` */
   static async startWith(
     properties: readonly string[],
     settings: readonly string[] = [],
@@ -165,7 +165,7 @@ export class ZookeeperEnsemble implements AsyncDisposable {
       members.map((member) => ZookeeperServer.make(member.port, [...list, ...settings], member, properties)),
     );
     const ensemble = new ZookeeperEnsemble(servers);
-    // none of them serves before there are two
+    // No member is ready until there is a quorum.
     await Promise.all(servers.map((server) => server.begin()));
     await ensemble.untilUp();
     return ensemble;
@@ -175,7 +175,7 @@ export class ZookeeperEnsemble implements AsyncDisposable {
     return this.servers.map(({ address }) => address).join(',');
   }
 
-  /** The one that leads; rejects while there is none. */
+  /** Rejects while there is no leader. */
   async leader(): Promise<ZookeeperServer> {
     for (const server of this.servers) if ((await server.mode()) === 'leader') return server;
     throw new Error('the ensemble has no leader');
@@ -186,7 +186,7 @@ export class ZookeeperEnsemble implements AsyncDisposable {
     return this.servers.filter((server) => server !== leader);
   }
 
-  /** Resolves when each of them serves by the word of a majority: one that was frozen takes itself for what it was before. */
+  /** Resolves when every member is part of a quorum. Its mode is no proof: a resumed member reports a stale one. */
   async untilUp(): Promise<void> {
     for (let tries = 1; ; tries++) {
       await Promise.all(this.servers.map((server) => server.untilUp()));
@@ -195,8 +195,8 @@ export class ZookeeperEnsemble implements AsyncDisposable {
       );
       const [trouble] = (await Promise.allSettled(agreements)).filter(({ status }) => status === 'rejected');
       if (!trouble) return;
-      if (tries === MOST_TRIES) throw new Error('the servers do not agree', { cause: trouble });
-      // one that all others had left may wait for ever until they confirm what was under way then, as 3.8.0 does
+      if (tries === MAX_ATTEMPTS) throw new Error('the servers do not agree', { cause: trouble });
+      // In 3.8.0, a leader that lost all followers may wait forever for acknowledgements of in-flight proposals.
       const leader = await this.leader().catch(() => undefined);
       await leader?.kill();
       await leader?.restart();
@@ -212,11 +212,11 @@ export class ZookeeperEnsemble implements AsyncDisposable {
   }
 }
 
-/** No session begins without a majority. */
+/** Opening a session requires a quorum. */
 async function servesClients(port: number): Promise<boolean> {
-  const visitor = await ZookeeperVisitor.connect(port).catch(() => undefined);
-  await visitor?.[Symbol.asyncDispose]();
-  return visitor !== undefined;
+  const admin = await ZookeeperAdmin.connect(port).catch(() => undefined);
+  await admin?.[Symbol.asyncDispose]();
+  return admin !== undefined;
 }
 
 function pairOf(setting: string): [string, string] {

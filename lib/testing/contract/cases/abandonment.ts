@@ -1,10 +1,11 @@
+/** Contract cases for `abandon`: an abandoned claim leaves no state, even if its requests arrive late. */
 import assert from 'node:assert/strict';
 import type { LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectBackendError, expectGrant, expectPlace } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-async function givesUpThePlace(t: Trial): Promise<void> {
+async function removesQueueEntry(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const claim = t.claim('exclusive', { queue: true });
   await t.busy(claim);
@@ -15,7 +16,7 @@ async function givesUpThePlace(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function givesUpTheGrant(mode: LockMode, t: Trial): Promise<void> {
+async function releasesGrant(mode: LockMode, t: ContractFixture): Promise<void> {
   const claim = t.claim(mode);
   const grant = await t.granted(claim);
   await t.backend.abandon(claim);
@@ -24,7 +25,7 @@ async function givesUpTheGrant(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function wakesTheNext(t: Trial): Promise<void> {
+async function wakesTheNext(t: ContractFixture): Promise<void> {
   const claim = t.claim();
   await t.granted(claim);
   const place = await t.queued();
@@ -34,7 +35,7 @@ async function wakesTheNext(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function headLeavesForTheNext(t: Trial): Promise<void> {
+async function headLeavesForTheNext(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const head = t.claim('exclusive', { queue: true });
   const headHints = t.listen(await t.busy(head));
@@ -47,36 +48,36 @@ async function headLeavesForTheNext(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-/** What overtakes it on the way is up to the network; that it is denied then is not. */
-async function grantedOrDenied(asked: Promise<unknown>): Promise<void> {
-  const outcome = await asked.then(
+/** The network may reorder the claim and its abandonment, but a rejection must then be `denied`. */
+async function grantedOrDenied(request: Promise<unknown>): Promise<void> {
+  const outcome = await request.then(
     () => 'granted',
     () => 'rejected',
   );
-  if (outcome === 'rejected') await expectBackendError(asked, 'denied');
+  if (outcome === 'rejected') await expectBackendError(request, 'denied');
 }
 
-async function inFlight(mode: LockMode, t: Trial): Promise<void> {
+async function inFlight(mode: LockMode, t: ContractFixture): Promise<void> {
   const claim = t.claim(mode, { queue: true });
-  const asked = grantedOrDenied(t.backend.claim(claim));
+  const request = grantedOrDenied(t.backend.claim(claim));
   await t.backend.abandon(claim);
-  await asked;
+  await request;
   assert.equal(await t.backend.inspect(t.key), null, 'no state of the abandoned claim may remain');
   await t.granted(t.rival(mode));
 }
 
-async function retryInFlight(t: Trial): Promise<void> {
+async function retryInFlight(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const claim = t.claim('exclusive', { queue: true });
   const place = await t.busy(claim);
   const released = t.backend.release(holder);
-  const asked = grantedOrDenied(place.retry());
-  await Promise.all([released, asked, t.backend.abandon(claim)]);
+  const request = grantedOrDenied(place.retry());
+  await Promise.all([released, request, t.backend.abandon(claim)]);
   assert.equal(await t.backend.inspect(t.key), null, 'no state of the abandoned claim may remain');
   await t.expectFree();
 }
 
-async function lateClaim(mode: LockMode, t: Trial): Promise<void> {
+async function lateClaim(mode: LockMode, t: ContractFixture): Promise<void> {
   for (const queue of [true, false]) {
     const claim = t.claim(mode, { queue });
     await t.backend.abandon(claim);
@@ -86,7 +87,7 @@ async function lateClaim(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function lateClaimAfterGrant(t: Trial): Promise<void> {
+async function lateClaimAfterGrant(t: ContractFixture): Promise<void> {
   const claim = t.claim('exclusive', { queue: true });
   await t.granted(claim);
   await t.backend.abandon(claim);
@@ -95,7 +96,7 @@ async function lateClaimAfterGrant(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function lateRetry(t: Trial): Promise<void> {
+async function lateRetry(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const claim = t.claim('exclusive', { queue: true });
   const place = await t.busy(claim);
@@ -107,7 +108,7 @@ async function lateRetry(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function isIdempotent(t: Trial): Promise<void> {
+async function isIdempotent(t: ContractFixture): Promise<void> {
   const claim = t.claim();
   await t.granted(claim);
   await t.backend.abandon(claim);
@@ -117,7 +118,7 @@ async function isIdempotent(t: Trial): Promise<void> {
   await t.busy(t.claim());
 }
 
-async function touchesNobodyElse(t: Trial): Promise<void> {
+async function leavesOthersUnaffected(t: ContractFixture): Promise<void> {
   const elsewhere = t.keyOf('elsewhere');
   const claim = t.claim('exclusive', { queue: true });
   const same = await t.granted({ ...claim, key: elsewhere });
@@ -134,13 +135,13 @@ export const abandonment = cases('abandonment', [
     id: 'abandon-place',
     lines: [10],
     title: 'removes the queue entry of a waiter that abandons its claim',
-    run: givesUpThePlace,
+    run: removesQueueEntry,
   },
   {
     id: 'abandon-grant',
     lines: [11],
     title: 'releases the grant of an abandoned claim',
-    runIn: givesUpTheGrant,
+    runIn: releasesGrant,
   },
   {
     id: 'abandon-wakes',
@@ -196,6 +197,6 @@ export const abandonment = cases('abandonment', [
     id: 'abandon-alone',
     lines: [13],
     title: 'does not affect other keys or owners',
-    run: touchesNobodyElse,
+    run: leavesOthersUnaffected,
   },
 ]);

@@ -1,9 +1,10 @@
+/** Contract cases for acquiring, releasing, listing and stopping. */
 import assert from 'node:assert/strict';
 import { cases, type CaseDefinition, type ModalDefinition } from '../contract-case.js';
 import { expectBackendError } from '../expectations.js';
-import { LONG_TTL_MS, type Trial } from '../trial.js';
+import { LONG_TTL_MS, type ContractFixture } from '../contract-fixture.js';
 
-/** Whatever a canonical key may look like to a server, a path, a pattern or an object. */
+/** Valid keys that have a special meaning to a server, path, pattern or JavaScript object. */
 // prettier-ignore
 const HOSTILE_NAMES = [
   'a', 'A', 'aa', 'aA', '.', '..', '../a', '/', '//', '/a', 'a/', 'a//b', 'a/b', ':', '::', 'a:', 'a:b', 'a::b',
@@ -11,7 +12,7 @@ const HOSTILE_NAMES = [
   '__proto__', 'constructor', 'hasOwnProperty', 'toString', 'length',
 ];
 
-async function grantsAFreeKey(mode: 'exclusive' | 'shared' | 'permits', t: Trial): Promise<void> {
+async function grantsAFreeKey(mode: 'exclusive' | 'shared' | 'permits', t: ContractFixture): Promise<void> {
   const claim = t.claim(mode);
   const beforeMs = t.clock.now();
   const grant = await t.granted(claim);
@@ -25,7 +26,7 @@ async function grantsAFreeKey(mode: 'exclusive' | 'shared' | 'permits', t: Trial
   assert.equal(await t.backend.release(grant), 'released');
 }
 
-async function tellsWhoIsInTheWay(mode: 'exclusive' | 'shared' | 'permits', t: Trial): Promise<void> {
+async function reportsHolder(mode: 'exclusive' | 'shared' | 'permits', t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim(mode));
   const { busy } = await t.busy(t.rival(mode));
   assert.equal(busy.holder, holder.claim.owner, 'busy.holder must be the current holder');
@@ -36,7 +37,7 @@ async function tellsWhoIsInTheWay(mode: 'exclusive' | 'shared' | 'permits', t: T
   );
 }
 
-async function leavesNoTrace(t: Trial): Promise<void> {
+async function leavesNoTrace(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const place = await t.busy(t.claim());
   assert.equal((await t.snapshot()).waiting, 0, 'the wait queue must be empty');
@@ -47,7 +48,10 @@ async function leavesNoTrace(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function isFreeAfterRelease(mode: 'exclusive' | 'shared' | 'permits', t: Trial): Promise<void> {
+async function isFreeAfterRelease(
+  mode: 'exclusive' | 'shared' | 'permits',
+  t: ContractFixture,
+): Promise<void> {
   const first = await t.granted(t.claim(mode));
   await t.busy(t.rival(mode));
   assert.equal(await t.backend.release(first), 'released');
@@ -56,7 +60,7 @@ async function isFreeAfterRelease(mode: 'exclusive' | 'shared' | 'permits', t: T
   assert.equal(await t.backend.inspect(t.key), null, 'a free key must have no state');
 }
 
-async function keepsHostileKeysApart(t: Trial): Promise<void> {
+async function keepsHostileKeysApart(t: ContractFixture): Promise<void> {
   const keys = HOSTILE_NAMES.map((name) => t.keyOf(name));
   for (const key of keys) await t.granted(t.claim('exclusive', { key }));
   for (const key of keys) {
@@ -65,7 +69,7 @@ async function keepsHostileKeysApart(t: Trial): Promise<void> {
   }
 }
 
-async function takesLongKeysAndOwners(t: Trial): Promise<void> {
+async function takesLongKeysAndOwners(t: ContractFixture): Promise<void> {
   const stem = t.keyOf('').padEnd(511, 'x');
   const keys = [`${stem}a`, `${stem}A`, stem];
   const owner = 'o'.repeat(127);
@@ -79,8 +83,8 @@ async function takesLongKeysAndOwners(t: Trial): Promise<void> {
   }
 }
 
-async function listsByPrefix(t: Trial): Promise<void> {
-  // what a pattern, a LIKE or a regular expression would take for the same
+async function listsByPrefix(t: ContractFixture): Promise<void> {
+  // Keys that a glob, LIKE pattern or regular expression would confuse.
   const inside = [t.keyOf('p_q.r:1'), t.keyOf('p_q.r:2')];
   const outside = [
     t.keyOf('paq.r:1'),
@@ -99,14 +103,14 @@ async function listsByPrefix(t: Trial): Promise<void> {
   assert.deepEqual(found.sort(), inside.sort());
 }
 
-async function admitsAHundredInTurn(t: Trial): Promise<void> {
+async function serializesContenders(t: ContractFixture): Promise<void> {
   const backends = [t.backend, (await t.connect()).backend];
   let inside = 0;
   let entered = 0;
   const contend = async (n: number): Promise<void> => {
     const backend = backends[n % 2] ?? t.backend;
     const grant = await t.acquire(t.claim('exclusive', { queue: true }), backend);
-    t.always(++inside === 1, 'mutual exclusion was violated');
+    t.assertInvariant(++inside === 1, 'mutual exclusion was violated');
     await t.sleep(1);
     inside--;
     entered++;
@@ -117,7 +121,7 @@ async function admitsAHundredInTurn(t: Trial): Promise<void> {
   assert.equal(entered, 100);
 }
 
-async function refusesWorkAfterStop(t: Trial): Promise<void> {
+async function refusesWorkAfterStop(t: ContractFixture): Promise<void> {
   const { backend } = await t.connect();
   await backend.stop();
   await expectBackendError(backend.claim(t.claim()));
@@ -125,7 +129,7 @@ async function refusesWorkAfterStop(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function namesItsNodes(t: Trial): Promise<void> {
+async function namesItsNodes(t: ContractFixture): Promise<void> {
   const nodes = await t.backend.nodes();
   assert(nodes.length > 0, 'nodes() must return at least one node');
   for (const { node, role, state, latencyMs } of nodes) {
@@ -145,7 +149,7 @@ const definitions: (CaseDefinition | ModalDefinition)[] = [
     id: 'busy-key',
     lines: [1],
     title: 'returns a Place that names the holder of a held key',
-    runIn: tellsWhoIsInTheWay,
+    runIn: reportsHolder,
   },
   {
     id: 'no-trace',
@@ -181,7 +185,7 @@ const definitions: (CaseDefinition | ModalDefinition)[] = [
     id: 'hundred-contenders',
     lines: [6],
     title: 'grants a key to 100 contenders, one at a time',
-    run: admitsAHundredInTurn,
+    run: serializesContenders,
   },
   { id: 'stop-twice', title: 'stops idempotently and rejects claims afterwards', run: refusesWorkAfterStop },
   { id: 'nodes', title: 'lists its nodes without credentials', run: namesItsNodes },

@@ -1,25 +1,26 @@
+/** Contract cases for monotonically increasing fencing tokens. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-function rises(grants: readonly Grant[]): void {
+function assertIncreasing(grants: readonly Grant[]): void {
   const fences = grants.map(({ fence }) => fence);
   const risen = fences.every((fence, n) => n === 0 || fence > (fences[n - 1] ?? 0n));
   assert(risen, `fencing tokens must strictly increase: ${fences.join(', ')}`);
 }
 
-async function overReleases(mode: LockMode, t: Trial): Promise<void> {
+async function overReleases(mode: LockMode, t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (let n = 0; n < 20; n++) {
     const grant = await t.granted(t.claim(mode));
     grants.push(grant);
     assert.equal(await t.backend.release(grant), 'released');
   }
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function overEveryEnd(t: Trial): Promise<void> {
+async function overEveryEnd(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (let round = 0; round < 3; round++) {
     const released = await t.granted(t.claim());
@@ -32,32 +33,32 @@ async function overEveryEnd(t: Trial): Promise<void> {
     await t.expire();
     grants.push(released, evicted, abandoned, expired);
   }
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function amongHolders(t: Trial): Promise<void> {
+async function amongHolders(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (let n = 0; n < 5; n++) grants.push(await t.granted(t.claim('shared')));
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function amongPermits(t: Trial): Promise<void> {
+async function amongPermits(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (let n = 0; n < 5; n++) grants.push(await t.granted(t.claim('permits', { of: 5 })));
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function overModes(t: Trial): Promise<void> {
+async function overModes(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (const mode of ['exclusive', 'shared', 'permits', 'shared', 'exclusive'] as const) {
     const grant = await t.granted(t.claim(mode));
     grants.push(grant);
     await t.backend.release(grant);
   }
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function overClients(t: Trial): Promise<void> {
+async function overClients(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   const other = await t.connect();
   for (let n = 0; n < 10; n++) {
@@ -68,10 +69,10 @@ async function overClients(t: Trial): Promise<void> {
   }
   await other.backend.stop();
   grants.push(await t.granted(t.claim(), (await t.connect()).backend));
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function overTheLine(t: Trial): Promise<void> {
+async function overWaitQueue(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [await t.granted(t.claim())];
   const places = [];
   for (let n = 0; n < 5; n++) places.push(await t.queued());
@@ -79,10 +80,10 @@ async function overTheLine(t: Trial): Promise<void> {
     await t.backend.release(grants.at(-1) ?? assert.fail());
     grants.push(await t.drive(t.waitFor(place), 'the next handoff'));
   }
-  rises(grants);
+  assertIncreasing(grants);
 }
 
-async function overReservations(t: Trial): Promise<void> {
+async function overReservations(t: ContractFixture): Promise<void> {
   const { backend } = t;
   const COUNT = 100;
   const reserve = async (grant: Grant): Promise<bigint | undefined> => backend.reserve?.(grant, COUNT);
@@ -162,6 +163,6 @@ export const fences = cases('fences', [
     id: 'fence-line',
     lines: [36, 47],
     title: 'increases the fencing token in wait queue order',
-    run: overTheLine,
+    run: overWaitQueue,
   },
 ]);

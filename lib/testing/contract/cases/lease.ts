@@ -1,11 +1,12 @@
+/** Contract cases for lease expiry and renewal. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
-import { LONG_TTL_MS, sideBySide, type Trial } from '../trial.js';
+import { LONG_TTL_MS, mapInBatches, type ContractFixture } from '../contract-fixture.js';
 
 const BATCH = 1_000;
 
-async function expires(mode: LockMode, t: Trial): Promise<void> {
+async function expires(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   await t.expire();
   assert.deepEqual(await t.backend.renew([grant]), ['gone']);
@@ -13,7 +14,7 @@ async function expires(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function isKeptByRenewal(mode: LockMode, t: Trial): Promise<void> {
+async function isKeptByRenewal(mode: LockMode, t: ContractFixture): Promise<void> {
   const ttlMs = t.shortTtlMs * 4;
   const grant = await t.granted(t.claim(mode, { ttlMs }));
   await t.wait(ttlMs / 2);
@@ -23,7 +24,7 @@ async function isKeptByRenewal(mode: LockMode, t: Trial): Promise<void> {
   assert.deepEqual(await t.backend.renew([grant]), ['renewed']);
 }
 
-async function setsTheRemainingLease(mode: LockMode, t: Trial): Promise<void> {
+async function setsTheRemainingLease(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   const longer: Grant = { ...grant, claim: { ...grant.claim, ttlMs: LONG_TTL_MS } };
   assert.deepEqual(await t.backend.renew([longer]), ['renewed']);
@@ -37,7 +38,7 @@ async function setsTheRemainingLease(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function staysReleased(mode: LockMode, t: Trial): Promise<void> {
+async function staysReleased(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.release(grant), 'released');
   assert.deepEqual(await t.backend.renew([grant]), ['gone']);
@@ -45,7 +46,7 @@ async function staysReleased(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function staysReleasedInFlight(t: Trial): Promise<void> {
+async function staysReleasedInFlight(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   const [released] = await Promise.all([t.backend.release(grant), t.backend.renew([grant])]);
   assert.equal(released, 'released');
@@ -53,11 +54,11 @@ async function staysReleasedInFlight(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function renewsInOneCall(t: Trial): Promise<void> {
+async function renewsInOneCall(t: ContractFixture): Promise<void> {
   const claims = Array.from({ length: BATCH }, (_, n) =>
     t.claim('exclusive', { key: t.keyOf(`batch-${n}`) }),
   );
-  const grants = await sideBySide(claims, (claim) => t.granted(claim));
+  const grants = await mapInBatches(claims, (claim) => t.granted(claim));
   const outcomes = await t.backend.renew(grants);
   assert.equal(outcomes.length, BATCH);
   assert(
@@ -66,7 +67,7 @@ async function renewsInOneCall(t: Trial): Promise<void> {
   );
 }
 
-async function answersInOrder(t: Trial): Promise<void> {
+async function answersInOrder(t: ContractFixture): Promise<void> {
   const grants: Grant[] = [];
   for (let n = 0; n < 6; n++)
     grants.push(await t.granted(t.claim('exclusive', { key: t.keyOf(`order-${n}`) })));
@@ -77,7 +78,7 @@ async function answersInOrder(t: Trial): Promise<void> {
   assert.deepEqual(await t.backend.renew([]), []);
 }
 
-async function isGoneAfterEviction(mode: LockMode, t: Trial): Promise<void> {
+async function isGoneAfterEviction(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.evict(t.key), true);
   assert.deepEqual(await t.backend.renew([grant]), ['gone']);
@@ -87,12 +88,12 @@ async function isGoneAfterEviction(mode: LockMode, t: Trial): Promise<void> {
   assert.deepEqual(await t.backend.renew([successor]), ['renewed']);
 }
 
-async function givesNoMoreThanTheServer(mode: LockMode, t: Trial): Promise<void> {
+async function givesNoMoreThanTheServer(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   const localMs = grant.sentAtMs + LONG_TTL_MS - t.clock.now();
   const [holder] = (await t.snapshot()).holders;
   assert(holder, 'inspect() must report a holder');
-  // the server may round to whole milliseconds, and some time passes while it is asked
+  // Allow for rounding on the server and for the round trip.
   assert(holder.expiresInMs <= LONG_TTL_MS, 'the lease must not exceed the requested TTL');
   assert(holder.expiresInMs >= localMs - 5_000, 'the lease must not be much shorter than the requested TTL');
 }

@@ -1,9 +1,10 @@
+/** Contract cases for the linger period, which keeps a key blocked after its release. */
 import assert from 'node:assert/strict';
 import type { LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
-import { LONG_TTL_MS, type Trial } from '../trial.js';
+import { LONG_TTL_MS, type ContractFixture } from '../contract-fixture.js';
 
-async function keepsTheKeyBusy(mode: LockMode, t: Trial): Promise<void> {
+async function keepsTheKeyBusy(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.release(grant, LONG_TTL_MS), 'released');
   await t.busy(t.rival(mode));
@@ -11,7 +12,7 @@ async function keepsTheKeyBusy(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function endsByItself(mode: LockMode, t: Trial): Promise<void> {
+async function endsByItself(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   const releasedAtMs = t.clock.now();
   assert.equal(await t.backend.release(grant, t.shortTtlMs), 'released');
@@ -23,7 +24,7 @@ async function endsByItself(mode: LockMode, t: Trial): Promise<void> {
   );
 }
 
-async function isNobodys(t: Trial): Promise<void> {
+async function cannotBeRenewed(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   await t.backend.release(grant, t.shortTtlMs);
   assert.deepEqual(
@@ -36,7 +37,7 @@ async function isNobodys(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function survivesARepeatedRelease(t: Trial): Promise<void> {
+async function survivesARepeatedRelease(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   await t.backend.release(grant, LONG_TTL_MS);
   await t.backend.release(grant, LONG_TTL_MS);
@@ -44,7 +45,7 @@ async function survivesARepeatedRelease(t: Trial): Promise<void> {
   await t.backend.evict(t.key);
 }
 
-async function shortensALease(t: Trial): Promise<void> {
+async function shortensALease(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim('exclusive', { ttlMs: LONG_TTL_MS }));
   await t.backend.release(grant, t.shortTtlMs);
   await t.expire();
@@ -52,7 +53,7 @@ async function shortensALease(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function outlastsTheLease(mode: LockMode, t: Trial): Promise<void> {
+async function outlastsTheLease(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   assert.equal(await t.backend.release(grant, LONG_TTL_MS), 'released');
   await t.expire();
@@ -60,7 +61,7 @@ async function outlastsTheLease(mode: LockMode, t: Trial): Promise<void> {
   await t.backend.evict(t.key);
 }
 
-async function keepsTheLine(t: Trial): Promise<void> {
+async function keepsWaitQueue(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   const first = t.waitFor(await t.queued());
   const second = t.waitFor(await t.queued());
@@ -78,7 +79,7 @@ export const lingering = cases('lingering', [
     runIn: keepsTheKeyBusy,
   },
   { id: 'linger-ends', title: 'frees a key when its linger period ends', runIn: endsByItself },
-  { id: 'linger-owner', lines: [19], title: 'does not renew a lingering key', run: isNobodys },
+  { id: 'linger-owner', lines: [19], title: 'does not renew a lingering key', run: cannotBeRenewed },
   {
     id: 'linger-again',
     lines: [30],
@@ -97,6 +98,6 @@ export const lingering = cases('lingering', [
     lines: [36],
     title: 'serves the wait queue after a linger period',
     wakeUp: ['queue'],
-    run: keepsTheLine,
+    run: keepsWaitQueue,
   },
 ]);

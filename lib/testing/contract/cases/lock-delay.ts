@@ -1,37 +1,38 @@
+/** Contract cases for the lock delay, which keeps a key blocked after its lease expires. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectPlace } from '../expectations.js';
-import { LONG_TTL_MS, type Trial } from '../trial.js';
+import { LONG_TTL_MS, type ContractFixture } from '../contract-fixture.js';
 
-/** So much of a point in time is lost to rounding. */
-const GRAIN_MS = 5;
+/** The tolerance for rounded timestamps. */
+const ROUNDING_MS = 5;
 
-/** The server's count of the delay may begin a little later than ours. */
-function mostOf(t: Trial): number {
-  return t.lockDelayMs + GRAIN_MS;
+/** The server may start counting the delay slightly later than the test. */
+function maxDelayMs(t: ContractFixture): number {
+  return t.lockDelayMs + ROUNDING_MS;
 }
 
-async function closesAfterADeath(mode: LockMode, t: Trial): Promise<void> {
+async function blocksAfterExpiry(mode: LockMode, t: ContractFixture): Promise<void> {
   const startMs = t.clock.now();
   await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
-  await t.die();
+  await t.expireLeaseOnly();
   const { busy } = await t.busy(t.rival(mode));
   assert.equal(busy.holder, undefined, 'busy.holder must be unset during the lock delay');
   const { expiresInMs = NaN } = busy;
   assert(
-    expiresInMs >= 0 && expiresInMs <= mostOf(t),
+    expiresInMs >= 0 && expiresInMs <= maxDelayMs(t),
     `busy.expiresInMs must be within the lock delay, but is ${expiresInMs}`,
   );
   await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the lock delay');
   const closedMs = t.clock.now() - startMs - t.shortTtlMs;
   assert(
-    closedMs >= t.lockDelayMs - GRAIN_MS,
+    closedMs >= t.lockDelayMs - ROUNDING_MS,
     `the key must be blocked for the whole lock delay, but was blocked for ${closedMs} ms`,
   );
 }
 
-async function opensAtARelease(mode: LockMode, t: Trial): Promise<void> {
+async function opensAtARelease(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.release(grant), 'released');
   const next = t.rival(mode);
@@ -40,7 +41,7 @@ async function opensAtARelease(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function countsFromTheLastRenewal(mode: LockMode, t: Trial): Promise<void> {
+async function countsFromTheLastRenewal(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode, { ttlMs: LONG_TTL_MS }));
   const shorter: Grant = { ...grant, claim: { ...grant.claim, ttlMs: t.shortTtlMs } };
   const startMs = t.clock.now();
@@ -48,12 +49,12 @@ async function countsFromTheLastRenewal(mode: LockMode, t: Trial): Promise<void>
   const { expiresInMs = NaN } = (await t.snapshot()).holders[0] ?? {};
   assert(expiresInMs <= t.shortTtlMs, 'the remaining lease must not include the lock delay');
   await t.drive(t.acquire(t.rival(mode, { queue: true })), 'the end of the lock delay');
-  assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - GRAIN_MS);
+  assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - ROUNDING_MS);
 }
 
-async function isNotTheDead(mode: LockMode, t: Trial): Promise<void> {
+async function rejectsExpiredHolder(mode: LockMode, t: ContractFixture): Promise<void> {
   const dead = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
-  await t.die();
+  await t.expireLeaseOnly();
   assert.deepEqual(await t.backend.renew([dead]), ['gone'], 'an expired holder must not be able to renew');
   assert.equal(await t.backend.release(dead), 'gone', 'an expired holder must not be able to release');
   expectPlace(await t.backend.claim(dead.claim));
@@ -62,67 +63,67 @@ async function isNotTheDead(mode: LockMode, t: Trial): Promise<void> {
   await t.backend.evict(t.key);
 }
 
-async function isEvicted(mode: LockMode, t: Trial): Promise<void> {
+async function isEvicted(mode: LockMode, t: ContractFixture): Promise<void> {
   await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
-  await t.die();
+  await t.expireLeaseOnly();
   assert.equal(await t.backend.evict(t.key), true);
   await t.granted(t.rival(mode));
 }
 
-async function isSeen(mode: LockMode, t: Trial): Promise<void> {
+async function isInspectable(mode: LockMode, t: ContractFixture): Promise<void> {
   const { claim, fence } = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   assert.equal(
     (await t.snapshot()).holders[0]?.state,
     undefined,
     'the state of a live holder must be undefined',
   );
-  await t.die();
+  await t.expireLeaseOnly();
   const { holders, mode: seen } = await t.snapshot();
   const { expiresInMs = NaN, ...holder } = holders[0] ?? {};
   assert.equal(seen, mode);
   assert.deepEqual(holder, { owner: claim.owner, take: claim.take, fence, state: 'delayed' });
   assert(
-    expiresInMs > 0 && expiresInMs <= mostOf(t),
+    expiresInMs > 0 && expiresInMs <= maxDelayMs(t),
     `expiresInMs must be within the lock delay, but is ${expiresInMs}`,
   );
-  await t.wait(t.lockDelayMs + GRAIN_MS);
+  await t.wait(t.lockDelayMs + ROUNDING_MS);
   assert.equal(await t.backend.inspect(t.key), null);
 }
 
-async function keepsWritersOut(t: Trial): Promise<void> {
+async function keepsWritersOut(t: ContractFixture): Promise<void> {
   await t.granted(t.claim('shared', { ttlMs: t.shortTtlMs }));
-  await t.die();
+  await t.expireLeaseOnly();
   const reader = await t.granted(t.claim('shared'));
   await t.backend.release(reader);
   await t.busy(t.claim());
   await t.backend.evict(t.key);
 }
 
-async function keepsAShare(t: Trial): Promise<void> {
+async function keepsAShare(t: ContractFixture): Promise<void> {
   await t.granted(t.claim('permits', { take: 2, of: 3, ttlMs: t.shortTtlMs }));
-  await t.die();
+  await t.expireLeaseOnly();
   await t.granted(t.claim('permits', { take: 1, of: 3 }));
   await t.busy(t.claim('permits', { take: 1, of: 3 }));
   await t.backend.evict(t.key);
 }
 
-async function doesNotFollowALinger(mode: LockMode, t: Trial): Promise<void> {
+async function doesNotFollowALinger(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   const startMs = t.clock.now();
   assert.equal(await t.backend.release(grant, t.shortTtlMs), 'released');
   assert.equal((await t.snapshot()).holders[0]?.state, 'lingering');
-  await t.wait(t.shortTtlMs + GRAIN_MS);
+  await t.wait(t.shortTtlMs + ROUNDING_MS);
   await t.granted(t.rival(mode));
-  assert(t.clock.now() - startMs >= t.shortTtlMs - GRAIN_MS);
+  assert(t.clock.now() - startMs >= t.shortTtlMs - ROUNDING_MS);
 }
 
-async function keepsTheLine(t: Trial): Promise<void> {
+async function keepsWaitQueue(t: ContractFixture): Promise<void> {
   const startMs = t.clock.now();
   const dead = await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs }));
   const first = t.waitFor(await t.queued());
   const second = t.waitFor(await t.queued());
   const winner = await t.drive(first, 'the grant to the first waiter');
-  assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - GRAIN_MS);
+  assert(t.clock.now() - startMs >= t.shortTtlMs + t.lockDelayMs - ROUNDING_MS);
   await t.backend.release(winner);
   const next = await t.drive(second, 'the grant to the second waiter');
   assert(
@@ -136,7 +137,7 @@ export const lockDelay = cases('the lock delay', [
     id: 'delay-closes',
     title: 'blocks a key after its lease expires and reports the remaining delay',
     delayed: true,
-    runIn: closesAfterADeath,
+    runIn: blocksAfterExpiry,
   },
   {
     id: 'delay-release',
@@ -155,7 +156,7 @@ export const lockDelay = cases('the lock delay', [
     lines: [29],
     title: 'does not let an expired holder renew, release or reacquire during the delay',
     delayed: true,
-    runIn: isNotTheDead,
+    runIn: rejectsExpiredHolder,
   },
   {
     id: 'delay-evict',
@@ -169,7 +170,7 @@ export const lockDelay = cases('the lock delay', [
     lines: [32],
     title: 'reports a delayed key with its last holder and the remaining delay',
     delayed: true,
-    runIn: isSeen,
+    runIn: isInspectable,
   },
   {
     id: 'delay-linger',
@@ -199,6 +200,6 @@ export const lockDelay = cases('the lock delay', [
     title: 'serves the wait queue in order after a delay, with higher fencing tokens',
     wakeUp: ['queue'],
     delayed: true,
-    run: keepsTheLine,
+    run: keepsWaitQueue,
   },
 ]);

@@ -1,17 +1,18 @@
+/** Contract cases for FIFO fairness of the wait queue. */
 import assert from 'node:assert/strict';
 import { isGrant, type Grant, type Place } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
-import { LONG_TTL_MS, TRIAL_LIMIT_MS, type Trial } from '../trial.js';
+import { LONG_TTL_MS, CASE_TIMEOUT_MS, type ContractFixture } from '../contract-fixture.js';
 
 const HAND_OFFS = 1_000;
-const REGULARS = 4;
-/** A dead head is skipped within a second of its last sign of life; the rest is for a slow machine. */
+const CONTENDERS = 4;
+/** A crashed head is skipped within a second of its last heartbeat; the rest allows for a slow machine. */
 const SKIP_LIMIT_MS = 3_000;
 const DEAD_MS = 1_500;
 const HOUR_MS = 3_600_000;
 
-async function firstComeFirstServed(t: Trial): Promise<void> {
+async function firstComeFirstServed(t: ContractFixture): Promise<void> {
   const clients = [t.backend, (await t.connect()).backend];
   const holder = await t.granted(t.claim());
   const served: number[] = [];
@@ -31,11 +32,11 @@ async function firstComeFirstServed(t: Trial): Promise<void> {
   assert.deepEqual(served, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
 }
 
-async function nobodyBarges(t: Trial): Promise<void> {
+async function nobodyBarges(t: ContractFixture): Promise<void> {
   const another = (await t.connect()).backend;
   await another.release(await t.granted(t.claim(), another));
   const holder = await t.granted(t.claim());
-  // a lease that has to have its ttl from the start, so that no hint brings it: the key is free until the head asks
+  // A firm claim needs its full TTL, so it gets no direct handoff: the key stays free until the head retries.
   const head = await t.queued('exclusive', { firm: true });
   await t.backend.release(holder);
   const { busy } = await t.busy(t.claim());
@@ -44,7 +45,7 @@ async function nobodyBarges(t: Trial): Promise<void> {
     busy.expiresInMs !== undefined && busy.expiresInMs > 0,
     'busy.expiresInMs must report when an unresponsive head will be skipped',
   );
-  // nor does one who comes by another client, which has had the key, and has not heard that anybody waits
+  // A client that held the key earlier and knows of no waiters must not barge either.
   await t.busy(t.claim(), another);
   const newcomer = await t.queued();
   expectPlace(await newcomer.retry());
@@ -52,13 +53,13 @@ async function nobodyBarges(t: Trial): Promise<void> {
   expectPlace(await newcomer.retry());
 }
 
-async function takesTurns(t: Trial): Promise<void> {
+async function takesTurns(t: ContractFixture): Promise<void> {
   const clients = [t.backend, (await t.connect()).backend];
   const turns: number[] = [];
-  /** Whose turns went by while somebody stood in the line: from the answer that said so to the grant. */
+  /** For each wait, the clients that acquired the lock between the busy response and the grant. */
   const waits: Wait[] = [];
   const holder = await t.granted(t.claim());
-  const regular = async (n: number, first: Place): Promise<void> => {
+  const contend = async (n: number, first: Place): Promise<void> => {
     const backend = clients[n % 2] ?? t.backend;
     for (let answer: Grant | Place = first; ;) {
       const since = turns.length;
@@ -70,11 +71,11 @@ async function takesTurns(t: Trial): Promise<void> {
       answer = await backend.claim(t.claim('exclusive', { queue: true }));
     }
   };
-  const regulars = [];
-  for (let n = 0; n < REGULARS; n++)
-    regulars.push(awaitedLater(regular(n, await t.queued('exclusive', {}, clients[n % 2]))));
+  const contenders = [];
+  for (let n = 0; n < CONTENDERS; n++)
+    contenders.push(awaitedLater(contend(n, await t.queued('exclusive', {}, clients[n % 2]))));
   await t.backend.release(holder);
-  await t.drive(Promise.all(regulars), `${HAND_OFFS} handoffs`, TRIAL_LIMIT_MS);
+  await t.drive(Promise.all(contenders), `${HAND_OFFS} handoffs`, CASE_TIMEOUT_MS);
   checkTurns(turns, waits);
 }
 
@@ -84,7 +85,7 @@ interface Wait {
 }
 
 function checkTurns(turns: readonly number[], waits: readonly Wait[]): void {
-  const all = Array.from({ length: REGULARS }, (_, n) => n);
+  const all = Array.from({ length: CONTENDERS }, (_, n) => n);
   const counts = all.map((n) => turns.filter((turn) => turn === n).length);
   assert(
     Math.max(...counts) <= 1.5 * Math.min(...counts),
@@ -103,26 +104,26 @@ function checkTurns(turns: readonly number[], waits: readonly Wait[]): void {
   }
 }
 
-async function skipsADeadHead(t: Trial): Promise<void> {
+async function skipsADeadHead(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
-  await t.leaveDead();
+  await t.leaveCrashedWaiter();
   const second = t.waitFor(await t.queued());
   await t.backend.release(holder);
   await t.drive(second, 'the grant to the waiter behind a crashed head', SKIP_LIMIT_MS);
 }
 
-async function keepsALiveHead(t: Trial): Promise<void> {
+async function keepsALiveHead(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const head = await t.queued();
   const second = await t.queued();
-  // who asks first is not who comes first
+  // The order of retries must not affect the queue order.
   await t.stay(5 * t.backend.traits.pollMs, second, head);
   await t.backend.release(holder);
   expectPlace(await second.retry());
   expectGrant(await head.retry());
 }
 
-async function droppedJoinsTheEnd(t: Trial): Promise<void> {
+async function droppedJoinsTheEnd(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const dropped = await t.queued();
   const alive = await t.queued();
@@ -135,7 +136,7 @@ async function droppedJoinsTheEnd(t: Trial): Promise<void> {
   expectGrant(await dropped.retry());
 }
 
-async function droppedLeavesNothing(t: Trial): Promise<void> {
+async function droppedLeavesNothing(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   await t.queued();
   await t.queued();
@@ -145,7 +146,7 @@ async function droppedLeavesNothing(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function leaverShiftsNobody(t: Trial): Promise<void> {
+async function keepsOrderWhenWaiterLeaves(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const first = await t.queued();
   const leaver = t.claim('exclusive', { queue: true });
@@ -160,7 +161,7 @@ async function leaverShiftsNobody(t: Trial): Promise<void> {
   assert.equal(await t.backend.inspect(t.key), null);
 }
 
-async function ignoresWrongClocks(t: Trial): Promise<void> {
+async function ignoresClockSkew(t: ContractFixture): Promise<void> {
   for (const skewMs of [HOUR_MS, -HOUR_MS]) {
     const wrong = await t.connect(skewMs);
     const holder = await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs * 4 }));
@@ -177,7 +178,7 @@ async function ignoresWrongClocks(t: Trial): Promise<void> {
   }
 }
 
-async function wrongClocksKeepTheLine(t: Trial): Promise<void> {
+async function keepsOrderDespiteSkew(t: ContractFixture): Promise<void> {
   const wrong = await t.connect(-HOUR_MS);
   const holder = await t.granted(t.claim('exclusive', { ttlMs: LONG_TTL_MS }));
   const first = await t.queued();
@@ -243,20 +244,20 @@ export const order = cases('order', [
     lines: [37],
     title: 'preserves the queue order when a waiter leaves',
     wakeUp: ['queue'],
-    run: leaverShiftsNobody,
+    run: keepsOrderWhenWaiterLeaves,
   },
   {
     id: 'wrong-clocks',
     lines: [38],
     title: 'is unaffected by client clock skew',
-    run: ignoresWrongClocks,
+    run: ignoresClockSkew,
   },
   {
     id: 'wrong-clocks-line',
     lines: [38],
     title: 'preserves the queue order despite client clock skew',
     wakeUp: ['queue'],
-    run: wrongClocksKeepTheLine,
+    run: keepsOrderDespiteSkew,
   },
 ]);
 

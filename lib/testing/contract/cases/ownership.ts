@@ -1,10 +1,11 @@
+/** Contract cases for owner checks, eviction and inspection. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-async function staleOwnerIsPowerless(mode: LockMode, t: Trial): Promise<void> {
+async function staleOwnerIsPowerless(mode: LockMode, t: ContractFixture): Promise<void> {
   const stale = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   await t.expire();
   const owner = await t.granted(t.rival(mode));
@@ -16,14 +17,14 @@ async function staleOwnerIsPowerless(mode: LockMode, t: Trial): Promise<void> {
   assert.equal(await t.backend.release(owner), 'released', 'the new holder must be able to release');
 }
 
-async function releaseAfterExpiry(mode: LockMode, t: Trial): Promise<void> {
+async function releaseAfterExpiry(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   await t.expire();
   assert.equal(await t.backend.release(grant), 'gone');
   assert.equal(await t.backend.inspect(t.key), null);
 }
 
-async function releaseTwice(t: Trial): Promise<void> {
+async function releaseTwice(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   assert.equal(await t.backend.release(grant), 'released');
   const successor = await t.granted(t.claim());
@@ -35,7 +36,7 @@ async function releaseTwice(t: Trial): Promise<void> {
   assert.deepEqual(await t.backend.renew([successor]), ['renewed'], 'the next holder must be unaffected');
 }
 
-async function handleWorksElsewhere(mode: LockMode, t: Trial): Promise<void> {
+async function handleWorksElsewhere(mode: LockMode, t: ContractFixture): Promise<void> {
   const other = await t.connect();
   const grant = await t.granted(t.claim(mode));
   const handle = JSON.stringify({ ...grant, fence: String(grant.fence) });
@@ -47,7 +48,7 @@ async function handleWorksElsewhere(mode: LockMode, t: Trial): Promise<void> {
   await t.granted(t.rival(mode));
 }
 
-async function ownersExclude(t: Trial): Promise<void> {
+async function ownersExclude(t: ContractFixture): Promise<void> {
   const claim = t.claim();
   const grant = await t.granted(claim);
   const other = await t.connect();
@@ -63,7 +64,7 @@ async function ownersExclude(t: Trial): Promise<void> {
   assert.equal(await t.backend.release(grant), 'released');
 }
 
-async function evictFrees(mode: LockMode, t: Trial): Promise<void> {
+async function evictFrees(mode: LockMode, t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim(mode));
   assert.equal(await t.backend.evict(t.key), true);
   assert.equal(await t.backend.inspect(t.key), null);
@@ -72,7 +73,7 @@ async function evictFrees(mode: LockMode, t: Trial): Promise<void> {
   assert(next.fence > grant.fence);
 }
 
-async function evictWakes(t: Trial): Promise<void> {
+async function evictWakes(t: ContractFixture): Promise<void> {
   await t.granted(t.claim());
   const place = await t.queued();
   const hints = t.listen(place);
@@ -81,7 +82,7 @@ async function evictWakes(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function evictDoubts(t: Trial): Promise<void> {
+async function evictDoubts(t: ContractFixture): Promise<void> {
   const grant = await t.granted(t.claim());
   const { doubts } = t.first;
   doubts.length = 0;
@@ -90,14 +91,14 @@ async function evictDoubts(t: Trial): Promise<void> {
   await t.until(told, 'a doubt() call for the evicted lease');
 }
 
-async function evictEverybody(t: Trial): Promise<void> {
+async function evictEverybody(t: ContractFixture): Promise<void> {
   const readers = [await t.granted(t.claim('shared')), await t.granted(t.claim('shared'))];
   assert.equal(await t.backend.evict(t.key), true);
   assert.deepEqual(await t.backend.renew(readers), ['gone', 'gone']);
   await t.expectFree();
 }
 
-async function evictNobody(t: Trial): Promise<void> {
+async function evictNobody(t: ContractFixture): Promise<void> {
   assert.equal(await t.backend.evict(t.key), false);
   assert.equal(await t.backend.inspect(t.key), null);
   await t.granted(t.claim('exclusive', { ttlMs: t.shortTtlMs }));
@@ -105,7 +106,7 @@ async function evictNobody(t: Trial): Promise<void> {
   assert.equal(await t.backend.evict(t.key), false, 'evict() must return false for an expired lease');
 }
 
-async function inspects(mode: LockMode, t: Trial): Promise<void> {
+async function inspects(mode: LockMode, t: ContractFixture): Promise<void> {
   assert.equal(await t.backend.inspect(t.key), null);
   const claim = t.claim(mode, mode === 'permits' ? { take: 2, of: 5 } : {});
   const grant = await t.granted(claim);
@@ -119,7 +120,7 @@ async function inspects(mode: LockMode, t: Trial): Promise<void> {
   assert(holder.expiresInMs > 0 && holder.expiresInMs <= claim.ttlMs);
 }
 
-async function inspectsSeveral(t: Trial): Promise<void> {
+async function inspectsSeveral(t: ContractFixture): Promise<void> {
   const grants = [];
   for (let n = 0; n < 3; n++) grants.push(await t.granted(t.claim('shared')));
   const { holders } = await t.snapshot();

@@ -1,14 +1,15 @@
+/** Contract cases for semaphores. */
 import assert from 'node:assert/strict';
 import type { Claim } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-function take(t: Trial, permits: number, of: number, given: Partial<Claim> = {}): Claim {
+function take(t: ContractFixture, permits: number, of: number, given: Partial<Claim> = {}): Claim {
   return t.claim('permits', { take: permits, of, ...given });
 }
 
-async function neverMoreThanThereAre(t: Trial): Promise<void> {
+async function enforcesLimit(t: ContractFixture): Promise<void> {
   const grants = [];
   for (let n = 0; n < 3; n++) grants.push(await t.granted(take(t, 1, 3)));
   await t.busy(take(t, 1, 3));
@@ -19,7 +20,7 @@ async function neverMoreThanThereAre(t: Trial): Promise<void> {
   assert.deepEqual([holders.length, of], [3, 3]);
 }
 
-async function sumsWhatIsTaken(t: Trial): Promise<void> {
+async function sumsWhatIsTaken(t: ContractFixture): Promise<void> {
   const three = await t.granted(take(t, 3, 5));
   await t.busy(take(t, 3, 5));
   const { holders } = await t.snapshot();
@@ -35,7 +36,7 @@ async function sumsWhatIsTaken(t: Trial): Promise<void> {
   await t.backend.release(two);
 }
 
-async function smallestNumberCounts(t: Trial): Promise<void> {
+async function smallestNumberCounts(t: ContractFixture): Promise<void> {
   const small = await t.granted(take(t, 2, 3));
   await t.busy(take(t, 2, 10));
   await t.granted(take(t, 1, 10));
@@ -47,7 +48,7 @@ async function smallestNumberCounts(t: Trial): Promise<void> {
   await t.busy(take(t, 1, 3));
 }
 
-async function largeRequestsAreNotStarved(t: Trial): Promise<void> {
+async function largeRequestsAreNotStarved(t: ContractFixture): Promise<void> {
   const first = await t.granted(take(t, 1, 3));
   const second = await t.granted(take(t, 1, 3));
   const large = await t.queued('permits', { take: 3, of: 3 });
@@ -62,7 +63,7 @@ async function largeRequestsAreNotStarved(t: Trial): Promise<void> {
   expectGrant(await small.retry());
 }
 
-async function wakesAllWhoFit(t: Trial): Promise<void> {
+async function wakesAllWhoFit(t: ContractFixture): Promise<void> {
   const all = await t.granted(take(t, 4, 4));
   const places = [];
   for (const permits of [1, 2, 2, 1]) {
@@ -86,7 +87,7 @@ async function wakesAllWhoFit(t: Trial): Promise<void> {
   expectPlace(await fourth.place.retry());
 }
 
-async function returnAtExpiry(t: Trial): Promise<void> {
+async function returnAtExpiry(t: ContractFixture): Promise<void> {
   await t.granted(take(t, 2, 3, { ttlMs: t.shortTtlMs }));
   const alive = await t.granted(take(t, 1, 3));
   await t.busy(take(t, 1, 3));
@@ -96,7 +97,7 @@ async function returnAtExpiry(t: Trial): Promise<void> {
   assert.deepEqual(await t.backend.renew([alive]), ['renewed']);
 }
 
-async function neverTooManyInside(t: Trial): Promise<void> {
+async function enforcesLimitUnderContention(t: ContractFixture): Promise<void> {
   const backends = [t.backend, (await t.connect()).backend];
   let inside = 0;
   let most = 0;
@@ -111,11 +112,11 @@ async function neverTooManyInside(t: Trial): Promise<void> {
     await backend.release(grant);
   };
   await t.drive(Promise.all(Array.from({ length: 60 }, (_, n) => contend(n))), '60 acquisitions');
-  t.always(most <= 5, `at most 5 permits may be held at once, but ${most} were`);
+  t.assertInvariant(most <= 5, `at most 5 permits may be held at once, but ${most} were`);
   assert(most > 3, 'several holders must hold permits concurrently');
 }
 
-async function oneOfOneIsAlone(t: Trial): Promise<void> {
+async function singlePermitIsExclusive(t: ContractFixture): Promise<void> {
   const grant = await t.granted(take(t, 1, 1));
   await t.busy(take(t, 1, 1));
   await t.backend.release(grant);
@@ -130,14 +131,14 @@ export const permits = cases('permits', [
     lines: [42],
     title: 'treats a semaphore with one permit as exclusive',
     modes,
-    run: oneOfOneIsAlone,
+    run: singlePermitIsExclusive,
   },
   {
     id: 'permits-maximum',
     lines: [42],
     title: 'never grants more permits than the limit',
     modes,
-    run: neverMoreThanThereAre,
+    run: enforcesLimit,
   },
   {
     id: 'permits-weighted',
@@ -181,6 +182,6 @@ export const permits = cases('permits', [
     lines: [6, 42],
     title: 'stays within the permit limit under contention',
     modes,
-    run: neverTooManyInside,
+    run: enforcesLimitUnderContention,
   },
 ]);

@@ -1,9 +1,10 @@
+/** Contract cases for read-write locks. */
 import assert from 'node:assert/strict';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-async function readersTogether(t: Trial): Promise<void> {
+async function readersTogether(t: ContractFixture): Promise<void> {
   const readers = [];
   for (let n = 0; n < 5; n++) readers.push(await t.granted(t.claim('shared')));
   await t.busy(t.claim('exclusive'));
@@ -17,7 +18,7 @@ async function readersTogether(t: Trial): Promise<void> {
   await t.granted(t.claim('shared'));
 }
 
-async function writerHoldsBackReaders(t: Trial): Promise<void> {
+async function writerHoldsBackReaders(t: ContractFixture): Promise<void> {
   const reader = await t.granted(t.claim('shared'));
   const writer = await t.queued('exclusive');
   await t.busy(t.claim('shared'));
@@ -30,7 +31,7 @@ async function writerHoldsBackReaders(t: Trial): Promise<void> {
   expectGrant(await late.retry());
 }
 
-async function leavingWriterLetsReadersIn(t: Trial): Promise<void> {
+async function leavingWriterLetsReadersIn(t: ContractFixture): Promise<void> {
   await t.granted(t.claim('shared'));
   const writer = t.claim('exclusive', { queue: true });
   await t.busy(writer);
@@ -41,7 +42,7 @@ async function leavingWriterLetsReadersIn(t: Trial): Promise<void> {
   expectGrant(await reader.retry());
 }
 
-async function wakesAllReadersAtTheHead(t: Trial): Promise<void> {
+async function wakesAllReadersAtTheHead(t: ContractFixture): Promise<void> {
   const writer = await t.granted(t.claim('exclusive'));
   const places = [];
   for (const mode of ['shared', 'shared', 'shared', 'exclusive', 'shared'] as const) {
@@ -55,13 +56,13 @@ async function wakesAllReadersAtTheHead(t: Trial): Promise<void> {
   assert.deepEqual(counts, [1, 1, 1, 0, 0], 'only the readers at the head of the wait queue may be notified');
   const [first, second, third, next, last] = places.map(({ place }) => place);
   assert(first && second && third && next && last);
-  // in any order: they come in together
+  // Readers are admitted together, so their retry order does not matter.
   for (const reader of [third, first, second]) expectGrant(await reader.retry());
   expectPlace(await last.retry());
   expectPlace(await next.retry());
 }
 
-async function deadReaderChangesNothing(t: Trial): Promise<void> {
+async function deadReaderChangesNothing(t: ContractFixture): Promise<void> {
   await t.granted(t.claim('shared', { ttlMs: t.shortTtlMs }));
   const alive = await t.granted(t.claim('shared'));
   await t.expire();
@@ -76,7 +77,7 @@ async function deadReaderChangesNothing(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function renewalProlongsNobodyElse(t: Trial): Promise<void> {
+async function renewalProlongsNobodyElse(t: ContractFixture): Promise<void> {
   const dead = await t.granted(t.claim('shared', { ttlMs: t.shortTtlMs }));
   const alive = await t.granted(t.claim('shared'));
   assert.deepEqual(await t.backend.renew([alive]), ['renewed']);
@@ -86,7 +87,7 @@ async function renewalProlongsNobodyElse(t: Trial): Promise<void> {
   await t.expectFree();
 }
 
-async function neitherStarves(t: Trial): Promise<void> {
+async function neitherStarves(t: ContractFixture): Promise<void> {
   const backends = [t.backend, (await t.connect()).backend];
   const inside = { readers: 0, writers: 0 };
   let together = 0;
@@ -96,7 +97,7 @@ async function neitherStarves(t: Trial): Promise<void> {
     for (let round = 0; round < 10; round++) {
       const grant = await t.acquire(t.claim(mode, { queue: true }), backend);
       inside[who]++;
-      t.always(
+      t.assertInvariant(
         inside.writers === 0 || (inside.writers === 1 && inside.readers === 0),
         'a writer must be the only holder',
       );
@@ -112,7 +113,7 @@ async function neitherStarves(t: Trial): Promise<void> {
   assert(together > 1, 'readers must hold the lock concurrently');
 }
 
-async function modesNeverMix(t: Trial): Promise<void> {
+async function modesNeverMix(t: ContractFixture): Promise<void> {
   const modes = ['exclusive', 'shared', 'permits'] as const;
   for (const held of modes) {
     const grant = await t.granted(t.claim(held, held === 'permits' ? { of: 5 } : {}));

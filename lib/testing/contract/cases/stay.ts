@@ -1,16 +1,17 @@
+/** Contract cases for `stay`, the batched heartbeat of waiters. */
 import assert from 'node:assert/strict';
 import type { Claim, LockBackend, LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-/** Longer than a silent place lasts. */
+/** Longer than a queue entry survives without a heartbeat. */
 const LONG_MS = 1_500;
-/** A dead head is skipped within a second of its last sign of life; the rest is for a slow machine. */
+/** A crashed head is skipped within a second of its last heartbeat; the rest allows for a slow machine. */
 const SKIP_LIMIT_MS = 3_000;
 
-async function show(
-  t: Trial,
+async function heartbeat(
+  t: ContractFixture,
   claims: readonly Claim[],
   backend: LockBackend = t.backend,
 ): Promise<boolean[]> {
@@ -19,25 +20,29 @@ async function show(
   return [...answers];
 }
 
-/** Shows life, and nothing else, until one of them is told to ask. */
-async function showUntilAsked(t: Trial, ms: number, claims: readonly Claim[]): Promise<boolean[]> {
+/** Sends only heartbeats until the backend requests a retry. */
+async function heartbeatUntilRetry(
+  t: ContractFixture,
+  ms: number,
+  claims: readonly Claim[],
+): Promise<boolean[]> {
   const endMs = t.clock.now() + ms;
   let answers = claims.map(() => false);
   while (t.clock.now() < endMs && !answers.includes(true)) {
     await t.wait(Math.min(t.backend.traits.pollMs, endMs - t.clock.now()));
-    answers = await show(t, claims);
+    answers = await heartbeat(t, claims);
   }
   return answers;
 }
 
-async function keepsPlaces(mode: LockMode, t: Trial): Promise<void> {
+async function keepsQueueEntries(mode: LockMode, t: ContractFixture): Promise<void> {
   const keys = ['a', 'b', 'c'].map((name) => t.keyOf(name));
   const holders = [];
   for (const key of keys) holders.push(await t.granted(t.claim(mode, { key })));
   const claims = keys.map((key) => t.rival(mode, { key, queue: true }));
   const places = [];
   for (const claim of claims) places.push(await t.busy(claim));
-  assert.deepEqual(await showUntilAsked(t, LONG_MS, claims), [false, false, false]);
+  assert.deepEqual(await heartbeatUntilRetry(t, LONG_MS, claims), [false, false, false]);
   for (const key of keys) {
     assert.equal((await t.snapshot(key)).waiting, 1, 'the queue entry must be kept');
     await t.busy(t.rival(mode, { key, queue: true }));
@@ -46,42 +51,42 @@ async function keepsPlaces(mode: LockMode, t: Trial): Promise<void> {
   for (const place of places) expectGrant(await place.retry());
 }
 
-async function tellsWhenItIsFree(mode: LockMode, t: Trial): Promise<void> {
+async function requestsRetryWhenFree(mode: LockMode, t: ContractFixture): Promise<void> {
   const held = t.keyOf('held');
   const holder = await t.granted(t.claim(mode));
   await t.granted(t.claim(mode, { key: held }));
   const claims = [t.rival(mode, { queue: true }), t.rival(mode, { key: held, queue: true })];
   const [first] = [await t.busy(claims[0] as Claim), await t.busy(claims[1] as Claim)];
   await t.backend.release(holder);
-  // nobody, or the head of the line
+  // Either no holder or, after a direct handoff, the head of the queue.
   const owners = async (): Promise<string[]> => (await t.snapshot()).holders.map(({ owner }) => owner);
   const before = await owners();
-  assert.deepEqual(await show(t, claims), [true, false]);
+  assert.deepEqual(await heartbeat(t, claims), [true, false]);
   assert.deepEqual(await owners(), before, 'a heartbeat must not acquire the lock');
   expectGrant(await first.retry());
 }
 
-async function tellsWhoLostTheirPlace(t: Trial): Promise<void> {
+async function requestsRetryWithoutEntry(t: ContractFixture): Promise<void> {
   await t.granted(t.claim());
   const silent = t.claim('exclusive', { queue: true });
   await t.busy(silent);
   await t.wait(LONG_MS);
   await t.busy(t.claim('exclusive', { queue: true }));
-  assert.deepEqual(await show(t, [silent]), [true]);
+  assert.deepEqual(await heartbeat(t, [silent]), [true]);
   const never = t.claim('exclusive', { queue: true });
-  assert.deepEqual(await show(t, [never]), [true]);
+  assert.deepEqual(await heartbeat(t, [never]), [true]);
   assert.equal((await t.snapshot()).waiting, 1, 'a heartbeat must not create a queue entry');
 }
 
-async function skipsADeadHead(t: Trial): Promise<void> {
+async function skipsADeadHead(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
-  await t.leaveDead();
+  await t.leaveCrashedWaiter();
   const claim = t.claim('exclusive', { queue: true });
   const place = await t.busy(claim);
   await t.backend.release(holder);
   const granted = (async () => {
     for (;;) {
-      const [ask] = await show(t, [claim]);
+      const [ask] = await heartbeat(t, [claim]);
       const answer = ask ? await place.retry() : place;
       if ('fence' in answer) return answer;
       await t.sleep(100);
@@ -90,21 +95,21 @@ async function skipsADeadHead(t: Trial): Promise<void> {
   await t.drive(granted, 'the grant to the waiter behind a crashed head', SKIP_LIMIT_MS);
 }
 
-async function revivesNobody(t: Trial): Promise<void> {
+async function revivesNobody(t: ContractFixture): Promise<void> {
   await t.granted(t.claim());
   const claim = t.claim('exclusive', { queue: true });
   await t.busy(claim);
   await t.backend.abandon(claim);
-  await show(t, [claim]);
+  await heartbeat(t, [claim]);
   assert.equal((await t.snapshot()).waiting, 0);
 }
 
-async function noticesALeaseThatRanOut(mode: LockMode, t: Trial): Promise<void> {
+async function noticesALeaseThatRanOut(mode: LockMode, t: ContractFixture): Promise<void> {
   await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   const claim = t.rival(mode, { queue: true });
   const place = await t.busy(claim);
   const limitMs = t.shortTtlMs + t.lockDelayMs + SKIP_LIMIT_MS;
-  assert.deepEqual(await showUntilAsked(t, limitMs, [claim]), [true]);
+  assert.deepEqual(await heartbeatUntilRetry(t, limitMs, [claim]), [true]);
   expectGrant(await place.retry());
   expectPlace(await t.backend.claim(t.rival(mode)));
 }
@@ -116,7 +121,7 @@ export const stay = cases('signs of life', [
     title: 'keeps the queue entries of many keys alive with one heartbeat',
     wakeUp: ['queue'],
     stay: true,
-    runIn: keepsPlaces,
+    runIn: keepsQueueEntries,
   },
   {
     id: 'stay-free',
@@ -124,7 +129,7 @@ export const stay = cases('signs of life', [
     title: 'requests a retry only from waiters whose key is free',
     wakeUp: ['queue'],
     stay: true,
-    runIn: tellsWhenItIsFree,
+    runIn: requestsRetryWhenFree,
   },
   {
     id: 'stay-expiry',
@@ -140,7 +145,7 @@ export const stay = cases('signs of life', [
     title: 'requests a retry from waiters without a queue entry, and creates none',
     wakeUp: ['queue'],
     stay: true,
-    run: tellsWhoLostTheirPlace,
+    run: requestsRetryWithoutEntry,
   },
   {
     id: 'stay-dead-head',

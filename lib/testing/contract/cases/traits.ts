@@ -1,9 +1,10 @@
+/** Contract cases that compare a backend with its declared traits. */
 import assert from 'node:assert/strict';
 import { ALL_MODES, type RunnableCase } from '../contract-case.js';
 import { expectBackendError } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-async function hasPlausibleTraits(t: Trial): Promise<void> {
+async function hasPlausibleTraits(t: ContractFixture): Promise<void> {
   const { traits } = t.backend;
   assert(traits.name !== '', 'traits.name must not be empty');
   assert(traits.pollMs > 0 && Number.isFinite(traits.pollMs));
@@ -34,7 +35,7 @@ const asClaimed: RunnableCase = {
   run: hasPlausibleTraits,
 };
 
-/** What a backend cannot do is not skipped: it has to say so. */
+/** Unsupported modes are not skipped: the backend must deny them. */
 const refusals = ALL_MODES.map((mode): RunnableCase => ({
   id: `refuses/${mode}`,
   theme: 'traits',

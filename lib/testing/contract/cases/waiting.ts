@@ -1,10 +1,11 @@
+/** Contract cases for retries, wake-up notifications and idempotent claims. */
 import assert from 'node:assert/strict';
 import type { LockMode } from '../../../spi/lock-backend.js';
 import { cases } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
-import type { Trial } from '../trial.js';
+import type { ContractFixture } from '../contract-fixture.js';
 
-async function hearsOfAReleaseBeforeListening(t: Trial): Promise<void> {
+async function notifiesLateListener(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const place = await t.queued();
   await t.backend.release(holder);
@@ -13,7 +14,7 @@ async function hearsOfAReleaseBeforeListening(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function retryDecidesWithoutHint(t: Trial): Promise<void> {
+async function retryDecidesWithoutHint(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const place = await t.queued();
   expectPlace(await place.retry());
@@ -21,7 +22,7 @@ async function retryDecidesWithoutHint(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function keepsTheOthersListening(t: Trial): Promise<void> {
+async function keepsTheOthersListening(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const leaver = t.claim('exclusive', { queue: true });
   t.listen(await t.busy(leaver));
@@ -33,28 +34,28 @@ async function keepsTheOthersListening(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function hintsOnlyWhoComesNext(t: Trial): Promise<void> {
+async function notifiesOnlyNextWaiter(t: ContractFixture): Promise<void> {
   let holder = await t.granted(t.claim());
-  const line = [];
+  const waiters = [];
   for (let n = 0; n < 6; n++) {
     const place = await t.queued();
-    line.push({ place, hints: t.listen(place) });
+    waiters.push({ place, hints: t.listen(place) });
   }
-  for (const [n, { place, hints }] of line.slice(0, 3).entries()) {
+  for (const [n, { place, hints }] of waiters.slice(0, 3).entries()) {
     await t.backend.release(holder);
     await t.hinted(hints, `the waiter at queue position ${n}`);
     await t.quiet();
-    const counts: number[] = line.map((waiter) => waiter.hints.count);
+    const counts: number[] = waiters.map((waiter) => waiter.hints.count);
     assert.deepEqual(
       counts,
-      line.map((_, i) => (i <= n ? 1 : 0)),
+      waiters.map((_, i) => (i <= n ? 1 : 0)),
       'each handoff must send exactly one notification',
     );
     holder = expectGrant(await place.retry());
   }
 }
 
-async function wakesSomebody(t: Trial): Promise<void> {
+async function wakesSomebody(t: ContractFixture): Promise<void> {
   const other = await t.connect();
   const holder = await t.granted(t.claim(), other.backend);
   const hints = [t.listen(await t.queued()), t.listen(await t.queued())];
@@ -62,7 +63,7 @@ async function wakesSomebody(t: Trial): Promise<void> {
   await t.until(() => hints.some(({ count }) => count > 0), 'a wake-up notification to one of the waiters');
 }
 
-async function hintsAcrossClients(t: Trial): Promise<void> {
+async function hintsAcrossClients(t: ContractFixture): Promise<void> {
   const other = await t.connect();
   const holder = await t.granted(t.claim());
   const place = await t.queued('exclusive', {}, other.backend);
@@ -72,7 +73,7 @@ async function hintsAcrossClients(t: Trial): Promise<void> {
   expectGrant(await place.retry());
 }
 
-async function replacesTheCallback(t: Trial): Promise<void> {
+async function replacesTheCallback(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const place = await t.queued();
   const earlier = t.listen(place);
@@ -82,7 +83,7 @@ async function replacesTheCallback(t: Trial): Promise<void> {
   assert.equal(earlier.count, 0, 'a replaced onHint callback must not be called');
 }
 
-async function hintsNobodyAfterwards(t: Trial): Promise<void> {
+async function hintsNobodyAfterwards(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const winner = await t.queued();
   const won = t.listen(winner);
@@ -100,7 +101,7 @@ async function hintsNobodyAfterwards(t: Trial): Promise<void> {
   assert.equal(left.count, 0, 'no notification may follow abandon()');
 }
 
-async function outlastsASilentHolder(mode: LockMode, t: Trial): Promise<void> {
+async function outlastsASilentHolder(mode: LockMode, t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim(mode, { ttlMs: t.shortTtlMs }));
   const place = await t.busy(t.rival(mode, { queue: true }));
   const { expiresInMs } = place.busy;
@@ -115,7 +116,7 @@ async function outlastsASilentHolder(mode: LockMode, t: Trial): Promise<void> {
   );
 }
 
-async function claimAgainIsTheSameGrant(mode: LockMode, t: Trial): Promise<void> {
+async function claimAgainIsTheSameGrant(mode: LockMode, t: ContractFixture): Promise<void> {
   const claim = t.claim(mode);
   const first = await t.granted(claim);
   const again = await t.granted(claim);
@@ -130,7 +131,7 @@ async function claimAgainIsTheSameGrant(mode: LockMode, t: Trial): Promise<void>
   assert.equal(await t.backend.inspect(t.key), null, 'one release must free the key');
 }
 
-async function claimAgainCountsTheLeaseAnew(t: Trial): Promise<void> {
+async function claimAgainCountsTheLeaseAnew(t: ContractFixture): Promise<void> {
   const ttlMs = t.shortTtlMs * 4;
   const claim = t.claim('exclusive', { ttlMs });
   const first = await t.granted(claim);
@@ -142,7 +143,7 @@ async function claimAgainCountsTheLeaseAnew(t: Trial): Promise<void> {
   await t.busy(t.claim());
 }
 
-async function claimAgainKeepsThePlace(t: Trial): Promise<void> {
+async function claimAgainKeepsThePlace(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const first = t.claim('exclusive', { queue: true });
   await t.busy(first);
@@ -154,7 +155,7 @@ async function claimAgainKeepsThePlace(t: Trial): Promise<void> {
   expectGrant(await again.retry());
 }
 
-async function retryFindsItsGrant(t: Trial): Promise<void> {
+async function retryFindsItsGrant(t: ContractFixture): Promise<void> {
   const holder = await t.granted(t.claim());
   const claim = t.claim('exclusive', { queue: true });
   const place = await t.busy(claim);
@@ -173,7 +174,7 @@ async function retryFindsItsGrant(t: Trial): Promise<void> {
   assert.equal((await t.snapshot()).waiting, 0);
 }
 
-async function countsThoseAhead(t: Trial): Promise<void> {
+async function countsThoseAhead(t: ContractFixture): Promise<void> {
   await t.granted(t.claim());
   for (let n = 0; n < 3; n++) {
     const { busy } = await t.queued();
@@ -194,7 +195,7 @@ export const waiting = cases('waiting', [
     lines: [12],
     title: 'does not miss a release between a failed attempt and the start of listening',
     wakeUp: ['queue'],
-    run: hearsOfAReleaseBeforeListening,
+    run: notifiesLateListener,
   },
   {
     id: 'leaver-deafens-nobody',
@@ -208,7 +209,7 @@ export const waiting = cases('waiting', [
     lines: [15],
     title: 'notifies only the next waiter, once per handoff',
     wakeUp: ['queue'],
-    run: hintsOnlyWhoComesNext,
+    run: notifiesOnlyNextWaiter,
   },
   {
     id: 'hint',

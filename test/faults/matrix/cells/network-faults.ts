@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../../support/until.js';
-import type { StoppedReply } from '../../../support/network/wire.js';
+import type { StoppedReply } from '../../../support/network/fault-proxy.js';
 import type { Actor, Attempt } from '../actor.js';
 import { nowMs } from '../monotonic.js';
 import { within, type Stage } from '../stage.js';

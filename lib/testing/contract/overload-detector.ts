@@ -1,0 +1,75 @@
+/** Detects machine overload and retries the real-time tests that failed during it. */
+
+const SAMPLE_MS = 20;
+/** The normal latency of a timer or response. */
+const NORMAL_LATENCY_MS = 20;
+/** Stalls of this total length can cause a missed heartbeat or an expired lease. */
+const MAX_STALL_MS = 100;
+const MAX_ATTEMPTS = 4;
+/** No attempt starts after this time. */
+const RETRY_BUDGET_MS = 60_000;
+
+/** Retries an attempt that failed under overload, which proves nothing. Each retry emits a process warning. */
+export async function retryOnOverload(attempt: (overload: OverloadDetector) => Promise<void>): Promise<void> {
+  const endMs = performance.now() + RETRY_BUDGET_MS;
+  for (let tries = 1; ; tries++) {
+    const overload = new OverloadDetector();
+    try {
+      return await attempt(overload);
+    } catch (error) {
+      if (
+        !overload.isOverloaded ||
+        overload.forbidsRetry ||
+        tries === MAX_ATTEMPTS ||
+        performance.now() > endMs
+      )
+        throw error;
+      process.emitWarning(
+        `Retrying the test because the machine stalled for ${Math.round(overload.sumMs)} ms: ${String(error)}`,
+      );
+    } finally {
+      overload.stop();
+    }
+  }
+}
+
+/** Measures stalls: late timers in this process and slow responses from the server. */
+export class OverloadDetector {
+  /** Set when overload cannot explain a failure. */
+  forbidsRetry = false;
+  /** The longest stall. */
+  worstMs = 0;
+  /** The total length of the stalls. */
+  sumMs = 0;
+  private sampledAtMs = performance.now();
+  private readonly timer = setInterval(() => this.sample(), SAMPLE_MS);
+
+  get isOverloaded(): boolean {
+    this.sample();
+    return this.sumMs > MAX_STALL_MS;
+  }
+
+  async timed<T>(answer: Promise<T>): Promise<T> {
+    const sentAtMs = performance.now();
+    try {
+      return await answer;
+    } finally {
+      this.record(performance.now() - sentAtMs);
+    }
+  }
+
+  stop(): void {
+    clearInterval(this.timer);
+  }
+
+  private sample(): void {
+    const nowMs = performance.now();
+    this.record(nowMs - this.sampledAtMs - SAMPLE_MS);
+    this.sampledAtMs = nowMs;
+  }
+
+  private record(ms: number): void {
+    if (ms > NORMAL_LATENCY_MS) this.sumMs += ms;
+    this.worstMs = Math.max(this.worstMs, ms);
+  }
+}
