@@ -22,7 +22,7 @@ const MAX_READS = 100;
  * of the whole process lasts; so it is ended from here when its own time is over.
  */
 export class ClaimState {
-  private state: 'waits' | 'holds' | 'over' = 'waits';
+  private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly waker: Waker;
   readonly writer: QueueEntryWriter;
   lease: Lease | undefined;
@@ -46,7 +46,7 @@ export class ClaimState {
   /** What leaves in the step that this one joins by. */
   private piggyback: PiggybackedRelease | undefined;
   private ending: Promise<boolean> | undefined;
-  dueAtMs = Infinity;
+  expiresAtMs = Infinity;
 
   constructor(
     public claim: Claim,
@@ -67,11 +67,11 @@ export class ClaimState {
 
   /** Its entry, while it has the key. */
   get held(): Entry | undefined {
-    return this.state === 'holds' ? this.own : undefined;
+    return this.state === 'holding' ? this.own : undefined;
   }
 
   get hasEnded(): boolean {
-    return this.state === 'over';
+    return this.state === 'ended';
   }
 
   /** It is being removed. */
@@ -81,8 +81,8 @@ export class ClaimState {
 
   /** Its lease, or the patience with its silence, counts anew. */
   hold(entry: Entry, ttlMs: number): void {
-    if (this.state === 'over') return;
-    this.state = 'holds';
+    if (this.state === 'ended') return;
+    this.state = 'holding';
     this.writer.entry = entry;
     this.offered = undefined;
     this.watcher.stop();
@@ -99,11 +99,11 @@ export class ClaimState {
 
   /** A sign of life. */
   heartbeat(): void {
-    if (this.state === 'waits') this.expireIn(WAITER_TIMEOUT_MS);
+    if (this.state === 'waiting') this.expireIn(WAITER_TIMEOUT_MS);
   }
 
   get shouldRetry(): boolean {
-    return this.state !== 'waits' || this.isNotified;
+    return this.state !== 'waiting' || this.isNotified;
   }
 
   /** What does not change while it has to wait; undefined when only a look tells. */
@@ -125,7 +125,7 @@ export class ClaimState {
     const offered = this.takeOver();
     if (offered) return offered;
     this.waker.reset();
-    if (this.state !== 'over') this.expireIn(WAITER_TIMEOUT_MS);
+    if (this.state !== 'ended') this.expireIn(WAITER_TIMEOUT_MS);
     const response = await this.readUntilStable();
     if (!response) throw new EtcdFailure('the wait queue changes faster than it can be read', false, false);
     // A busy attempt that does not wait leaves nothing behind: no entry, lease or delayed request.
@@ -135,7 +135,7 @@ export class ClaimState {
 
   /** Removes all that it has; true when it had something. To be repeated when that fails. */
   end(): Promise<boolean> {
-    this.state = 'over';
+    this.state = 'ended';
     this.waker.close();
     this.watcher.stop();
     return (this.ending ??= this.finish());
@@ -153,7 +153,7 @@ export class ClaimState {
 
   /** Nothing of it is there any more, or what is there is somebody else's business. */
   detach(): void {
-    this.state = 'over';
+    this.state = 'ended';
     this.waker.close();
     this.watcher.stop();
     this.dispose();
@@ -194,7 +194,7 @@ export class ClaimState {
   private async readInBackground(): Promise<void> {
     try {
       const response = await this.readUntilStable(true);
-      if (this.state !== 'waits' || (response && !('fence' in response))) return;
+      if (this.state !== 'waiting' || (response && !('fence' in response))) return;
       this.offered = response;
     } catch (error) {
       // it asks by itself, and hears what is wrong
@@ -206,14 +206,14 @@ export class ClaimState {
   private readonly isOwn = ({ owner }: Entry): boolean => owner === this.claim.owner;
 
   private expireIn(ms: number): void {
-    this.dueAtMs = this.registry.clock.now() + ms;
-    this.registry.scheduleExpiry(this.dueAtMs);
+    this.expiresAtMs = this.registry.clock.now() + ms;
+    this.registry.scheduleExpiry(this.expiresAtMs);
   }
 
   private takeOver(): Grant | undefined {
     const { offered, claim } = this;
     this.offered = undefined;
-    if (!offered || !this.own || this.state !== 'waits') return undefined;
+    if (!offered || !this.own || this.state !== 'waiting') return undefined;
     const isFresh = this.registry.clock.now() < offered.sentAtMs + claim.ttlMs / 2;
     if (claim.firm || !isFresh) return undefined;
     this.hold(this.own, claim.ttlMs);
@@ -226,12 +226,12 @@ export class ClaimState {
   private async readUntilStable(isBackground = false): Promise<Grant | Place | undefined> {
     for (let reads = 0; reads < MAX_READS; reads++) {
       if (isBackground) {
-        if (!this.own || this.state !== 'waits') return undefined;
+        if (!this.own || this.state !== 'waiting') return undefined;
         this.isStale = false;
       }
       const sentAtMs = this.registry.clock.now();
       const view = await this.view();
-      if (this.state === 'over') throw abandoned(this.claim);
+      if (this.state === 'ended') throw abandoned(this.claim);
       const response = view && (await this.evaluate(view, sentAtMs, isBackground));
       if (response && ('fence' in response || !isBackground || !this.isStale)) return response;
     }
@@ -246,7 +246,7 @@ export class ClaimState {
       this.lease ??= granted;
       if (this.hasEnded || this.lease !== granted) registry.leases.discard(granted);
     }
-    if (this.state === 'over') throw abandoned(claim);
+    if (this.state === 'ended') throw abandoned(claim);
     const { lease } = this;
     const alive = lease.cover(claim.ttlMs);
     try {
@@ -300,7 +300,7 @@ export class ClaimState {
   }
 
   private waitFor(view: QueueView, at: number): void {
-    if (this.state !== 'waits') return;
+    if (this.state !== 'waiting') return;
     this.isNotified = false;
     this.watcher.watch(this.claim, view, at);
   }

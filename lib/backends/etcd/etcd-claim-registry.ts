@@ -2,7 +2,7 @@ import type { Clock } from '../../common/clock.js';
 import type { BackendContext, Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { REMOVAL_RETRY_MS, ExpiryScheduler, type Expiring } from '../shared/expiry-scheduler.js';
 import { holdersOf } from '../shared/queue-order.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import { unchanged, type Entry } from './entry.js';
 import type { ProcessEpochKey } from './process-epoch-key.js';
 import type { Lease } from './lease.js';

@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
 import type { Member } from './client/member.js';

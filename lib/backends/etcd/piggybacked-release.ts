@@ -9,7 +9,7 @@ interface ReleasedClaim {
   /** Undefined when it is not a lock. */
   readonly held: Entry | undefined;
   readonly lease: Lease | undefined;
-  readonly writer: { readonly isSettled: boolean; vacate(removed: Entry): void };
+  readonly writer: { readonly isSettled: boolean; recycleName(removed: Entry): void };
   /** Nothing of it is there any more. */
   detach(): void;
 }
@@ -44,7 +44,7 @@ export class PiggybackedRelease {
   }
 
   done(): void {
-    this.claimState.writer.vacate(this.entry);
+    this.claimState.writer.recycleName(this.entry);
     this.claimState.detach();
     this.resolveOutcome('released');
   }

@@ -7,7 +7,7 @@ import type { SqlLink } from '../../spi/server-link.js';
 import { cannotStart, messageOf, REFUSALS, retrying, type RetryingCall } from '../shared/sql/sql-error.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import type { ConnectionConfig } from '../shared/connection/connection-options.js';
 import { untestedDriver } from '../shared/connection/driver-version.js';

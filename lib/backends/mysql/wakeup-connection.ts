@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { WakeupListener, CurrentHolder, WakeupSource } from '../shared/sql/wakeup-source.js';
 import { setImmediate } from '../../common/native-scheduling.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import {
   procedureReply,
   send,

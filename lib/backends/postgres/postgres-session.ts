@@ -15,7 +15,7 @@ import {
 } from '../shared/sql/sql-error.js';
 import { FastPath } from '../shared/sql/fast-path.js';
 import type { SqlSession } from '../shared/sql/sql-session.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import { unreadableUrl } from '../shared/connection/unreadable-url.js';
 import { reportWarning } from '../shared/connection/connection-diagnostics.js';
 import { createPrivately, exposureWarning } from './api-roles.js';

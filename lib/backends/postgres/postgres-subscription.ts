@@ -5,7 +5,7 @@ import type { NotificationRouter } from '../shared/notification-router.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import { reconnectDelayMs } from '../shared/connection/reconnect-delay.js';
 import { messageOf } from '../shared/sql/sql-error.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import type { PostgresClient } from './postgres-client.js';
 import { presence } from '../../sql/postgres/presence.js';
 import { destroyClient } from './driver-internals.js';

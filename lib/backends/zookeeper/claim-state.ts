@@ -39,7 +39,7 @@ export interface ClaimHost {
  */
 export class ClaimState {
   private readonly node: ClaimedNode;
-  private state: 'waits' | 'holds' | 'over' = 'waits';
+  private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly executor = new SerialExecutor();
   private readonly waker: Waker;
   /** The lock, when it came with an event. */
@@ -51,7 +51,7 @@ export class ClaimState {
   private outlivesSession = false;
   private readonly watcher: PredecessorWatcher;
   private readonly holderLookup: HolderLookup;
-  dueAtMs = Infinity;
+  expiresAtMs = Infinity;
   /** As its node says. */
   ttlMs: number;
 
@@ -71,7 +71,7 @@ export class ClaimState {
 
   /** Its node, while it has the key; undefined also when that may have another one in its place by now. */
   get held(): string | undefined {
-    return this.state === 'holds' && !this.node.isUncertain ? this.node.name : undefined;
+    return this.state === 'holding' && !this.node.isUncertain ? this.node.name : undefined;
   }
 
   /** Something of it may be on the servers. */
@@ -89,7 +89,7 @@ export class ClaimState {
   }
 
   get hasEnded(): boolean {
-    return this.state === 'over';
+    return this.state === 'ended';
   }
 
   /** Its node goes at its time, and not with the session. */
@@ -104,8 +104,8 @@ export class ClaimState {
 
   /** Its lease, or the patience with its silence, counts anew. */
   hold(ttlMs: number): void {
-    if (this.state === 'over') return;
-    this.state = 'holds';
+    if (this.state === 'ended') return;
+    this.state = 'holding';
     this.offered = undefined;
     this.ttlMs = ttlMs;
     this.host.recount(this);
@@ -114,7 +114,7 @@ export class ClaimState {
 
   /** A sign of life; true when it should ask. */
   heartbeat(): boolean {
-    if (this.state !== 'waits') return true;
+    if (this.state !== 'waiting') return true;
     this.expireIn(WAITER_TIMEOUT_MS);
     this.host.tree.heartbeat(this.claim.ttlMs / 4);
     const { isStale } = this;
@@ -133,10 +133,10 @@ export class ClaimState {
     if (offered) return Promise.resolve(offered);
     return this.executor.run(async () => {
       this.waker.reset();
-      if (this.state !== 'over') this.expireIn(WAITER_TIMEOUT_MS);
+      if (this.state !== 'ended') this.expireIn(WAITER_TIMEOUT_MS);
       const found = await this.readUntilStable();
       const response = 'fence' in found && this.outlivesSession ? await this.persist() : found;
-      if (this.state === 'over') throw abandoned(this.claim);
+      if (this.state === 'ended') throw abandoned(this.claim);
       if ('fence' in response) this.hold(this.claim.ttlMs);
       else if (this.claim.queue) this.expireIn(WAITER_TIMEOUT_MS);
       return response;
@@ -145,7 +145,7 @@ export class ClaimState {
 
   /** Removes all that it has; true when it had something. To be repeated when that fails. */
   end(): Promise<boolean> {
-    this.state = 'over';
+    this.state = 'ended';
     this.waker.close();
     return this.executor.run(async () => {
       // a step that was under way may have begun to watch
@@ -159,9 +159,9 @@ export class ClaimState {
   /** Leaves a node in its place that keeps the key busy for so long; undefined when it had none. */
   linger(lingerMs: number): Promise<string | undefined> {
     return this.executor.run(async () => {
-      if (this.state !== 'holds') return undefined;
+      if (this.state !== 'holding') return undefined;
       const name = await this.node.replace('lingering', lingerMs);
-      this.state = 'over';
+      this.state = 'ended';
       this.host.forget(this);
       return name;
     });
@@ -175,13 +175,13 @@ export class ClaimState {
     // should it be there, and nobody ask again
     this.expireIn(ttlMs);
     return this.executor.run(async () => {
-      if (this.state === 'over') return false;
+      if (this.state === 'ended') return false;
       const name = await this.node.takeOver(isLasting ? 'lasting' : undefined, ttlMs, fence);
       if (name !== undefined) {
         this.hold(ttlMs);
         return true;
       }
-      this.state = 'over';
+      this.state = 'ended';
       this.host.forget(this);
       return false;
     });
@@ -189,13 +189,13 @@ export class ClaimState {
 
   /** The session is over, and everything of it. */
   onSessionExpired(): void {
-    this.state = 'over';
+    this.state = 'ended';
     this.waker.notify();
   }
 
   private expireIn(ms: number): void {
-    this.dueAtMs = this.host.clock.now() + ms;
-    this.host.scheduleExpiry(this.dueAtMs);
+    this.expiresAtMs = this.host.clock.now() + ms;
+    this.host.scheduleExpiry(this.expiresAtMs);
   }
 
   /**
@@ -214,7 +214,7 @@ export class ClaimState {
     const { offered, claim } = this;
     const nowMs = this.host.clock.now();
     this.offered = undefined;
-    if (!offered || this.state !== 'waits') return undefined;
+    if (!offered || this.state !== 'waiting') return undefined;
     // the servers count from the look that found it
     const isFresh = nowMs < offered.sentAtMs + claim.ttlMs / 2;
     if (claim.firm || this.outlivesSession || !isFresh) return undefined;
@@ -227,7 +227,7 @@ export class ClaimState {
   private async readUntilStable(): Promise<Grant | Place> {
     for (let reads = 0; reads < MAX_READS; reads++) {
       const sinceMs = this.host.clock.now();
-      if (this.state === 'over') throw abandoned(this.claim);
+      if (this.state === 'ended') throw abandoned(this.claim);
       const waitQueue = await this.node.ensureQueued();
       const response = waitQueue && (await this.evaluate(waitQueue, sinceMs));
       if (response) return response;
@@ -290,7 +290,7 @@ export class ClaimState {
     const { claim, host, node } = this;
     const { committedAtMs } = host.tree.session;
     if (this.executor.isBusy || committedAtMs < host.clock.now() - claim.ttlMs / 3) return this.refresh();
-    if (this.state !== 'waits' || this.isStale) return;
+    if (this.state !== 'waiting' || this.isStale) return;
     this.isStale = true;
     this.offered = { claim, fence: node.fence, sentAtMs: committedAtMs };
     this.waker.notify();
@@ -300,11 +300,11 @@ export class ClaimState {
   private refresh(): void {
     // its own node may have gone, right behind the one before it
     this.offered = undefined;
-    if (this.state !== 'waits' || this.isStale) return;
+    if (this.state !== 'waiting' || this.isStale) return;
     this.isStale = true;
     this.executor
       .run(async () => {
-        if (this.state !== 'waits') return;
+        if (this.state !== 'waiting') return;
         const response = await this.reread();
         if (response && !('fence' in response)) return;
         this.offered = response;
@@ -320,7 +320,7 @@ export class ClaimState {
 
   /** Undefined when it has no place any more. */
   private async reread(): Promise<Grant | Place | undefined> {
-    for (let reads = 0; reads < MAX_READS && this.state === 'waits' && this.node.name; reads++) {
+    for (let reads = 0; reads < MAX_READS && this.state === 'waiting' && this.node.name; reads++) {
       const waitQueue = await this.host.tree.localQueue(this.claim.key);
       if (!waitQueue.some(({ name }) => name === this.node.name)) return undefined;
       const response = await this.evaluate(waitQueue, this.host.clock.now() - this.claim.ttlMs / 3);

@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { ExpiryScheduler, type Expiring } from '../shared/expiry-scheduler.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import type { LockTree } from './lock-tree.js';
 import { ClaimState, type ClaimHost } from './claim-state.js';
 

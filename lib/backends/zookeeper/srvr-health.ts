@@ -1,6 +1,6 @@
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
-import { within } from '../shared/time-limit.js';
+import { within } from '../../common/timeouts.js';
 import { dial, type Host, type TransportOptions } from './client/connection.js';
 import { nameOf } from './client/session.js';
 import { messageOf } from './client/zookeeper-failure.js';

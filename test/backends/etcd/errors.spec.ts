@@ -25,8 +25,8 @@ it.each([
   ['etcdserver: request cancelled', false, true],
   ['etcdserver: context deadline exceeded', false, true],
   ['etcdserver: an error of a future release', false, true],
-])('classifies "%s" (denied: %s, try another member: %s)', (details, isDenied, isOfMember) => {
-  expect(EtcdFailure.of({ details })).toMatchObject({ isDenied, isOfMember });
+])('classifies "%s" (denied: %s, try another member: %s)', (details, isDenied, shouldFailOver) => {
+  expect(EtcdFailure.of({ details })).toMatchObject({ isDenied, shouldFailOver });
 });
 
 it('handles a failed extension while another renewal of the batch is in flight', async () => {

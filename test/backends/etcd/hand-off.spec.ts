@@ -132,7 +132,7 @@ describe('whoever waits behind few others', () => {
     // A stopped clock keeps the waiter queued without heartbeats.
     stopClock(trial.clock);
     const begins = jest.spyOn(QueueWatch.prototype, 'onBegin').mock.calls;
-    const reads = jest.spyOn(ClaimState.prototype, 'stir').mock.results;
+    const reads = jest.spyOn(ClaimState.prototype, 'refresh').mock.results;
     const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
     // Any write before the watch starts makes the waiter read the queue again.
     await until(() => begins.length > 0, 'the watch starts');

@@ -11,7 +11,7 @@ type Handler = (send: () => Promise<object>) => Promise<object>;
 /** Wraps the next `times` calls of a method, from any client. Ends with `jest.restoreAllMocks()`. */
 export function intercept(method: Method, handle: Handler, times = 1): void {
   let left = times;
-  jest.spyOn(Member.prototype, 'ask').mockImplementation(function (this: Member, ...args) {
+  jest.spyOn(Member.prototype, 'send').mockImplementation(function (this: Member, ...args) {
     const send = (): Promise<object> => ask.apply(this, args);
     return args[0] === method && left-- > 0 ? handle(send) : send();
   });

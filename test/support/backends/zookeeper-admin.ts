@@ -7,7 +7,7 @@ import { systemClock } from '../../../lib/common/clock.js';
 /** Closes another client's session, as an administrator or a duplicate connection would. */
 export async function endSession(port: number, ticket: SessionTicket): Promise<void> {
   const way = { clock: systemClock, tls: undefined, login: undefined };
-  const listener = { onEvent: () => undefined, onAgreed: () => undefined, onEnd: () => undefined };
+  const listener = { onEvent: () => undefined, onCommitted: () => undefined, onEnd: () => undefined };
   const host = { host: '127.0.0.1', port };
   for (;;) {
     // The server keeps one connection per session and the original client reconnects immediately, so retry.

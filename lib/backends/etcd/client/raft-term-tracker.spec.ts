@@ -20,6 +20,6 @@ describe('a change of leader', () => {
 
   it('is no reason to leave the member that tells of it', () => {
     const failure = EtcdFailure.of({ details: 'etcdserver: leader changed' });
-    expect(failure).toMatchObject({ isDenied: false, isOfMember: false });
+    expect(failure).toMatchObject({ isDenied: false, shouldFailOver: false });
   });
 });

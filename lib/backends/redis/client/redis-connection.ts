@@ -25,7 +25,7 @@ import { ScriptCall, takesScriptCalls } from '../steps/script-call.js';
 import type { ScriptRequest } from '../steps/script-request.js';
 import { settingsWarnings } from './risky-settings.js';
 import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 import { reportWarning } from '../../shared/connection/connection-diagnostics.js';
 import { untestedDriver } from '../../shared/connection/driver-version.js';
 import type { RedisConfig } from './connection-config.js';

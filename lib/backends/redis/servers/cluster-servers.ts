@@ -31,7 +31,7 @@ import type { RedisServers } from './redis-servers.js';
 import { SlotFences } from './slot-fences.js';
 import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 
 /** Redirections reveal moved slots, but only polling reveals the failover of an idle primary. */
 const REFRESH_MS = 2_000;

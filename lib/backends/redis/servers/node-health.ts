@@ -3,7 +3,7 @@ import type { NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
 import { NotSent, reasonOf } from '../redis-error.js';
 import { parseInfo } from './redis-server-info.js';
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 
 export const HEALTH_TIMEOUT_MS = 1000;
 

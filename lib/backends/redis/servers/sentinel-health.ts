@@ -3,7 +3,7 @@ import type { NodeHealth } from '../../../spi/lock-backend.js';
 import { HEALTH_TIMEOUT_MS, probeHealth, healthOf, downStatus } from './node-health.js';
 import { knownOptions, type RedisNode } from '../client/redis-client.js';
 import { directConnection, sentinelConnection, sentinelsOf, type Address } from './sentinels.js';
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 
 /** Checks the health of the Sentinels and their replicas within `limitMs`. Never rejects. */
 export async function sentinelHealth(

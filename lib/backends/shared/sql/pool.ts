@@ -2,7 +2,7 @@
 import { LockConfigurationError, show } from '../../../common/errors.js';
 import type { ConnectionConfig } from '../connection/connection-options.js';
 import type { Clock } from '../../../common/clock.js';
-import { within } from '../time-limit.js';
+import { within } from '../../../common/timeouts.js';
 
 /** The default of pg and mysql2. */
 const DEFAULT_POOL_SIZE = 10;

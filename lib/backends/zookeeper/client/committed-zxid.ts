@@ -1,11 +1,11 @@
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 import { Connection, type Host, type TransportOptions } from './connection.js';
 import { check, closeSession, multi } from './requests.js';
 
 const TIMEOUT_MS = 2_000;
 const NEW_SESSION = { id: 0n, password: Buffer.alloc(16), timeoutMs: 3 * TIMEOUT_MS };
 const ignore = (): void => undefined;
-const LISTENER = { onEvent: ignore, onAgreed: ignore, onEnd: ignore };
+const LISTENER = { onEvent: ignore, onCommitted: ignore, onEnd: ignore };
 
 /**
  * Returns the ID of a transaction committed through this server, in a temporary session. It is above every ID

@@ -1,7 +1,6 @@
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
 import type { Clock, Timer } from '../../../common/clock.js';
-import { frugalSocket } from '../../shared/connection/frugal-socket.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 import { JuteReader, JuteWriter } from './jute.js';
 import { needsMajority, type Request } from './requests.js';
@@ -263,7 +262,7 @@ export function dial({ host, port }: Host, tls: ConnectionOptions | undefined): 
     return connectSecurely({ ...(isIP(host) === 0 && { servername: host }), ...tls, host, port }).setNoDelay(
       true,
     );
-  return frugalSocket().setNoDelay(true).connect({ host, port });
+  return new Socket().setNoDelay(true).connect({ host, port });
 }
 
 /** How it looks when a server closes as soon as it has accepted. */

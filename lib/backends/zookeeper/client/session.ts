@@ -1,6 +1,6 @@
 import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
-import { within } from '../../shared/time-limit.js';
+import { within } from '../../../common/timeouts.js';
 import { committedZxid } from './committed-zxid.js';
 import {
   Connection,
@@ -197,7 +197,7 @@ export class Session {
     const limitMs = ticket.id === 0n ? MAX_ATTEMPT_MS : Math.min(MAX_ATTEMPT_MS, shareMs * 2 ** round);
     const listener = {
       onEvent: (path: string, isGone: boolean) => this.notify(path, isGone),
-      onAgreed: (sentAtMs: number) => void (this.committedAtMs = sentAtMs),
+      onCommitted: (sentAtMs: number) => void (this.committedAtMs = sentAtMs),
       onEnd: (reason: Error) => this.onEnd(host, reason),
     };
     return Connection.open(host, options, ticket, this.lastZxid, limitMs, listener, this.ending.signal);
