@@ -3,7 +3,7 @@ import { RedisScript } from '../redis/scripts/redis-script.js';
 import { scripts } from './scripts/scripts.generated.js';
 
 const withHandoff = (script: string): RedisScript =>
-  new RedisScript(script.replace("include('pass-on')", () => scripts.passOn));
+  new RedisScript(script.replace("include('handoff')", () => scripts.handoff));
 
 export const voteScript = new RedisScript(scripts.vote);
 export const fenceScript = new RedisScript(scripts.fence);
@@ -11,7 +11,9 @@ export const renewScript = new RedisScript(scripts.renew);
 export const restoreScript = new RedisScript(scripts.restore);
 export const withdrawScript = withHandoff(scripts.withdraw);
 export const releaseScript = withHandoff(scripts.release);
-export const releaseAndVoteScript = withHandoff(scripts.pass.replace("include('vote')", () => scripts.vote));
+export const releaseAndVoteScript = withHandoff(
+  scripts.releaseAndVote.replace("include('vote')", () => scripts.vote),
+);
 export const abandonScript = withHandoff(scripts.abandon);
 export const evictScript = withHandoff(scripts.evict);
 export const inspectScript = new RedisScript(scripts.inspect);

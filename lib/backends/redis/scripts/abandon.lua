@@ -7,7 +7,7 @@
 --
 -- Returns 1.
 local call = redis.call
-local key, owner, place = KEYS[1], ARGV[1], ARGV[2]
+local key, owner, entry = KEYS[1], ARGV[1], ARGV[2]
 local value = call('GET', key)
 
 include('state')
@@ -17,18 +17,18 @@ if value and string.sub(value, 1, #owner + 1) == owner .. '|' and call('PTTL', k
 end
 purge()
 if holds(owner) then
-  leave(owner)
+  removeHolder(owner)
 end
-if call('ZREM', line, place) == 0 then
+if call('ZREM', queue, entry) == 0 then
   -- Another client may have queued this owner. An entry further back simply expires, since its claims are refused.
-  for _, other in ipairs(call('ZRANGE', line, '0', 2 * WINDOW)) do
+  for _, other in ipairs(call('ZRANGE', queue, '0', 2 * WINDOW)) do
     if string.match(other, '[^|]*$') == owner then
-      place = other
-      call('ZREM', line, place)
+      entry = other
+      call('ZREM', queue, entry)
     end
   end
 end
-call('ZREM', beat, place)
+call('ZREM', heartbeats, entry)
 -- A server that has no memory for the tombstone also rejects the late claim.
 redis.pcall('SET', key .. ':gone:' .. owner, '', 'PX', ARGV[3])
 wake()

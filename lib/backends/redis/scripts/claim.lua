@@ -13,10 +13,10 @@
 -- Returns the fencing token (prefixed with 't' if new and clock-based), 0 if the owner was abandoned, or { holder or
 -- '', retry delay in ms, waiters ahead, server time at which the queue entry expires, if any }.
 local call = redis.call
-local key, owner, ttl, wish = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
+local key, owner, ttl, request = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 
 -- Fast path without closures: exclusive (101 is 'e'), free and no waiters.
-local free = string.byte(wish) == 101
+local free = string.byte(request) == 101
   and call('EXISTS', key, key .. ':held', key .. ':line', key .. ':gone:' .. owner) == 0
 local joinGroup
 
@@ -47,40 +47,40 @@ if not free then
     if left <= delay then
       holder = ''
     elseif string.sub(value, 1, #owner + 1) == owner .. '|' then
-      call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|E' .. string.sub(wish, 2), 'PX', ARGV[5] or ttl)
+      call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|E' .. string.sub(request, 2), 'PX', ARGV[5] or ttl)
       return tonumber(fence)
     end
   end
 
-  local someoneLeft = purge()
+  local anyRemoved = purge()
 
   if holds(owner) then
-    keep(ARGV[5] or ttl)
+    extendGroup(ARGV[5] or ttl)
     call('ZADD', held, now + (ARGV[5] or ttl), owner)
     call('HSET', group, '#seen', now)
     return tonumber(string.match(call('HGET', group, owner), '^%d+|%d+|(%d+)'))
   end
   -- The lockDelay also applies to the owner whose lease expired.
-  local closed = delays and call('ZSCORE', held, owner)
+  local delayedUntil = hasDelays and call('ZSCORE', held, owner)
 
   -- Grant if compatible with the holders and all earlier waiters. A later claim thus never delays an earlier one, and
   -- readers do not wait for each other.
-  local kind = string.match(wish, '^[^|+]*')
-  local place = wish .. '|' .. owner
+  local kind = string.match(request, '^[^|+]*')
+  local entry = request .. '|' .. owner
   local rank, ahead = false, 0
-  if call('EXISTS', line) == 1 then
-    rank = call('ZRANK', line, place)
-    ahead = rank or call('ZCARD', line)
+  if call('EXISTS', queue) == 1 then
+    rank = call('ZRANK', queue, entry)
+    ahead = rank or call('ZCARD', queue)
   end
-  local room = inside()
-  local mode, used = room.mode, room.used
-  local granted = not closed and (ahead == 0 or kind ~= 'e' and ahead < WINDOW) and admitLine(room, ahead) and admit(room, kind)
+  local usage = currentUsage()
+  local mode, used = usage.mode, usage.used
+  local granted = not delayedUntil and (ahead == 0 or kind ~= 'e' and ahead < WINDOW) and admitQueue(usage, ahead) and admit(usage, kind)
 
   if granted then
     if rank then
-      call('ZREM', line, place)
-      call('ZREM', beat, place)
-      local next = kind ~= 'e' and call('ZRANGE', line, WINDOW - 1, WINDOW - 1)[1]
+      call('ZREM', queue, entry)
+      call('ZREM', heartbeats, entry)
+      local next = kind ~= 'e' and call('ZRANGE', queue, WINDOW - 1, WINDOW - 1)[1]
       if next then
         publish(string.match(next, '^[^|]*|([^|]*)|(.*)$'))
       end
@@ -89,63 +89,63 @@ if not free then
       joinGroup = function(fence)
         local take, of = string.match(kind, '^p,(%d+),(%d+)$')
         if not mode then
-          call('DEL', held, group, ofs)
+          call('DEL', held, group, limits)
         end
         call('ZADD', held, now + (ARGV[5] or ttl), owner)
         call('HSET', group, '#mode', string.sub(kind, 1, 1), '#used', used + (take or 1), '#seen', now,
-          owner, (take or '1') .. '|' .. (of or '0') .. '|' .. fence .. '|' .. wish)
+          owner, (take or '1') .. '|' .. (of or '0') .. '|' .. fence .. '|' .. request)
         if ARGV[5] then
           call('HSET', group, '#delay', '1')
         end
         if of then
-          call('ZADD', ofs, of, owner)
+          call('ZADD', limits, of, owner)
         end
-        keep(ARGV[5] or ttl)
-        if someoneLeft then
+        extendGroup(ARGV[5] or ttl)
+        if anyRemoved then
           wake()
         end
       end
     end
   else
-    if someoneLeft then
+    if anyRemoved then
       wake()
     end
     local aliveUntil = nil
     if string.byte(ARGV[4] or '') == 113 then
-      aliveUntil = now + SILENCE_MS
+      aliveUntil = now + HEARTBEAT_TTL_MS
       if not rank then
-        local last = call('ZRANGE', line, '-1', '-1', 'WITHSCORES')
-        call('ZADD', line, (last[2] or 0) + 1, place)
+        local last = call('ZRANGE', queue, '-1', '-1', 'WITHSCORES')
+        call('ZADD', queue, (last[2] or 0) + 1, entry)
       end
       if kindAt and string.byte(value, kindAt) == 101 then
         call('SETRANGE', key, kindAt - 1, 'E')
       end
-      call('ZADD', beat, aliveUntil, place)
-      call('PEXPIRE', line, LINE_MS)
-      call('PEXPIRE', beat, LINE_MS)
+      call('ZADD', heartbeats, aliveUntil, entry)
+      call('PEXPIRE', queue, QUEUE_TTL_MS)
+      call('PEXPIRE', heartbeats, QUEUE_TTL_MS)
     end
 
-    if closed then
-      return { '', closed - now, ahead, aliveUntil }
+    if delayedUntil then
+      return { '', delayedUntil - now, ahead, aliveUntil }
     end
     -- Blocked only by the queue: retry when its head expires.
-    if admit(inside(), kind) then
-      local head = call('ZRANGE', line, '0', '0')[1]
-      local silentFrom = head and call('ZSCORE', beat, head)
-      if head and not silentFrom then
+    if admit(currentUsage(), kind) then
+      local head = call('ZRANGE', queue, '0', '0')[1]
+      local headExpiry = head and call('ZSCORE', heartbeats, head)
+      if head and not headExpiry then
         -- Its heartbeat was evicted, so nothing else would ever remove the entry.
-        silentFrom = now + SILENCE_MS
-        redis.pcall('ZADD', beat, silentFrom, head)
-        call('PEXPIRE', beat, LINE_MS)
+        headExpiry = now + HEARTBEAT_TTL_MS
+        redis.pcall('ZADD', heartbeats, headExpiry, head)
+        call('PEXPIRE', heartbeats, QUEUE_TTL_MS)
       end
-      return { '', (silentFrom or now) - now, ahead, aliveUntil }
+      return { '', (headExpiry or now) - now, ahead, aliveUntil }
     end
     if not value then
       -- The first expiry may free enough permits; other modes wait for the last.
       local at = mode == string.sub(kind, 1, 1) and 0 or -1
       local next = call('ZRANGE', held, at, at, 'WITHSCORES')
       holder, left = string.gsub(next[1], '^|', ''), next[2] - now
-      if delays and left <= delayOf(call('HGET', group, next[1])) then
+      if hasDelays and left <= delayOf(call('HGET', group, next[1])) then
         holder = ''
       end
     end
@@ -162,8 +162,8 @@ if joinGroup then
   joinGroup(fence)
 else
   if not free then
-    wish = 'E' .. string.sub(wish, 2)
+    request = 'E' .. string.sub(request, 2)
   end
-  call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|' .. wish, 'PX', ARGV[5] or ttl)
+  call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|' .. request, 'PX', ARGV[5] or ttl)
 end
-return told
+return fenceReply

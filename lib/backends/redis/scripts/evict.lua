@@ -7,10 +7,10 @@
 -- Returns 1, or 0 if the lock was free.
 local call = redis.call
 local key = KEYS[1]
-local mark = key .. ':gone:' .. ARGV[1]
-local answered = call('GET', mark)
-if answered then
-  return tonumber(answered)
+local tombstone = key .. ':gone:' .. ARGV[1]
+local previousResult = call('GET', tombstone)
+if previousResult then
+  return tonumber(previousResult)
 end
 
 include('state')
@@ -31,7 +31,7 @@ for _, owner in ipairs(call('ZRANGE', held, '0', '-1')) do
   end
   found = 1
 end
-call('DEL', held, group, ofs)
-redis.pcall('SET', mark, found, 'PX', ARGV[2])
+call('DEL', held, group, limits)
+redis.pcall('SET', tombstone, found, 'PX', ARGV[2])
 wake()
 return found

@@ -3,9 +3,9 @@
 --
 -- Expects `call` and `time` (false to increment, if this connection just received a clock-based token).
 -- Defines the string `fence`, and `fenceReply`, which has the prefix 't' if clock-based.
-local told, fence = not time and call('INCRBY', KEYS[2], '1'), nil
+local fenceReply, fence = not time and call('INCRBY', KEYS[2], '1'), nil
 -- A smaller value means that the last token was lost.
-if told and told > 1e15 then
+if fenceReply and fenceReply > 1e15 then
   -- On a server that was idle, GET is cheaper than formatting the number (ADR 15).
   fence = call('GET', KEYS[2])
 else
@@ -21,5 +21,5 @@ else
     fence = string.format('%.0f', last + 1)
     call('SET', KEYS[2], fence, 'KEEPTTL')
   end
-  told = 't' .. fence
+  fenceReply = 't' .. fence
 end

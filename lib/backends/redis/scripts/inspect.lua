@@ -1,3 +1,3 @@
 -- Returns the snapshot of the lock KEYS[1].
-include('look')
-return look(KEYS[1])
+include('snapshot')
+return snapshot(KEYS[1])

@@ -6,10 +6,10 @@ import { scripts } from './scripts.generated.js';
 const fragments = new Map<string, string>([
   ['state', scripts.state],
   ['fence', scripts.fence],
-  ['mine', scripts.mine],
-  ['give-back', scripts.giveBack],
-  ['hand-over', scripts.handOver],
-  ['look', scripts.look],
+  ['check-owner', scripts.checkOwner],
+  ['release-lock', scripts.releaseLock],
+  ['handoff', scripts.handoff],
+  ['snapshot', scripts.snapshot],
 ]);
 
 /** Replaces each line such as `include('state')` with that fragment. */
@@ -49,17 +49,17 @@ export class RedisScript {
 
 export const claimScript = new RedisScript(scripts.claim);
 export const releaseScript = new RedisScript(scripts.release);
-export const releaseAndClaimScript = new RedisScript(scripts.pass);
+export const releaseAndClaimScript = new RedisScript(scripts.releaseAndClaim);
 export const reserveScript = new RedisScript(scripts.reserve);
 export const renewScript = new RedisScript(scripts.renew);
-export const stayScript = new RedisScript(scripts.stay);
+export const heartbeatScript = new RedisScript(scripts.heartbeat);
 export const abandonScript = new RedisScript(scripts.abandon);
 export const evictScript = new RedisScript(scripts.evict);
 export const inspectScript = new RedisScript(scripts.inspect);
 export const inspectAllScript = new RedisScript(scripts.inspectAll);
 
 /** Runs once, at startup. */
-export const checkAclScript = new RedisScript(scripts.allowed);
+export const checkAclScript = new RedisScript(scripts.checkAcl);
 
 /** Preloaded at startup. */
 export const allScripts: readonly RedisScript[] = [
@@ -68,7 +68,7 @@ export const allScripts: readonly RedisScript[] = [
   releaseAndClaimScript,
   reserveScript,
   renewScript,
-  stayScript,
+  heartbeatScript,
   abandonScript,
   evictScript,
   inspectScript,

@@ -9,5 +9,5 @@
 local call = redis.call
 local key, owner, lingerMs, alive = KEYS[1], ARGV[1], ARGV[2], nil
 
-include('mine')
-include('give-back')
+include('check-owner')
+include('release-lock')

@@ -6,48 +6,48 @@
 --
 -- Returns one digit per lock: 1 renewed, 0 gone.
 local call = redis.call
-local answers = {}
+local results = {}
 for i, key in ipairs(KEYS) do
   local owner, ttl = ARGV[2 * i - 1], ARGV[2 * i]
   if not owner then
     break
   end
-  answers[i] = '0'
+  results[i] = '0'
   -- One key of the wrong type must not fail the batch.
   local value = redis.pcall('GET', key)
   if type(value) ~= 'string' then
     value = nil
   end
   if value and string.sub(value, 1, #owner + 1) == owner .. '|' then
-    local whole, delay = ttl, 0
+    local keyTtl, delay = ttl, 0
     if string.find(value, '+', 1, true) then
       delay = tonumber(string.match(value, '%+(%d+)'))
-      whole = ttl + delay
+      keyTtl = ttl + delay
     end
     if delay == 0 or call('PTTL', key) > delay then
       -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
-      call('PEXPIRE', key, whole)
+      call('PEXPIRE', key, keyTtl)
       local prefix = owner .. '|' .. ttl .. '|'
       if string.sub(value, 1, #prefix) ~= prefix then
-        call('SET', key, prefix .. string.match(value, '^[^|]+|%d+|(.*)$'), 'PX', whole)
+        call('SET', key, prefix .. string.match(value, '^[^|]+|%d+|(.*)$'), 'PX', keyTtl)
       end
-      answers[i] = '1'
+      results[i] = '1'
     end
   elseif not value and call('EXISTS', key .. ':held') == 1 then
 
     include('state')
 
-    local someoneLeft = purge()
+    local anyRemoved = purge()
     if holds(owner) then
-      local whole = ttl + (delays and delayOf(call('HGET', group, owner)) or 0)
-      keep(whole)
-      call('ZADD', held, now + whole, owner)
+      local keyTtl = ttl + (hasDelays and delayOf(call('HGET', group, owner)) or 0)
+      extendGroup(keyTtl)
+      call('ZADD', held, now + keyTtl, owner)
       call('HSET', group, '#seen', now)
-      answers[i] = '1'
+      results[i] = '1'
     end
-    if someoneLeft then
+    if anyRemoved then
       wake()
     end
   end
 end
-return table.concat(answers)
+return table.concat(results)

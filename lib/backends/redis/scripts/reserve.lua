@@ -9,9 +9,9 @@
 local call = redis.call
 local key, owner = KEYS[1], ARGV[1]
 
-include('mine')
+include('check-owner')
 
-if not mine then
+if not isHolder then
   return '0'
 end
 local time = call('TIME')

@@ -18,25 +18,25 @@
 --
 -- Numeric arguments are written as strings, since each conversion costs a microsecond. The other key names are derived
 -- from `key`, which includes any client prefix; passing them would cost 7% of the throughput.
-local held, group, ofs, line, beat = key .. ':held', key .. ':group', key .. ':of', key .. ':line', key .. ':beat'
+local held, group, limits, queue, heartbeats = key .. ':held', key .. ':group', key .. ':of', key .. ':line', key .. ':beat'
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 -- A queue entry expires without a heartbeat for this long. Clients send one every 300 ms.
-local SILENCE_MS = 1000
+local HEARTBEAT_TTL_MS = 1000
 -- Clients that wait for thousands of keys may request a longer timeout, up to this one.
-local LONGEST_SILENCE_MS = 3000
+local MAX_HEARTBEAT_TTL_MS = 3000
 -- The queue outlives its last heartbeat.
-local LINE_MS = '2000'
+local QUEUE_TTL_MS = '2000'
 
 -- Only this many entries are considered at a time, so the cost is independent of the queue length. An entry that leaves
 -- the window wakes the next one.
 local WINDOW = 64
 -- Maximum number of expired entries that one call removes.
-local DROPPED_AT_ONCE = '256'
+local PURGE_LIMIT = '256'
 
 -- The group's #seen and #delay; set by `purge`.
-local seen, delays
+local lastGrantAt, hasDelays
 
 -- Returns the lockDelay in a holder record.
 local function delayOf(holder)
@@ -45,27 +45,27 @@ end
 
 -- True if the owner has a live lease in the group. Expiries do not count if the group hash was evicted.
 local function holds(owner)
-  local ends = seen and call('ZSCORE', held, owner)
-  if ends and delays then
-    return ends - delayOf(call('HGET', group, owner)) > now
+  local expiry = lastGrantAt and call('ZSCORE', held, owner)
+  if expiry and hasDelays then
+    return expiry - delayOf(call('HGET', group, owner)) > now
   end
-  return ends
+  return expiry
 end
 
 -- Extends the group's keys to at least `ttl` ms. Call it before changing a lease: PEXPIRE is accepted when the server
 -- is out of memory, and so is every write after a script's first.
-local function keep(ttl)
+local function extendGroup(ttl)
   local longest = math.max(call('PTTL', held), ttl)
   call('PEXPIRE', held, longest)
   call('PEXPIRE', group, longest)
-  call('PEXPIRE', ofs, longest)
+  call('PEXPIRE', limits, longest)
 end
 
 -- Removes a holder, and the group with its last holder.
-local function leave(holder)
+local function removeHolder(holder)
   local take = string.match(call('HGET', group, holder) or '', '^%d+')
   call('ZREM', held, holder)
-  call('ZREM', ofs, holder)
+  call('ZREM', limits, holder)
   call('HDEL', group, holder)
   if call('EXISTS', held) == 0 then
     call('DEL', group)
@@ -76,7 +76,7 @@ end
 
 -- After the server clock was set back, restores each lease's remaining time as of the last grant. Otherwise leases
 -- would be extended by the size of the step.
-local function setBack()
+local function rebaseLeases()
   call('PERSIST', held)
   local leases = call('ZRANGE', held, '0', '-1', 'WITHSCORES')
   if #leases == 0 then
@@ -84,94 +84,94 @@ local function setBack()
     return
   end
   for i = 1, #leases, 2 do
-    call('ZADD', held, leases[i + 1] - seen + now, leases[i])
+    call('ZADD', held, leases[i + 1] - lastGrantAt + now, leases[i])
   end
-  local longest = math.max(leases[#leases] - seen, 1)
+  local longest = math.max(leases[#leases] - lastGrantAt, 1)
   call('HSET', group, '#seen', now)
   call('PEXPIRE', held, longest)
   call('PEXPIRE', group, longest)
-  call('PEXPIRE', ofs, longest)
+  call('PEXPIRE', limits, longest)
 end
 
 -- Removes expired holders and queue entries. Returns true if there were any.
 local function purge()
   local found = false
-  local facts = call('HMGET', group, '#seen', '#delay')
-  seen, delays = tonumber(facts[1]), facts[2]
-  if seen then
-    if now < seen then
-      setBack()
+  local fields = call('HMGET', group, '#seen', '#delay')
+  lastGrantAt, hasDelays = tonumber(fields[1]), fields[2]
+  if lastGrantAt then
+    if now < lastGrantAt then
+      rebaseLeases()
     end
     local first = call('ZRANGE', held, '0', '0', 'WITHSCORES')
     if not first[1] then
       -- Evicted, or expired just before the other keys.
-      call('DEL', group, ofs)
+      call('DEL', group, limits)
       found = true
     elseif tonumber(first[2]) <= now then
       for _, holder in ipairs(call('ZRANGEBYSCORE', held, '-inf', now)) do
-        leave(holder)
+        removeHolder(holder)
       end
       found = true
     end
   end
-  if call('EXISTS', beat) == 0 then
+  if call('EXISTS', heartbeats) == 0 then
     return found
   end
-  for _, place in ipairs(call('ZRANGEBYSCORE', beat, '-inf', now, 'LIMIT', '0', DROPPED_AT_ONCE)) do
-    call('ZREM', line, place)
-    call('ZREM', beat, place)
+  for _, entry in ipairs(call('ZRANGEBYSCORE', heartbeats, '-inf', now, 'LIMIT', '0', PURGE_LIMIT)) do
+    call('ZREM', queue, entry)
+    call('ZREM', heartbeats, entry)
     found = true
   end
   -- A later expiry means that the clock was set back.
-  local ahead = call('ZRANGEBYSCORE', beat, now + LONGEST_SILENCE_MS + 1, '+inf', 'LIMIT', '0', DROPPED_AT_ONCE)
-  for _, place in ipairs(ahead) do
-    call('ZADD', beat, now + LONGEST_SILENCE_MS, place)
+  local ahead = call('ZRANGEBYSCORE', heartbeats, now + MAX_HEARTBEAT_TTL_MS + 1, '+inf', 'LIMIT', '0', PURGE_LIMIT)
+  for _, entry in ipairs(ahead) do
+    call('ZADD', heartbeats, now + MAX_HEARTBEAT_TTL_MS, entry)
   end
   return found
 end
 
 -- Returns the holders' mode (nil if free), permits used and smallest `of`.
-local function inside()
+local function currentUsage()
   if call('EXISTS', key) == 1 then
     return { mode = 'e', used = 1 }
   end
-  local facts = call('HMGET', group, '#mode', '#used')
-  local room = { mode = facts[1] or nil, used = tonumber(facts[2] or 0) }
-  if room.mode == 'p' then
-    room.of = tonumber(call('ZRANGE', ofs, '0', '0', 'WITHSCORES')[2])
+  local fields = call('HMGET', group, '#mode', '#used')
+  local usage = { mode = fields[1] or nil, used = tonumber(fields[2] or 0) }
+  if usage.mode == 'p' then
+    usage.of = tonumber(call('ZRANGE', limits, '0', '0', 'WITHSCORES')[2])
   end
-  return room
+  return usage
 end
 
 -- Adds a claim of `kind` to `usage` if it is compatible. Returns true if so.
-local function admit(room, kind)
+local function admit(usage, kind)
   local mode, take, of = string.match(kind, '^(%a),?(%d*),?(%d*)')
-  if room.mode and (mode == 'e' or mode ~= room.mode) then
+  if usage.mode and (mode == 'e' or mode ~= usage.mode) then
     return false
   end
   if mode == 'p' then
-    room.of = math.min(room.of or tonumber(of), tonumber(of))
-    room.used = room.used + take
-    if room.used > room.of then
+    usage.of = math.min(usage.of or tonumber(of), tonumber(of))
+    usage.used = usage.used + take
+    if usage.used > usage.of then
       return false
     end
   end
-  room.mode = mode
+  usage.mode = mode
   return true
 end
 
 -- Admits the first `count` entries until one conflicts, calling `onAdmit` for each. Returns true if all fit.
-local function admitLine(room, count, welcome)
+local function admitQueue(usage, count, onAdmit)
   if count == 0 then
     return true
   end
-  for _, place in ipairs(call('ZRANGE', line, '0', count - 1)) do
-    local kind, channel, owner = string.match(place, '^([^|]*)|([^|]*)|(.*)$')
-    if not admit(room, kind) then
+  for _, entry in ipairs(call('ZRANGE', queue, '0', count - 1)) do
+    local kind, channel, owner = string.match(entry, '^([^|]*)|([^|]*)|(.*)$')
+    if not admit(usage, kind) then
       return false
     end
-    if welcome then
-      welcome(channel, owner)
+    if onAdmit then
+      onAdmit(channel, owner)
     end
   end
   return true
@@ -180,12 +180,12 @@ end
 -- Sends a best-effort notification and returns the subscriber count. Strips the '=ttl=' handoff marker from the
 -- channel. The timestamp lets clients drop the copies that arrive through other cluster nodes.
 local function publish(channel, message)
-  local copies = '#' .. time[1] .. '.' .. time[2]
-  local heard = redis.pcall('PUBLISH', string.match(channel, '[^=]*$'), message .. copies)
-  return type(heard) == 'number' and heard or 0
+  local stamp = '#' .. time[1] .. '.' .. time[2]
+  local receivers = redis.pcall('PUBLISH', string.match(channel, '[^=]*$'), message .. stamp)
+  return type(receivers) == 'number' and receivers or 0
 end
 
 -- Notifies the waiters that could acquire the lock now.
 local function wake()
-  admitLine(inside(), WINDOW, publish)
+  admitQueue(currentUsage(), WINDOW, publish)
 end

@@ -2,7 +2,7 @@
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
 import type { Heartbeat } from '../../shared/notification-router.js';
 import type { RedisConnection } from '../client/redis-connection.js';
-import { renewScript, stayScript } from '../scripts/redis-script.js';
+import { renewScript, heartbeatScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';
 import { batchesOf } from './batches.js';
 import type { ClaimFormat } from './claim-format.js';
@@ -88,7 +88,7 @@ export class KeepAlive {
     return connection.run({
       verb: 'refresh the wait queue entry for',
       key: nameOf(claims.map(({ key }) => key)),
-      script: stayScript,
+      script: heartbeatScript,
       keys: new StepKeys(names),
       args: [String(Math.round(aliveForMs)), ...entries],
       parse: (reply) => {

@@ -6,15 +6,15 @@
 -- ARGV[3]  tombstone TTL in ms
 --
 -- Returns 1 if the owner held the vote, otherwise 0.
-include('pass-on')
+include('handoff')
 
 local owner = ARGV[1]
 local value = call('GET', vote) or ''
 local holder = string.match(value, '^(%??[^|]+)|')
-leaveLine(ARGV[2], owner)
+dequeue(ARGV[2], owner)
 if holder == owner or holder == '?' .. owner then
   call('DEL', vote)
-  passOn()
+  handOff()
 end
 -- The tombstone keeps the vote, so that a later withdrawal can roll back its token. A server that has no memory for the
 -- tombstone also rejects the late claim.

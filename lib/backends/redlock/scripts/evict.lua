@@ -1,5 +1,5 @@
 -- Removes the vote KEYS[1] and notifies its holder and the next waiter. Returns 1, or 0 if it was not held.
-include('pass-on')
+include('handoff')
 
 local mark, owner, channel = string.match(call('GET', vote) or '', '^([|?]?)([^|]+)|%d+|%d+|%d+|=?([^|]*)')
 if not owner or mark == '?' then
@@ -12,5 +12,5 @@ if mark == '' then
   redis.pcall('SET', vote .. ':gone:' .. owner, '', 'PX', '60000')
   redis.pcall('PUBLISH', channel, '!' .. owner .. '#' .. now())
 end
-passOn()
+handOff()
 return 1

@@ -10,26 +10,26 @@
 -- Returns 1 if the owner held the vote, otherwise 0.
 local owner, lingerMs = ARGV[1], ARGV[3]
 local value = redis.call('GET', KEYS[1])
-local isHis = value and string.sub(value, 1, #owner + 1) == owner .. '|'
-local first = isHis and redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0')[1]
+local isHolder = value and string.sub(value, 1, #owner + 1) == owner .. '|'
+local first = isHolder and redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0')[1]
 -- Fast path: no waiters.
-if isHis and lingerMs == '0' and not first then
+if isHolder and lingerMs == '0' and not first then
   return redis.call('DEL', KEYS[1])
 end
 
-include('pass-on')
+include('handoff')
 
-if isHis then
+if isHolder then
   if lingerMs ~= '0' then
     local fence = string.match(value, '^[^|]+|%d+|%d+|(%d+)|')
     -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
     call('PEXPIRE', vote, lingerMs)
     call('SET', vote, '|' .. owner .. '|0|' .. lingerMs .. '|' .. fence .. '|', 'PX', lingerMs)
-  elseif not passOn(ARGV[4], ARGV[5], first) then
+  elseif not handOff(ARGV[4], ARGV[5], first) then
     call('DEL', vote)
   end
   return 1
 end
 -- The owner may still be queued on a node that refused it.
-leaveLine(ARGV[2], owner)
+dequeue(ARGV[2], owner)
 return value and string.sub(value, 1, #owner + 2) == '|' .. owner .. '|' and 1 or 0

@@ -5,12 +5,12 @@
 --
 -- Returns one digit per vote: 1 if the owner holds it, otherwise 0.
 local call = redis.call
-local answers = {}
+local results = {}
 for i, vote in ipairs(KEYS) do
   local owner, ttl = ARGV[2 * i - 1], ARGV[2 * i]
   -- One key of the wrong type must not fail the batch.
   local value = redis.pcall('GET', vote)
-  answers[i] = '0'
+  results[i] = '0'
   if type(value) == 'string' and string.sub(value, 1, #owner + 1) == owner .. '|' then
     local head, before, rest = string.match(value, '^([^|]+|%d+|)(%d+)(|.*)$')
     if before == ttl then
@@ -18,7 +18,7 @@ for i, vote in ipairs(KEYS) do
     else
       call('SET', vote, head .. ttl .. rest, 'PX', ttl)
     end
-    answers[i] = '1'
+    results[i] = '1'
   end
 end
-return table.concat(answers)
+return table.concat(results)

@@ -25,34 +25,34 @@
 --   { holder as stored, remaining ms, ticket or '', time in µs or 0 }
 local call = redis.call
 local vote, wanted, ttl, fence = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
-local REMEMBERED_MS = '600000'
+local FENCE_TTL_MS = '600000'
 -- Without a stored token the clock is the lower bound; a proposal may lag it by this much.
-local LATE = 50000
+local MAX_FENCE_LAG_US = 50000
 -- A ticket further in the future than clock skew explains is replaced.
-local AHEAD = 1000000
+local MAX_TICKET_LEAD_US = 1000000
 
 -- Fast path: no holder, waiter or tombstone. Builds few strings, since each costs as much as a command.
-local isKnown = call('EXISTS', vote, vote .. ':gone:', vote .. ':line') > 0
-if not isKnown and fence == '' then
+local hasState = call('EXISTS', vote, vote .. ':gone:', vote .. ':line') > 0
+if not hasState and fence == '' then
   call('SET', vote, wanted, 'PX', ttl)
   return 1
 end
-if not isKnown and fence ~= '0' then
-  local last = call('SET', vote .. ':fence', fence, 'PX', REMEMBERED_MS, 'GET')
+if not hasState and fence ~= '0' then
+  local last = call('SET', vote .. ':fence', fence, 'PX', FENCE_TTL_MS, 'GET')
   local isNew
   if last then
     -- Tokens have equal length for centuries, so strings compare like numbers.
     isNew = #last == #fence and last < fence
   else
     local time = call('TIME')
-    isNew = fence + LATE >= time[1] * 1000000 + time[2]
+    isNew = fence + MAX_FENCE_LAG_US >= time[1] * 1000000 + time[2]
   end
   if isNew then
     call('SET', vote, wanted .. '|' .. (last or '0'), 'PX', ttl)
     return 1
   end
   if last then
-    call('SET', vote .. ':fence', last, 'PX', REMEMBERED_MS)
+    call('SET', vote .. ':fence', last, 'PX', FENCE_TTL_MS)
   else
     call('DEL', vote .. ':fence')
   end
@@ -61,9 +61,9 @@ end
 local owner, round, channel = string.match(wanted, '^(.*)|(%d+)|%d+|%d+|([^|]*)$')
 local ticket = ARGV[4] ~= '-' and ARGV[4]
 local value
-if isKnown then
-  local mark = vote .. ':gone:' .. owner
-  if call('EXISTS', mark, mark .. '|' .. round) > 0 then
+if hasState then
+  local tombstone = vote .. ':gone:' .. owner
+  if call('EXISTS', tombstone, tombstone .. '|' .. round) > 0 then
     return 0
   end
   value = call('GET', vote)
@@ -87,33 +87,33 @@ if value then
       call('PEXPIRE', vote, left)
     end
     if ticket then
-      local line, place = vote .. ':line', channel .. '|' .. owner
-      if ticket == '' or tonumber(ticket) > now + AHEAD then
-        call('ZADD', line, 'LT', now, place)
-        ticket = call('ZSCORE', line, place)
+      local queue, entry = vote .. ':line', channel .. '|' .. owner
+      if ticket == '' or tonumber(ticket) > now + MAX_TICKET_LEAD_US then
+        call('ZADD', queue, 'LT', now, entry)
+        ticket = call('ZSCORE', queue, entry)
       else
-        call('ZADD', line, ticket, place)
+        call('ZADD', queue, ticket, entry)
       end
-      call('PEXPIRE', line, '2000')
+      call('PEXPIRE', queue, '2000')
       if string.byte(channel) == 61 then
-        call('HSET', vote .. ':seen', place, now .. '|' .. ttl)
+        call('HSET', vote .. ':seen', entry, now .. '|' .. ttl)
         call('PEXPIRE', vote .. ':seen', '2000')
       end
     end
     return { holder, left, ticket or '', ticket and now or '0' }
   end
 end
-if isKnown and ticket then
+if hasState and ticket then
   call('ZREM', vote .. ':line', channel .. '|' .. owner)
   call('HDEL', vote .. ':seen', channel .. '|' .. owner)
 end
 local last = fence ~= '' and call('GET', vote .. ':fence') or '0'
-local isNew = fence ~= '' and tonumber(fence) > tonumber(last) and (last ~= '0' or fence + LATE >= tonumber(now))
+local isNew = fence ~= '' and tonumber(fence) > tonumber(last) and (last ~= '0' or fence + MAX_FENCE_LAG_US >= tonumber(now))
 if isNew then
-  call('SET', vote .. ':fence', fence, 'PX', REMEMBERED_MS)
+  call('SET', vote .. ':fence', fence, 'PX', FENCE_TTL_MS)
 end
-local kept = owner .. '|' .. round .. '|' .. ttl .. '|' .. (isNew and fence or '0') .. '|' .. channel
-call('SET', vote, isNew and kept .. '|' .. last or kept, 'PX', ttl)
+local record = owner .. '|' .. round .. '|' .. ttl .. '|' .. (isNew and fence or '0') .. '|' .. channel
+call('SET', vote, isNew and record .. '|' .. last or record, 'PX', ttl)
 if isNew then
   return 1
 end

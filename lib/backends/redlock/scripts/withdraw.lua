@@ -9,16 +9,16 @@
 --
 -- Returns 1 if the vote existed, otherwise 0.
 local call = redis.call
-local vote, mine = KEYS[1], ARGV[1] .. '|' .. ARGV[2]
+local vote, attempt = KEYS[1], ARGV[1] .. '|' .. ARGV[2]
 local value = call('GET', vote)
-local found = value and string.sub(value, 1, #mine + 1) == mine .. '|'
+local found = value and string.sub(value, 1, #attempt + 1) == attempt .. '|'
 if found then
   call('DEL', vote)
 else
   -- An abandoned owner's vote is in its tombstone.
   value = call('GET', vote .. ':gone:' .. ARGV[1])
 end
-if value and string.sub(value, 1, #mine + 1) == mine .. '|' then
+if value and string.sub(value, 1, #attempt + 1) == attempt .. '|' then
   local written, before = string.match(value, '^[^|]+|%d+|%d+|(%d+)|.*|(%d+)$')
   -- Roll back the unused token, which would prevent restoring the real holder's vote.
   if before and call('GET', vote .. ':fence') == written then
@@ -31,7 +31,7 @@ if value and string.sub(value, 1, #mine + 1) == mine .. '|' then
 end
 if ARGV[3] == '' then
   redis.pcall('SET', vote .. ':gone:', '', 'PX', ARGV[4])
-  redis.pcall('SET', vote .. ':gone:' .. mine, '', 'PX', ARGV[4])
+  redis.pcall('SET', vote .. ':gone:' .. attempt, '', 'PX', ARGV[4])
 elseif found and ARGV[3] then
   local ticket = ARGV[4]
   if ticket == '' then
@@ -42,9 +42,9 @@ elseif found and ARGV[3] then
   call('PEXPIRE', vote .. ':line', '2000')
   if ARGV[5] then
 
-    include('pass-on')
+    include('handoff')
 
-    passOn()
+    handOff()
   end
 end
 return found and 1 or 0

@@ -6,13 +6,13 @@
 --
 -- `alive` holds up to two entries with the oldest heartbeats, with scores; a sole entry is the head. Returns true if a
 -- subscriber received the lock. The first write is a delete, which is accepted even when out of memory.
-local function handOver(alive)
-  local line, beat = key .. ':line', key .. ':beat'
+local function handOff(alive)
+  local queue, heartbeats = key .. ':line', key .. ':beat'
   local head, aliveUntil, ticket = alive[1], alive[2], 1
   if alive[3] then
-    local front = call('ZRANGE', line, '0', '0', 'WITHSCORES')
+    local front = call('ZRANGE', queue, '0', '0', 'WITHSCORES')
     head, ticket = front[1], front[2]
-    aliveUntil = head and call('ZSCORE', beat, head)
+    aliveUntil = head and call('ZSCORE', heartbeats, head)
   end
   local ttl, channel, owner = string.match(head or '', '^e|=(%d+)=([^|]*)|(.*)$')
   if not owner or not aliveUntil then
@@ -24,23 +24,23 @@ local function handOver(alive)
     return false
   end
   if alive[3] then
-    call('ZREM', line, head)
-    call('ZREM', beat, head)
+    call('ZREM', queue, head)
+    call('ZREM', heartbeats, head)
   else
-    call('DEL', line, beat)
+    call('DEL', queue, heartbeats)
   end
 
   include('fence')
 
-  local heard = redis.pcall('PUBLISH', channel, '=' .. fence .. '|' .. aliveUntil .. '|' .. owner)
-  if type(heard) == 'number' and heard > 0 then
-    local wish = (alive[3] and '|E|=' or '|e|=') .. ttl .. '=' .. channel
-    call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. wish, 'PX', ttl)
+  local receivers = redis.pcall('PUBLISH', channel, '=' .. fence .. '|' .. aliveUntil .. '|' .. owner)
+  if type(receivers) == 'number' and receivers > 0 then
+    local request = (alive[3] and '|E|=' or '|e|=') .. ttl .. '=' .. channel
+    call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. request, 'PX', ttl)
     return true
   end
-  call('ZADD', line, ticket, head)
-  call('ZADD', beat, aliveUntil, head)
-  call('PEXPIRE', line, '2000')
-  call('PEXPIRE', beat, '2000')
+  call('ZADD', queue, ticket, head)
+  call('ZADD', heartbeats, aliveUntil, head)
+  call('PEXPIRE', queue, '2000')
+  call('PEXPIRE', heartbeats, '2000')
   return false
 end

@@ -1,15 +1,15 @@
 -- Fragment: releases a lock and returns from the script, with 1 if released and otherwise 0.
 -- Expects `call`, `key`, `owner`, `lingerMs` (or nil), the results of check-owner.lua, and `alive` (or nil; see
 -- handoff.lua). The first write is a delete, which a server that is out of memory still accepts.
-if mine and lingerMs then
+if isHolder and lingerMs then
   -- PEXPIRE first: once a script has written, it may continue when the server is out of memory.
   call('PEXPIRE', key, lingerMs)
   local rest = string.gsub(string.match(value, '^[^|]+|%d+(|.*)$'), '%+%d+', '')
   call('SET', key, '|' .. owner .. '|' .. lingerMs .. rest, 'PX', lingerMs)
   return 1
 end
-if mine then
-  alive = alive or crowded and call('ZRANGE', key .. ':beat', '0', '1', 'WITHSCORES')
+if isHolder then
+  alive = alive or contended and call('ZRANGE', key .. ':beat', '0', '1', 'WITHSCORES')
   if not alive or not alive[1] then
     call('DEL', key)
     return 1
@@ -20,11 +20,11 @@ elseif call('EXISTS', key .. ':held') == 0 then
   return 0
 end
 
-include('hand-over')
+include('handoff')
 
 -- An exclusive release leaves no holders, so a live queue head can take over immediately.
-if mine then
-  if handOver(alive) then
+if isHolder then
+  if handOff(alive) then
     return 1
   end
   call('DEL', key)
@@ -32,34 +32,34 @@ end
 
 include('state')
 
-local someoneLeft = purge()
-if not mine and holds(owner) then
-  mine = true
+local anyRemoved = purge()
+if not isHolder and holds(owner) then
+  isHolder = true
   if lingerMs then
     local detail = string.gsub(call('HGET', group, owner), '%+%d+', '')
-    local of = call('ZSCORE', ofs, owner)
+    local of = call('ZSCORE', limits, owner)
     call('ZREM', held, owner)
     call('HDEL', group, owner)
-    call('ZREM', ofs, owner)
+    call('ZREM', limits, owner)
     call('ZADD', held, now + lingerMs, '|' .. owner)
     call('HSET', group, '|' .. owner, detail, '#seen', now)
     if of then
-      call('ZADD', ofs, of, '|' .. owner)
+      call('ZADD', limits, of, '|' .. owner)
     end
-    keep(lingerMs)
+    extendGroup(lingerMs)
   else
-    leave(owner)
-    someoneLeft = true
+    removeHolder(owner)
+    anyRemoved = true
   end
-elseif mine then
-  someoneLeft = true
+elseif isHolder then
+  anyRemoved = true
 else
-  mine = call('ZSCORE', held, '|' .. owner)
+  isHolder = call('ZSCORE', held, '|' .. owner)
 end
-if someoneLeft then
-  local free = not lingerMs and not inside().mode
-  if not free or not handOver(call('ZRANGE', beat, '0', '1', 'WITHSCORES')) then
+if anyRemoved then
+  local free = not lingerMs and not currentUsage().mode
+  if not free or not handOff(call('ZRANGE', heartbeats, '0', '1', 'WITHSCORES')) then
     wake()
   end
 end
-return mine and 1 or 0
+return isHolder and 1 or 0

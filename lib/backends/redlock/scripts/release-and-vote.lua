@@ -6,21 +6,21 @@
 --
 -- Returns the reply of vote.lua, or { 0, reply } if there was nothing to release.
 local value = redis.call('GET', KEYS[1])
-local isHis = value and string.sub(value, 1, #ARGV[5] + 1) == ARGV[5] .. '|'
+local isHolder = value and string.sub(value, 1, #ARGV[5] + 1) == ARGV[5] .. '|'
 local first
-if isHis then
+if isHolder then
   first = redis.call('ZRANGE', KEYS[1] .. ':line', '0', '0', 'WITHSCORES')[2]
   redis.call('DEL', KEYS[1])
 end
 -- Order within a millisecond is arbitrary anyway, so prefer the local claim, which needs no message.
-if not isHis or first and tonumber(first) + 1000 < (tonumber(ARGV[4]) or math.huge) then
+if not isHolder or first and tonumber(first) + 1000 < (tonumber(ARGV[4]) or math.huge) then
 
-  include('pass-on')
+  include('handoff')
 
-  if isHis then
-    passOn(ARGV[6], ARGV[7])
+  if isHolder then
+    handOff(ARGV[6], ARGV[7])
   else
-    leaveLine(string.match(ARGV[1], '|=?([^|]*)$'), ARGV[5])
+    dequeue(string.match(ARGV[1], '|=?([^|]*)$'), ARGV[5])
   end
 end
 
@@ -29,5 +29,5 @@ local function claim()
   include('vote')
 
 end
-local answer = claim()
-return (isHis or type(answer) == 'table' and answer.err) and answer or { 0, answer }
+local reply = claim()
+return (isHolder or type(reply) == 'table' and reply.err) and reply or { 0, reply }

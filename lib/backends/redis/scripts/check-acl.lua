@@ -4,7 +4,7 @@
 -- KEYS[1]  optional: a lock, for servers that require a key
 -- ARGV[1]  channel
 local name = (KEYS[1] or '{#}') .. ':allowed'
-local tries = {
+local probes = {
   { 'DEL', name },
   { 'EXISTS', name },
   { 'GET', name },
@@ -31,11 +31,11 @@ local tries = {
   { 'PUBLISH', ARGV[1], '' },
 }
 local refused = {}
-for _, try in ipairs(tries) do
-  local reply = redis.pcall(unpack(try))
+for _, probe in ipairs(probes) do
+  local reply = redis.pcall(unpack(probe))
   local why = type(reply) == 'table' and reply.err or ''
   if string.find(why, 'run this command') or string.find(why, 'permissions to run') or string.find(why, 'channel') then
-    table.insert(refused, try[1])
+    table.insert(refused, probe[1])
   end
 end
 return refused

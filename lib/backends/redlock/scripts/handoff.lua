@@ -6,9 +6,9 @@
 local call = redis.call
 local vote = KEYS[1]
 
-local KEPT_MS = 50
-local MOST_DEAF = 100
-local SILENT_US = 1000000
+local RESERVATION_MS = 50
+local MAX_SKIPPED_WAITERS = 100
+local HEARTBEAT_TTL_US = 1000000
 
 -- Time in µs. Also lets clients deduplicate notifications that arrive through several cluster nodes.
 local function now()
@@ -18,31 +18,31 @@ end
 
 -- Without `fence`, only reserves the key. `fenceTtl` is '' if fencing is off; `first` is the queue head, if already
 -- read. Returns true if the vote was overwritten.
-local function passOn(fence, rememberedMs, first)
-  local line, seen = vote .. ':line', vote .. ':seen'
-  for _ = 1, MOST_DEAF do
-    local place = first or call('ZRANGE', line, '0', '0')[1]
+local function handOff(fence, fenceTtl, first)
+  local queue, heartbeats = vote .. ':line', vote .. ':seen'
+  for _ = 1, MAX_SKIPPED_WAITERS do
+    local entry = first or call('ZRANGE', queue, '0', '0')[1]
     first = nil
-    if not place then
+    if not entry then
       return
     end
-    local takes, channel, owner = string.match(place, '^(=?)([^|]*)|(.*)$')
-    local seenAt, ttl = string.match(fence and takes == '=' and call('HGET', seen, place) or '', '^(%d+)|(%d+)$')
-    call('ZREM', line, place)
-    call('HDEL', seen, place)
+    local handoffMarker, channel, owner = string.match(entry, '^(=?)([^|]*)|(.*)$')
+    local seenAt, ttl = string.match(fence and handoffMarker == '=' and call('HGET', heartbeats, entry) or '', '^(%d+)|(%d+)$')
+    call('ZREM', queue, entry)
+    call('HDEL', heartbeats, entry)
     local nowUs = now()
-    local last = ttl and nowUs - seenAt < SILENT_US and (call('GET', vote .. ':fence') or '0')
-    local isHis = last and tonumber(last) < tonumber(fence)
-    local news = isHis and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
-    local heard = redis.pcall('PUBLISH', channel, news)
-    if type(heard) == 'number' and heard > 0 then
-      if isHis then
+    local last = ttl and nowUs - seenAt < HEARTBEAT_TTL_US and (call('GET', vote .. ':fence') or '0')
+    local isDirect = last and tonumber(last) < tonumber(fence)
+    local message = isDirect and '=' .. fence .. '|' .. nowUs .. '|' .. owner or owner .. '#' .. nowUs
+    local receivers = redis.pcall('PUBLISH', channel, message)
+    if type(receivers) == 'number' and receivers > 0 then
+      if isDirect then
         call('SET', vote, owner .. '|0|' .. ttl .. '|' .. fence .. '|' .. channel .. '|' .. last, 'PX', ttl)
-        if rememberedMs ~= '' then
-          call('SET', vote .. ':fence', fence, 'PX', rememberedMs)
+        if fenceTtl ~= '' then
+          call('SET', vote .. ':fence', fence, 'PX', fenceTtl)
         end
       else
-        call('SET', vote, '?' .. owner .. '|0|' .. KEPT_MS .. '|0|', 'PX', KEPT_MS)
+        call('SET', vote, '?' .. owner .. '|0|' .. RESERVATION_MS .. '|0|', 'PX', RESERVATION_MS)
       end
       return true
     end
@@ -50,7 +50,7 @@ local function passOn(fence, rememberedMs, first)
 end
 
 -- Removes an owner's queue entry, with or without the handoff marker.
-local function leaveLine(channel, owner)
+local function dequeue(channel, owner)
   call('ZREM', vote .. ':line', channel .. '|' .. owner, '=' .. channel .. '|' .. owner)
   call('HDEL', vote .. ':seen', '=' .. channel .. '|' .. owner)
 end

@@ -8,22 +8,22 @@
 local call = redis.call
 local time = call('TIME')
 local aliveUntil = time[1] * 1000 + math.floor(time[2] / 1000) + ARGV[1]
-local lineMs = ARGV[1] + 1000
-local answers = {}
+local queueTtl = ARGV[1] + 1000
+local results = {}
 for i, key in ipairs(KEYS) do
-  local place = ARGV[i + 1]
-  if not place then
+  local entry = ARGV[i + 1]
+  if not entry then
     break
   end
-  answers[i] = '1'
+  results[i] = '1'
   -- ZADD reports no change for a missing entry or within one millisecond. A wrong type must not fail the batch.
-  local changed = redis.pcall('ZADD', key .. ':beat', 'XX', 'CH', aliveUntil, place)
-  local isKept = changed == 1 or changed == 0 and call('ZSCORE', key .. ':beat', place)
+  local changed = redis.pcall('ZADD', key .. ':beat', 'XX', 'CH', aliveUntil, entry)
+  local isKept = changed == 1 or changed == 0 and call('ZSCORE', key .. ':beat', entry)
   -- If the queue was evicted but the heartbeat was not, the waiter would never be notified.
-  if isKept and call('PEXPIRE', key .. ':line', lineMs) == 1 then
-    call('PEXPIRE', key .. ':beat', lineMs)
+  if isKept and call('PEXPIRE', key .. ':line', queueTtl) == 1 then
+    call('PEXPIRE', key .. ':beat', queueTtl)
     if call('EXISTS', key) == 1 then
-      answers[i] = '0'
+      results[i] = '0'
     elseif call('EXISTS', key .. ':held') == 1 then
 
       include('state')
@@ -31,10 +31,10 @@ for i, key in ipairs(KEYS) do
       if purge() then
         wake()
       end
-      if not admit(inside(), string.match(place, '^[^|]*')) then
-        answers[i] = '0'
+      if not admit(currentUsage(), string.match(entry, '^[^|]*')) then
+        results[i] = '0'
       end
     end
   end
 end
-return { table.concat(answers), aliveUntil }
+return { table.concat(results), aliveUntil }

@@ -13,33 +13,33 @@
 local call = redis.call
 local key, owner, lingerMs, alive = KEYS[1], ARGV[1], nil, nil
 
-include('mine')
+include('check-owner')
 
 -- The next owner must be the queue head, or the queue empty. An abandoned owner has no entry.
-local place, head, others = ARGV[4] .. '|' .. ARGV[2], nil, nil
-if mine and crowded then
+local entry, head, others = ARGV[4] .. '|' .. ARGV[2], nil, nil
+if isHolder and contended then
   -- Without scores: formatting one costs more than the rest of the script.
-  local places = call('ZRANGE', key .. ':beat', '0', '1')
-  others = places[2]
-  head = others and call('ZRANGE', key .. ':line', '0', '0')[1] or places[1]
+  local entries = call('ZRANGE', key .. ':beat', '0', '1')
+  others = entries[2]
+  head = others and call('ZRANGE', key .. ':line', '0', '0')[1] or entries[1]
 end
-if head and head == place or mine and not head and call('EXISTS', key .. ':gone:' .. ARGV[2]) == 0 then
+if head and head == entry or isHolder and not head and call('EXISTS', key .. ':gone:' .. ARGV[2]) == 0 then
   local time = ARGV[5] ~= 'n' and call('TIME')
 
   include('fence')
 
-  local wish = ARGV[4]
+  local request = ARGV[4]
   if others then
-    wish = 'E' .. string.sub(wish, 2)
+    request = 'E' .. string.sub(request, 2)
   end
-  call('SET', key, ARGV[2] .. '|' .. ARGV[3] .. '|' .. fence .. '|' .. wish, 'PX', ARGV[6] or ARGV[3])
+  call('SET', key, ARGV[2] .. '|' .. ARGV[3] .. '|' .. fence .. '|' .. request, 'PX', ARGV[6] or ARGV[3])
   if others then
-    call('ZREM', key .. ':line', place)
-    call('ZREM', key .. ':beat', place)
+    call('ZREM', key .. ':line', entry)
+    call('ZREM', key .. ':beat', entry)
   elseif head then
     call('DEL', key .. ':line', key .. ':beat')
   end
-  return told
+  return fenceReply
 end
 
-include('give-back')
+include('release-lock')
