@@ -30,13 +30,13 @@ import {
   type RedisScript,
 } from './scripts/redis-script.js';
 import { Replication } from './servers/replication.js';
-import { ClaimFormat } from './steps/claim-format.js';
-import { ClaimOperations } from './steps/claim-operations.js';
-import { KeepAlive, MAX_POLL_MS, POLL_MS } from './steps/keep-alive.js';
-import { lockName } from './steps/key-names.js';
-import { scanKeys, scanLocks } from './steps/lock-scan.js';
-import { readSnapshot, readSnapshots } from './steps/redis-reply.js';
-import { StepKeys } from './steps/step-keys.js';
+import { ClaimFormat } from './operations/claim-format.js';
+import { ClaimOperations } from './operations/claim-operations.js';
+import { KeepAlive, MAX_POLL_MS, POLL_MS } from './operations/keep-alive.js';
+import { lockName } from './operations/key-names.js';
+import { scanKeys, scanLocks } from './operations/lock-scan.js';
+import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
+import { StepKeys } from './operations/step-keys.js';
 
 /** How long late claims of an abandoned owner, and resent evictions, are ignored. */
 const TOMBSTONE_TTL_MS = '60000';

@@ -3,8 +3,8 @@ import type { RedisLink } from '../../spi/server-link.js';
 import type { RedisConnection } from './client/redis-connection.js';
 import { RedisScript } from './scripts/redis-script.js';
 import type { Replication } from './servers/replication.js';
-import { scanNames } from './steps/lock-scan.js';
-import { StepKeys } from './steps/step-keys.js';
+import { scanNames } from './operations/lock-scan.js';
+import { StepKeys } from './operations/step-keys.js';
 
 /** Requests that follow each other faster skip the reply reordering: their waiters are busy anyway. */
 const SILENCE_MS = 1;

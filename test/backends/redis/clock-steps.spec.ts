@@ -15,10 +15,10 @@ import {
 
 const HOUR_MS = 3_600_000;
 const TTL_MS = 1_000;
-/** For a slow machine. Who went by the clock would wait for an hour. */
+/** Allows for a slow machine; an implementation that trusted the clock would wait an hour. */
 const SLACK_MS = 15_000;
 
-describe('a Redis server whose clock is set', () => {
+describe('Redis server clock steps', () => {
   let shim: ClockShim;
   let trial: RedisFixture;
   let backend: LockBackend;
@@ -45,13 +45,13 @@ describe('a Redis server whose clock is set', () => {
     return Number(seconds) * 1_000 + Number(micros) / 1_000;
   }
 
-  it.each(steps)('is set $step as far as the test says', async ({ byMs }) => {
+  it.each(steps)('the fixture steps the clock $step', async ({ byMs }) => {
     await shim.shift(byMs);
     expect(Math.abs((await serverNowMs()) - Date.now() - byMs)).toBeLessThan(SLACK_MS);
   });
 
   it.each(modes.flatMap((wish) => steps.map((step) => ({ ...wish, ...step }))))(
-    '[38] gives a dead holder no more than its ttl ($mode, $step)',
+    '[38] expires a dead holder within its TTL ($mode, $step)',
     async ({ byMs, step: _step, ...wish }) => {
       await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
       const next = trial.claim({ mode: 'exclusive', queue: true });
@@ -63,7 +63,7 @@ describe('a Redis server whose clock is set', () => {
     },
   );
 
-  it.each(modes)('[21] back: a living holder keeps its lock, by renewing it ($mode)', async (wish) => {
+  it.each(modes)('[21] back: a renewing holder keeps its lock ($mode)', async (wish) => {
     const grant = await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
     await shim.shift(-HOUR_MS);
     for (let n = 0; n < 6; n++) {
@@ -76,14 +76,14 @@ describe('a Redis server whose clock is set', () => {
     await granted(backend, trial.claim());
   });
 
-  it.each(modes)('[21] forward: a living holder is told that its lock is gone ($mode)', async (wish) => {
+  it.each(modes)('[21] forward: the holder learns that its lock is gone ($mode)', async (wish) => {
     const grant = await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
     await shim.shift(HOUR_MS);
     expect(await backend.renew([grant])).toEqual(['gone']);
     expect(await backend.release(grant)).toBe('gone');
   });
 
-  it('[47] never lets fences fall, over steps, releases, claims in every mode, and evictions', async () => {
+  it('[47] keeps fencing tokens increasing across steps, releases, modes and evictions', async () => {
     let last = 0n;
     const rises = async (wish: object): Promise<Grant> => {
       const grant = await granted(backend, trial.claim(wish));
@@ -99,7 +99,7 @@ describe('a Redis server whose clock is set', () => {
     }
   });
 
-  it.each(steps)('[37] skips a dead head of the line within its second ($step)', async ({ byMs }) => {
+  it.each(steps)('[37] skips a dead queue head after its heartbeat timeout ($step)', async ({ byMs }) => {
     const { backend: dead } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     await busy(dead, trial.claim({ queue: true }));
@@ -113,7 +113,7 @@ describe('a Redis server whose clock is set', () => {
     expect(performance.now() - startMs).toBeLessThan(1_000 + SLACK_MS);
   });
 
-  it('[36] back: keeps the order of the line', async () => {
+  it('[36] back: preserves queue order', async () => {
     const holder = await granted(backend, trial.claim());
     const claims = [0, 1, 2].map(() => trial.claim({ queue: true }));
     const places = [];
@@ -130,7 +130,7 @@ describe('a Redis server whose clock is set', () => {
     expect(await places[0]!.retry()).toHaveProperty('fence');
   });
 
-  it('[36] forward: the line forms anew, and nobody waits for longer than a poll to be in it', async () => {
+  it('[36] forward: waiters rejoin the queue within one poll', async () => {
     await granted(backend, trial.claim({ ttlMs: 2 * HOUR_MS }));
     const claim = trial.claim({ queue: true });
     const place = await busy(backend, claim);
@@ -140,7 +140,7 @@ describe('a Redis server whose clock is set', () => {
     expect((await backend.inspect('trial:key'))?.waiting).toBe(1);
   });
 
-  it.each(modes)('back: a lockDelay lasts no longer than it should ($mode)', async (wish) => {
+  it.each(modes)('back: does not extend a lockDelay ($mode)', async (wish) => {
     const { backend: delaying } = await trial.connect(redis(trial.server.url, { lockDelay: '3s' }));
     await granted(delaying, trial.claim({ ...wish, ttlMs: 300 }));
     await sleep(400);
@@ -149,7 +149,7 @@ describe('a Redis server whose clock is set', () => {
     await shim.shift(-HOUR_MS);
     const startMs = performance.now();
     await waitFor(delaying, next);
-    // from the step on at most the lease and the delay
+    // At most the TTL plus the delay, counted from the step.
     expect(performance.now() - startMs).toBeLessThan(300 + 3_000 + SLACK_MS);
   });
 

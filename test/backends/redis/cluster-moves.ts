@@ -12,13 +12,13 @@ export const modes = [
   { mode: 'permits', take: 2, of: 3 },
 ] as const satisfies readonly Partial<Claim>[];
 
-/** What has to hold while slots and offices change hands, whatever client the locks are on. */
+/** Slot migration and failover tests, shared by both drivers. */
 export function testMoves(
   trial: BackendFixture,
   world: () => RedisClusterTopology,
   connect: () => Promise<Client>,
 ): void {
-  it('[45] follows a slot to another primary with every verb', async () => {
+  it('[45] follows a migrated slot in every operation', async () => {
     const { backend } = await connect();
     for (const wish of modes) {
       const slot = await world().slotOf('{trial:key}');
@@ -47,35 +47,32 @@ export function testMoves(
     }
   });
 
-  it.each(modes)(
-    '[45] never takes a $mode lock that is on its way to another primary for lost or free',
-    async (wish) => {
-      const { backend } = await connect();
-      const grant = await granted(backend, trial.claim({ ...wish, key: 'trial:moving' }));
-      const slot = await world().slotOf('{trial:moving}');
-      const from = await world().primaryOf(slot);
-      const [to] = (await world().primaries()).filter((server) => server !== from);
-      const move = await world().beginMove(slot, to!);
-      const names = (await from.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)) as string[];
-      for (const name of [undefined, ...names]) {
-        if (name) await move.moveKeys([name]);
-        const outcome = await backend.renew([grant]).catch(() => ['unknown']);
-        expect(outcome).not.toEqual(['gone']);
-        const rival = trial.claim({ key: 'trial:moving' });
-        const answer = await backend.claim(rival).catch((error: unknown) => error);
-        expect(answer).not.toHaveProperty('fence');
-        if (answer instanceof Error) expect(answer.name).toBe('BackendError');
-        const seen = await backend.inspect('trial:moving').catch((error: unknown) => error);
-        expect(seen).not.toBeNull();
-      }
-      await move.finish();
-      expect(await backend.renew([grant])).toEqual(['renewed']);
-      expect(await backend.release(grant)).toBe('released');
-      await granted(backend, trial.claim({ key: 'trial:moving' }));
-    },
-  );
+  it.each(modes)('[45] never reports a migrating $mode lock as lost or free', async (wish) => {
+    const { backend } = await connect();
+    const grant = await granted(backend, trial.claim({ ...wish, key: 'trial:moving' }));
+    const slot = await world().slotOf('{trial:moving}');
+    const from = await world().primaryOf(slot);
+    const [to] = (await world().primaries()).filter((server) => server !== from);
+    const move = await world().beginMove(slot, to!);
+    const names = (await from.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)) as string[];
+    for (const name of [undefined, ...names]) {
+      if (name) await move.moveKeys([name]);
+      const outcome = await backend.renew([grant]).catch(() => ['unknown']);
+      expect(outcome).not.toEqual(['gone']);
+      const rival = trial.claim({ key: 'trial:moving' });
+      const answer = await backend.claim(rival).catch((error: unknown) => error);
+      expect(answer).not.toHaveProperty('fence');
+      if (answer instanceof Error) expect(answer.name).toBe('BackendError');
+      const seen = await backend.inspect('trial:moving').catch((error: unknown) => error);
+      expect(seen).not.toBeNull();
+    }
+    await move.finish();
+    expect(await backend.renew([grant])).toEqual(['renewed']);
+    expect(await backend.release(grant)).toBe('released');
+    await granted(backend, trial.claim({ key: 'trial:moving' }));
+  });
 
-  it('[45] works with a primary that took over, and teaches it the scripts', async () => {
+  it('[45] loads the scripts on a promoted primary', async () => {
     const { backend, doubts } = await connect();
     const grant = await granted(backend, trial.claim());
     const place = await busy(backend, trial.claim({ queue: true }));
@@ -91,7 +88,7 @@ export function testMoves(
     expect(next.fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[45] goes on with the replica of a primary that died', async () => {
+  it('[45] continues on the replica of a dead primary', async () => {
     const { backend, doubts } = await connect();
     const victim = await world().primaryOf('{trial:key}');
     const replica = await world().replicaOf(victim);
@@ -108,7 +105,7 @@ export function testMoves(
     expect((await next).fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[45] leaves a primary that is frozen when its replica has taken over', async () => {
+  it('[45] leaves a paused primary after a failover', async () => {
     const { backend } = await connect();
     const victim = await world().primaryOf('{trial:key}');
     const replica = await world().replicaOf(victim);
@@ -123,7 +120,7 @@ export function testMoves(
     await until(renewed, 'a renewal by the new primary');
   });
 
-  it('[14] goes on listening with the other nodes when one does not tell any more', async () => {
+  it('[14] receives notifications through other nodes when one stops delivering', async () => {
     const { backend } = await connect();
     const holder = await granted(backend, trial.claim());
     const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
@@ -145,7 +142,7 @@ export function testMoves(
   });
 }
 
-/** Waits as the core does, which asks again whatever a retry fails with. */
+/** Retries after any error, like the core. */
 async function waitForThroughErrors(backend: LockBackend, claim: Claim): Promise<Grant> {
   for (;;) {
     try {

@@ -21,7 +21,7 @@ describe('a cluster whose nodes announce their names', () => {
     await certificate.remove();
   });
 
-  it.each(['redis', 'rediss'])('knows each of them once, and by its name, over %s://', async (scheme) => {
+  it.each(['redis', 'rediss'])('lists each node once, by name, over %s://', async (scheme) => {
     const add = scheme === 'rediss' ? TLS : 0;
     const [first] = world.servers;
     const { backend } = await trial.start(

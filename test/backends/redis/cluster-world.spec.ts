@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
 
-describe('a world of a cluster', () => {
+describe('the cluster fixture', () => {
   let world: RedisClusterTopology;
   beforeAll(async () => {
     world = await RedisClusterTopology.start();
@@ -16,7 +16,7 @@ describe('a world of a cluster', () => {
     return [home, other];
   };
 
-  it('keeps what was written through a clean fail-over', async () => {
+  it('keeps writes in a clean failover', async () => {
     const before = await world.primaryOf('a');
     await before.call('SET', 'a', '1');
     const after = await world.failOver(before);
@@ -26,7 +26,7 @@ describe('a world of a cluster', () => {
     expect(await world.replicaOf(after)).toBe(before);
   });
 
-  it('loses acknowledged writes in a losing one, and the old primary comes back as a replica', async () => {
+  it('loses acknowledged writes in a lossy failover, and rejoins the old primary as a replica', async () => {
     const before = await world.primaryOf('a');
     await before.call('SET', '{a}:kept', '1');
     await before.call('WAIT', 1, 1000);
@@ -37,7 +37,7 @@ describe('a world of a cluster', () => {
     expect(await world.replicaOf(after)).toBe(before);
   });
 
-  it('replaces a primary that is frozen', async () => {
+  it('replaces a paused primary', async () => {
     const before = await world.primaryOf('b');
     const replica = await world.replicaOf(before);
     before.freeze();
@@ -47,7 +47,7 @@ describe('a world of a cluster', () => {
     expect(await world.replicaOf(after)).toBe(before);
   });
 
-  it('moves a slot, by way of ASK and TRYAGAIN', async () => {
+  it('migrates a slot with ASK and TRYAGAIN', async () => {
     const [from, to] = await elsewhere('c');
     const slot = await world.slotOf('c');
     for (const name of ['{c}:1', '{c}:2']) await from.call('SET', name, '1');

@@ -4,7 +4,7 @@ import { Cluster } from 'ioredis';
 import type { Grant, NodeHealth } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { Locks } from '../../../lib/core/locks.js';
-import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
+import { lockName } from '../../../lib/backends/redis/operations/key-names.js';
 import { resendTracker } from '../../../lib/backends/redis/client/resends.js';
 import { BackendFixture, type Client } from '../../support/backends/backend-fixture.js';
 import { messagesShareAConnection } from '../../support/backends/ioredis-version.js';
@@ -30,7 +30,7 @@ describe('locks on a Redis cluster', () => {
 
   const connect = (): Promise<Client> => trial.start(redis({ cluster: world.nodes }));
 
-  it('keeps the last fence in the slot of each lock, once a slot, and goes on above it', async () => {
+  it('stores one fencing token per slot and continues above it', async () => {
     const { backend } = await connect();
     const ahead = BigInt(Date.now() + 3_600_000) * 1_000n;
     for (let i = 0; i < 300; i++) {
@@ -50,7 +50,7 @@ describe('locks on a Redis cluster', () => {
     expect(grant.fence).toBe(ahead + 1n);
   });
 
-  it('[22] holds up nothing on a primary while another one is silent', async () => {
+  it('[22] does not block one primary while another is unresponsive', async () => {
     const [frozen, other] = (await world.primaries()) as [RedisServer, RedisServer];
     const on = async (server: RedisServer): Promise<string> => {
       for (let n = 0; ; n++) {
@@ -65,7 +65,7 @@ describe('locks on a Redis cluster', () => {
       await locks.acquire(there, { ttl: '6s' });
       await sleep(1_900);
       frozen.freeze();
-      // both are being renewed, for as long as a call may take; and the cluster has not noticed yet
+      // Both renewals are in flight, and the cluster has not detected the failure yet.
       await sleep(200);
       const released = lease.release();
       expect(await loopMsOf(released)).toBeLessThan(1_000);
@@ -76,7 +76,7 @@ describe('locks on a Redis cluster', () => {
     }
   });
 
-  it('[28] renews slot by slot, and one that fails leaves the others renewed', async () => {
+  it('[28] renews each slot independently', async () => {
     const { backend } = await connect();
     const grants: Grant[] = [];
     for (let i = 0; i < 60; i++)
@@ -90,7 +90,7 @@ describe('locks on a Redis cluster', () => {
     expect(outcomes).toEqual(owners.map((owner) => (owner === victim ? 'unknown' : 'renewed')));
   });
 
-  it('lists the locks of all primaries, each one once, and inspects and evicts wherever they are', async () => {
+  it('lists, inspects and evicts locks on all primaries, without duplicates', async () => {
     const { backend } = await connect();
     const keys = Array.from({ length: 90 }, (_, i) => `trial:list:${i}`);
     for (const [i, key] of keys.entries()) await granted(backend, trial.claim({ ...modes[i % 3], key }));
@@ -101,7 +101,7 @@ describe('locks on a Redis cluster', () => {
     expect(await listed(backend, 'trial:list:')).toHaveLength(81);
   });
 
-  it('knows all its nodes with their roles, also those that are dead', async () => {
+  it('reports all nodes and roles, including dead nodes', async () => {
     const { backend } = await connect();
     const [victim] = await world.primaries();
     const before = await backend.nodes();
@@ -116,7 +116,7 @@ describe('locks on a Redis cluster', () => {
     expect(await backend.nodes()).toHaveLength(6);
   });
 
-  it('tells of the nodes that it knew last while all of them are dead, however often it is asked', async () => {
+  it('keeps reporting the last known nodes while all are down', async () => {
     const { backend } = await connect();
     await backend.nodes();
     await Promise.all(world.servers.map((server) => server.kill()));
@@ -134,7 +134,7 @@ describe('locks on a Redis cluster', () => {
     );
   });
 
-  it('[15] needs a connection and a subscription for each primary, and one more connection with RESP2, however many keys are waited for', async () => {
+  it('[15] uses one connection per primary (two with RESP2), regardless of the number of keys', async () => {
     const { backend } = await connect();
     const before = await connections();
     for (let i = 0; i < 50; i++) {
@@ -156,11 +156,11 @@ describe('locks on a Redis cluster', () => {
     await backend.nodes();
     const before = await made();
     await sleep(5_000);
-    // one for each question of ours
+    // One for each query by the test.
     expect(await made()).toBe(before + world.servers.length);
   });
 
-  it('[15] needs no more of them after the client has lost its connections and made others', async () => {
+  it('[15] does not leak connections after reconnects', async () => {
     const { backend } = await trial.start(redis({ cluster: world.nodes, redisOptions: { protocol: 2 } }));
     const keys = await keysOfAll();
     const listening = async (): Promise<string[]> => {
@@ -186,7 +186,7 @@ describe('locks on a Redis cluster', () => {
     await until(renewed, 'a subscription with each primary, and no other');
   });
 
-  it('[46] has grants acknowledged also where the client puts a prefix before its keys', async () => {
+  it('[46] confirms grants on replicas with a client key prefix', async () => {
     for (const options of [{ keyPrefix: 'app:' }, { redisOptions: { keyPrefix: 'app:' } }]) {
       const { backend } = await trial.start(redis({ cluster: world.nodes, replicas: 1, ...options }));
       for (const wish of modes) {
@@ -223,7 +223,7 @@ describe('locks on a Redis cluster', () => {
     }
   });
 
-  it('says in a sentence that a slot is not served, at the start and later', async () => {
+  it('reports an unserved slot, at startup and later', async () => {
     const { backend } = await connect();
     const slot = await world.slotOf('{trial:key}');
     const owner = await world.primaryOf(slot);
@@ -242,7 +242,7 @@ describe('locks on a Redis cluster', () => {
     }
   });
 
-  describe('with a Cluster client of the application', () => {
+  describe('with a user-supplied Cluster client', () => {
     const clients: Cluster[] = [];
     const client = (options: object = {}): Cluster => {
       const made = new Cluster(world.nodes, options);
@@ -275,7 +275,7 @@ describe('locks on a Redis cluster', () => {
       expect(reports).toEqual([]);
     });
 
-    it('[30] takes an answer for the second one when a node was connected anew, and for the first else', async () => {
+    it('[30] assumes a resend only if a node has reconnected', async () => {
       const mine = client({ clusterNodeRetryStrategy: () => 50, retryDelayOnFailover: 0 });
       const { backend } = await trial.start(redis(mine));
       const grant = await granted(backend, trial.claim());
@@ -289,12 +289,12 @@ describe('locks on a Redis cluster', () => {
       await until(() => repeated(), 'another connection');
     });
 
-    it('refuses a key prefix that tears the keys of a lock apart', async () => {
+    it('rejects a key prefix that spreads a lock over several slots', async () => {
       const { message } = await failureOf(trial.start(redis(client({ keyPrefix: 'a{}' }))));
       expect(message).toContain('spreads the keys of one lock over several slots');
     });
 
-    it('leaves it open, and without a listener of ours', async () => {
+    it('leaves the client open and removes its listeners', async () => {
       const mine = client();
       await until(() => mine.status === 'ready', 'the connection');
       const events = ['refresh', '+node', 'error', 'end', 'close', 'ready'] as const;
@@ -308,7 +308,7 @@ describe('locks on a Redis cluster', () => {
     });
   });
 
-  /** Clients of the three primaries, as far as they are ours. */
+  /** The backend's connections to the three primaries. */
   async function connections(): Promise<string[]> {
     const lists = await Promise.all(
       (await world.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'normal')),

@@ -7,7 +7,7 @@ import { RedisServer } from '../../support/servers/redis-server.js';
 import { freeClusterPort, freePort } from '../../support/network/ports.js';
 import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
-describe('what a Redis server refuses', () => {
+describe('Redis server errors', () => {
   let trial: RedisFixture;
   beforeAll(async () => {
     trial = await RedisFixture.open(
@@ -73,7 +73,7 @@ describe('what a Redis server refuses', () => {
     },
   ];
 
-  it.each(cases)('is denied, with the remedy: $code', async ({ code, remedy, begin, end }) => {
+  it.each(cases)('reports $code as denied, with a remedy', async ({ code, remedy, begin, end }) => {
     const { backend } = await trial.connect();
     await begin();
     try {
@@ -86,7 +86,7 @@ describe('what a Redis server refuses', () => {
     await granted(backend, trial.claim());
   });
 
-  it('is denied, with the remedy: LOADING', async () => {
+  it('reports LOADING as denied, with a remedy', async () => {
     await using server = await RedisServer.start(
       '--enable-debug-command',
       'local',
@@ -98,7 +98,7 @@ describe('what a Redis server refuses', () => {
     await server.call('DEBUG', 'POPULATE', '3000');
     await server.call('SAVE');
     const { backend } = await trial.connect(redis(server.url));
-    // it loads what it saved, for about three seconds
+    // Loading the snapshot takes about three seconds.
     const reload = server.call('DEBUG', 'RELOAD', 'NOSAVE').catch(() => undefined);
     let failure;
     do failure = await backend.claim(trial.claim()).then(() => undefined, failed);
@@ -108,7 +108,7 @@ describe('what a Redis server refuses', () => {
     await reload;
   });
 
-  it('is a connection, when it has as many as it allows', async () => {
+  it('explains the connection limit', async () => {
     const before = await trial.admin.config('GET', 'maxclients');
     await set('maxclients', '1');
     try {
@@ -120,12 +120,12 @@ describe('what a Redis server refuses', () => {
     }
   });
 
-  it('is a connection to a node of a cluster, when that has as many as it allows', async () => {
+  it('explains the connection limit of a cluster node', async () => {
     await using node = await RedisServer.start('--cluster-enabled', 'yes');
     const busy = new Redis(node.port);
     await busy.config('SET', 'maxclients', '1');
     try {
-      // its answer is lost when it hangs up too early
+      // The reply is lost if the server closes the connection too early.
       const isTold = async (): Promise<boolean> => {
         const { message } = await failureOf(trial.connect(redis({ cluster: [node.url] })));
         return message.includes('it has reached its connection limit: raise maxclients (ERR max');
@@ -136,7 +136,7 @@ describe('what a Redis server refuses', () => {
     }
   });
 
-  it('is everything, when the client that was handed in is taken up by its channels', async () => {
+  it('explains a user-supplied client in subscriber mode', async () => {
     const mine = new Redis({ port: trial.server.port, protocol: 2 } as object);
     await mine.subscribe('news');
     try {
@@ -148,7 +148,7 @@ describe('what a Redis server refuses', () => {
     }
   });
 
-  it('is known by its code also where a client or an older server puts words before it', () => {
+  it('recognizes error codes after a client or server prefix', () => {
     const certaintyOf = (message: string): string =>
       redisError('claim a', 'here', new Error(message)).certainty;
     const inScript =
@@ -189,7 +189,7 @@ describe('TLS to a Redis server', () => {
   });
   afterAll(() => certificate.remove());
 
-  it('works with a certificate that is trusted, and says in a sentence that it is not', async () => {
+  it('accepts a trusted certificate and explains an untrusted one', async () => {
     const files = ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile];
     const trial = await RedisFixture.open('--tls-port', '0', '--tls-auth-clients', 'no', ...files);
     try {
@@ -211,7 +211,7 @@ describe('TLS to a Redis server', () => {
       'DNS:elsewhere.test',
       'its certificate is for another host: connect with the host name',
     ],
-  ])('says in a sentence that a certificate %s, of a cluster too', async (what, names, why) => {
+  ])('explains that a certificate %s, also in a cluster', async (what, names, why) => {
     const port = await freeClusterPort();
     const own = await Certificate.issue(names);
     if (what === 'has expired') await own.expire();
@@ -243,7 +243,7 @@ describe('TLS to a Redis server', () => {
     }
   });
 
-  it('says in a sentence that the server does not speak it', async () => {
+  it('explains that the server does not support TLS', async () => {
     const trial = await RedisFixture.open();
     try {
       const { message } = await failureOf(trial.connect(redis(`rediss://127.0.0.1:${trial.server.port}`)));
@@ -255,7 +255,7 @@ describe('TLS to a Redis server', () => {
     }
   });
 
-  /** Any that is free; the server opens it while it runs. */
+  /** Opens a free TLS port on the running server. */
   async function freeTlsPort(trial: RedisFixture): Promise<[number]> {
     const port = await freePort();
     await trial.admin.config('SET', 'tls-port', String(port));

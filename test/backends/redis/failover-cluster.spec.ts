@@ -2,9 +2,9 @@ import { afterAll, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { clusterTarget } from '../../support/backends/failover-targets.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
-import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './failover-suite.js';
 
-describe('a fail-over in a cluster', () => {
+describe('cluster failover', () => {
   let world: RedisClusterTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
@@ -20,7 +20,7 @@ describe('a fail-over in a cluster', () => {
     (report, strike) => {
       expectQuickRecovery(report);
       const { lost, late, lateKept, doubles } = report;
-      // the control: what only the primary knew is really lost with it
+      // Control: unreplicated writes really are lost.
       if (strike === 'losing')
         expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
       if (strike === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });

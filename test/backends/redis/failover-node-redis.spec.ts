@@ -5,9 +5,9 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import { clusterTarget, sentinelTarget } from '../../support/backends/failover-targets.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
-import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './failover-suite.js';
 
-describe('a fail-over under clients of node-redis', () => {
+describe('failover with node-redis clients', () => {
   let sentinels: RedisSentinelTopology;
   let cluster: RedisClusterTopology;
   const clients: { destroy(): unknown }[] = [];
@@ -44,7 +44,7 @@ describe('a fail-over under clients of node-redis', () => {
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);
-      // the control: what only the primary knew is really lost with it
+      // Control: unreplicated writes really are lost.
       const { late, lateKept } = report;
       if (strike === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
     },

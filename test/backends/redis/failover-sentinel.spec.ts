@@ -2,9 +2,9 @@ import { afterAll, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { sentinelTarget } from '../../support/backends/failover-targets.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
-import { expectQuickRecovery, strikes, testFailOvers } from './fail-over-suite.js';
+import { expectQuickRecovery, strikes, testFailOvers } from './failover-suite.js';
 
-describe('a fail-over by Sentinels', () => {
+describe('Sentinel failover', () => {
   let world: RedisSentinelTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
@@ -19,7 +19,7 @@ describe('a fail-over by Sentinels', () => {
     strikes(['losing', 'frozen', 'clean']),
     (report, strike) => {
       expectQuickRecovery(report);
-      // the control: what only the primary knew is really lost with it
+      // Control: unreplicated writes really are lost.
       const { late, lateKept } = report;
       if (strike === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
     },

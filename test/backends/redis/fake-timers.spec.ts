@@ -16,7 +16,7 @@ afterEach(async () => {
   await server.stop();
 });
 
-it('a test that has faked the timers takes locks and gives them back, as it does with the client alone', async () => {
+it('acquires and releases locks under fake timers', async () => {
   jest.useFakeTimers();
   const lease = await locks.acquire('k');
   expect(await lease.release()).toBe(true);

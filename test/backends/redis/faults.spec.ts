@@ -17,10 +17,10 @@ import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 const NAME = '{trial:key}';
 const HOUR_MS = 3_600_000;
-/** For a slow machine, and far below what a server in trouble would have them wait for. */
+/** Allows for a slow machine, but is far shorter than the wait that a bug would cause. */
 const SLACK_MS = 15_000;
 
-describe('a Redis server in trouble', () => {
+describe('a faulty Redis server', () => {
   let trial: RedisFixture;
   beforeAll(async () => {
     trial = await RedisFixture.open();
@@ -28,7 +28,7 @@ describe('a Redis server in trouble', () => {
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
 
-  it('[45] is taught the scripts again after SCRIPT FLUSH, by whichever verb comes next', async () => {
+  it('[45] reloads the script of any operation after SCRIPT FLUSH', async () => {
     const { backend } = await trial.connect();
     const forget = (): Promise<unknown> => trial.admin.script('FLUSH');
     await forget();
@@ -55,7 +55,7 @@ describe('a Redis server in trouble', () => {
     const starve = (): Promise<unknown> => trial.admin.config('SET', 'maxmemory', '1');
     afterEach(() => trial.admin.config('SET', 'maxmemory', '0'));
 
-    it.each(modes)('still releases, and hands over to the next, in mode $mode', async (wish) => {
+    it.each(modes)('still releases and hands off in mode $mode', async (wish) => {
       const { backend } = await trial.connect();
       const grants = [await granted(backend, trial.claim(wish))];
       if (wish.mode !== 'exclusive') grants.push(await granted(backend, trial.claim(wish)));
@@ -79,7 +79,7 @@ describe('a Redis server in trouble', () => {
       expect(await backend.renew([grant])).toEqual(['gone']);
     });
 
-    it('still evicts, and takes an abandoned lock away', async () => {
+    it('still evicts and abandons', async () => {
       const { backend } = await trial.connect();
       const claims = [trial.claim(), trial.claim({ key: 'trial:other' })] as const;
       for (const claim of claims) await granted(backend, claim);
@@ -89,7 +89,7 @@ describe('a Redis server in trouble', () => {
       expect(await trial.names()).toEqual([]);
     });
 
-    it('denies claims in a sentence, and changes nothing', async () => {
+    it('denies claims with a descriptive error and changes nothing', async () => {
       const { backend } = await trial.connect();
       await starve();
       for (const wish of [...modes, { mode: 'exclusive', queue: true } as const]) {
@@ -136,7 +136,7 @@ describe('a Redis server in trouble', () => {
         }),
     );
 
-    it('[37] does not keep a dead head of the line alive', async () => {
+    it('[37] still expires a dead queue head', async () => {
       const [{ backend }, { backend: there }] = [await trial.connect(), await trial.connect()];
       const holder = await granted(backend, trial.claim());
       await busy(there, trial.claim({ queue: true }));
@@ -149,7 +149,7 @@ describe('a Redis server in trouble', () => {
       expect(performance.now() - startMs).toBeLessThan(SLACK_MS);
     });
 
-    it('[47] still gives out higher fences', async () => {
+    it('[47] still issues increasing fencing tokens', async () => {
       const { backend } = await trial.connect();
       const ahead = BigInt(Date.now() + HOUR_MS) * 1_000n;
       await trial.admin.set('{trial}:fence', String(ahead), 'PX', HOUR_MS);
@@ -184,7 +184,7 @@ describe('a Redis server in trouble', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('[29] keeps a lock that was taken over from whatever its former owner still sends', async () => {
+  it("[29] ignores requests from a lock's former owner", async () => {
     const { backend } = await trial.connect();
     for (const wish of [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', of: 1 }] as const) {
       const stale = await granted(backend, trial.claim({ ...wish, ttlMs: 30 }));
@@ -200,7 +200,7 @@ describe('a Redis server in trouble', () => {
     }
   });
 
-  it('[47] gives out higher fences after it lost everything, and after a restart', async () => {
+  it('[47] issues increasing fencing tokens after data loss and a restart', async () => {
     const { backend } = await trial.connect();
     let last = 0n;
     const next = async (): Promise<void> => {
@@ -238,7 +238,7 @@ describe('a Redis server in trouble', () => {
     await granted(backend, trial.claim());
   });
 
-  it('does not carry out later what was given up when its connection fell silent', async () => {
+  it('does not execute a claim that was abandoned on a stalled connection', async () => {
     const { backend } = await trial.connect(redis(trial.server.url, { socketTimeout: 200 }));
     const claim = trial.claim();
     trial.server.freeze();
@@ -248,7 +248,7 @@ describe('a Redis server in trouble', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('[10] leaves a connection whose handshake nobody answers', async () => {
+  it('[10] replaces a connection whose handshake stalls', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const clock = new ManualClock();
     const backend = redis(wire.url);
@@ -265,7 +265,7 @@ describe('a Redis server in trouble', () => {
     await backend.stop();
   });
 
-  it('[14] leaves a subscription whose handshake nobody answers, when it has a new connection', async () => {
+  it('[14] replaces a subscription with a stalled handshake after reconnecting', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const { backend } = await trial.connect(redis(wire.url, { protocol: 2, db: 3 }));
     await granted(backend, trial.claim({ ttlMs: 50 }));
@@ -293,7 +293,7 @@ describe('a Redis server in trouble', () => {
     }
   });
 
-  it('says in a sentence that a key holds something else, and renews the other locks all the same', async () => {
+  it('reports a key of the wrong type and still renews the other locks', async () => {
     const { backend } = await trial.connect();
     const grants = [
       await granted(backend, trial.claim()),
@@ -314,45 +314,39 @@ describe('a Redis server in trouble', () => {
     }
   });
 
-  describe('that threw a part of a lock away to win memory', () => {
+  describe('that evicted some keys of a lock', () => {
     const together = [{ mode: 'shared' }, { mode: 'permits', take: 1, of: 1 }] as const;
 
-    it.each(together)(
-      'tells the holder that what it had is gone, and keeps nothing for ever ($mode)',
-      async (wish) => {
-        const { backend } = await trial.connect();
-        const grant = await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
-        await trial.admin.del(`${NAME}:group`);
-        expect(await backend.renew([grant])).toEqual(['gone']);
-        await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
-        await trial.admin.del(`${NAME}:group`);
-        await backend.claim(grant.claim);
-        await trial.checkExpiries();
-        await until(async () => (await trial.names()).length === 0, 'the end of all keys');
-      },
-    );
+    it.each(together)('reports the lease as gone and leaves no key without expiry ($mode)', async (wish) => {
+      const { backend } = await trial.connect();
+      const grant = await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
+      await trial.admin.del(`${NAME}:group`);
+      expect(await backend.renew([grant])).toEqual(['gone']);
+      await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
+      await trial.admin.del(`${NAME}:group`);
+      await backend.claim(grant.claim);
+      await trial.checkExpiries();
+      await until(async () => (await trial.names()).length === 0, 'the end of all keys');
+    });
 
-    it.each(together)(
-      'gives the lock to whoever waits when nobody holds it any more ($mode)',
-      async (wish) => {
-        const { backend } = await trial.connect();
-        for (const next of [wish, { mode: 'exclusive' }] as const) {
-          const holder = await granted(backend, trial.claim({ ...wish, take: 1, of: 1 }));
-          const place = await busy(backend, trial.claim({ queue: true }));
-          const other = await busy(backend, trial.claim({ ...next, queue: true }));
-          await trial.admin.del(`${NAME}:held`);
-          expect(await backend.renew([holder])).toEqual(['gone']);
-          const first = (await place.retry()) as Grant;
-          expect(first.fence).toBeGreaterThan(holder.fence);
-          await backend.release(first);
-          const second = (await other.retry()) as Grant;
-          expect(second.fence).toBeGreaterThan(first.fence);
-          await backend.release(second);
-        }
-      },
-    );
+    it.each(together)('grants the lock to a waiter once it has no holder ($mode)', async (wish) => {
+      const { backend } = await trial.connect();
+      for (const next of [wish, { mode: 'exclusive' }] as const) {
+        const holder = await granted(backend, trial.claim({ ...wish, take: 1, of: 1 }));
+        const place = await busy(backend, trial.claim({ queue: true }));
+        const other = await busy(backend, trial.claim({ ...next, queue: true }));
+        await trial.admin.del(`${NAME}:held`);
+        expect(await backend.renew([holder])).toEqual(['gone']);
+        const first = (await place.retry()) as Grant;
+        expect(first.fence).toBeGreaterThan(holder.fence);
+        await backend.release(first);
+        const second = (await other.retry()) as Grant;
+        expect(second.fence).toBeGreaterThan(first.fence);
+        await backend.release(second);
+      }
+    });
 
-    it('[37] drops a dead head of the line, though its last sign of life is gone', async () => {
+    it('[37] removes a dead queue head whose heartbeat was evicted', async () => {
       const { backend } = await trial.connect();
       const holder = await granted(backend, trial.claim({ ttlMs: 200 }));
       await busy(backend, trial.claim({ queue: true }));
@@ -362,7 +356,7 @@ describe('a Redis server in trouble', () => {
       const startMs = performance.now();
       const next = await waitFor(backend, claims[0]!);
       expect(next.fence).toBeGreaterThan(holder.fence);
-      // till the end of the lease, and a second from then on; else it would be kept for ever
+      // The entry must expire one second after the lease.
       expect(performance.now() - startMs).toBeLessThan(SLACK_MS);
     });
   });

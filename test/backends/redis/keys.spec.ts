@@ -20,7 +20,7 @@ describe('the keys on a Redis server', () => {
 
   const modes = [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', take: 2, of: 3 }] as const;
 
-  it.each(modes)('all expire, whatever is done in mode $mode', async (wish) => {
+  it.each(modes)('all have an expiry in mode $mode', async (wish) => {
     const { backend } = await trial.connect();
     const grant = await granted(backend, trial.claim(wish));
     await trial.checkExpiries();
@@ -36,7 +36,7 @@ describe('the keys on a Redis server', () => {
     await trial.checkExpiries();
   });
 
-  it.each(modes)('are gone when nobody holds or waits any more in mode $mode', async (wish) => {
+  it.each(modes)('are removed with the last holder and waiter in mode $mode', async (wish) => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim(wish));
     const waiter = trial.claim({ queue: true });
@@ -69,14 +69,14 @@ describe('the keys on a Redis server', () => {
     expect(names).toEqual(['beat', 'group', 'held', 'line', 'of'].map((part) => `{trial:key}:${part}`));
   });
 
-  it('remember the last fence once for all locks of a prefix', async () => {
+  it('store one fencing token per prefix', async () => {
     const { backend } = await trial.connect();
     for (let i = 0; i < 20; i++)
       await backend.release(await granted(backend, trial.claim({ key: `trial:${i}` })));
     expect(await trial.admin.keys('*')).toEqual(['{trial}:fence']);
   });
 
-  describe('for the last fence', () => {
+  describe('for the last fencing token', () => {
     const clock = new ManualClock();
     let locks: Locks;
     beforeEach(async () => {
@@ -99,7 +99,7 @@ describe('the keys on a Redis server', () => {
       return Number(/cmdstat_time:calls=(\d+)/.exec(stats)?.[1] ?? 0);
     };
 
-    it('[47] count on from one by the clock, which is looked at again after a moment', async () => {
+    it('[47] increment a clock-based token, and read the clock again after a pause', async () => {
       const [first = 0n, ...others] = await fences(20);
       expect(others).toEqual(others.map((_, nth) => first + BigInt(nth + 1)));
       expect(await looksAtTheClock()).toBe(1);
@@ -109,7 +109,7 @@ describe('the keys on a Redis server', () => {
       expect(await looksAtTheClock()).toBe(2);
     });
 
-    it('[47] are on the server what their holders are told, digit for digit', async () => {
+    it('[47] store exactly the token that the holder receives', async () => {
       const inAnHour = BigInt(Date.now() + 3_600_000) * 1_000n;
       const beforeZeros = (inAnHour / 10n ** 8n + 1n) * 10n ** 8n - 3n;
       await trial.admin.set('{trial}:fence', String(beforeZeros), 'PX', 60_000);
@@ -118,11 +118,11 @@ describe('the keys on a Redis server', () => {
         const held = await locks.inspect('key');
         expect([lease.fence, held?.holders[0]?.fence]).toEqual([beforeZeros + step, beforeZeros + step]);
       }
-      // the first fence and each inspection: the others were counted
+      // The first token and each inspection read the clock; the other tokens were incremented.
       expect(await looksAtTheClock()).toBe(1 + 4);
     });
 
-    it('[47] look at the clock by themselves when there is none to count from', async () => {
+    it('[47] fall back to the clock if the last token is missing', async () => {
       const before = await fences(3);
       await trial.admin.flushall();
       const after = await fences(3);
@@ -150,7 +150,7 @@ describe('the keys on a Redis server', () => {
     expect(held.map((snapshot) => snapshot?.holders.length)).toEqual(keys.map(() => 1));
   });
 
-  it('[32] are listed by prefix, held or only waited for, and pattern characters mean themselves', async () => {
+  it('[32] are listed by literal prefix, whether held or only awaited', async () => {
     const { backend } = await trial.connect();
     await granted(backend, trial.claim({ key: 'trial:a1' }));
     await granted(backend, trial.claim({ key: 'trial:a2', mode: 'shared' }));
@@ -173,7 +173,7 @@ describe('the keys on a Redis server', () => {
     expect(await listedKeys(backend, 'trial:')).toEqual(keys.sort());
   });
 
-  describe('[32] among a hundred thousand keys of others', () => {
+  describe('[32] among 100,000 unrelated keys', () => {
     const CALL_TIMEOUT_MS = 1_000;
     const clients: Redis[] = [];
     beforeEach(async () => {
@@ -185,7 +185,7 @@ describe('the keys on a Redis server', () => {
       await trial.admin.flushall();
     });
 
-    /** A service whose clock goes on by a tenth of its `callTimeout` with each page that it asks the server for. */
+    /** A service whose clock advances by a tenth of `callTimeout` per scanned page. */
     async function onASlowServer(
       wire: FaultProxy,
     ): Promise<{ locks: Locks; clock: ManualClock; pages: number }> {
@@ -205,7 +205,7 @@ describe('the keys on a Redis server', () => {
       return slow;
     }
 
-    it('are listed, though that takes many times as long as one call may take', async () => {
+    it('are listed even if the scan takes longer than callTimeout', async () => {
       await using wire = await FaultProxy.to(trial.server.port);
       const slow = await onASlowServer(wire);
       const { backend } = await trial.connect();
@@ -217,7 +217,7 @@ describe('the keys on a Redis server', () => {
       await slow.locks.stop();
     });
 
-    it('are not waited for when the server falls silent on the way', async () => {
+    it('fail to list if the server stops responding mid-scan', async () => {
       await using wire = await FaultProxy.to(trial.server.port);
       const slow = await onASlowServer(wire);
       const failed = failure(slow.locks.list().next());
@@ -240,7 +240,7 @@ describe('the keys on a Redis server', () => {
     expect(await trial.admin.keys('*')).toEqual(['app[1]:{trial}:fence']);
   });
 
-  it('[32] show who holds, lingers, died and waits, in every mode', async () => {
+  it('[32] show holders, lingering and expired leases, and waiters in every mode', async () => {
     const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '20s' }));
     for (const wish of modes) {
       const key = `trial:${wish.mode}`;
@@ -273,25 +273,22 @@ describe('the keys on a Redis server', () => {
     }
   });
 
-  it.each(modes)(
-    'all expire with a lockDelay as well, and nothing is left behind it in mode $mode',
-    async (wish) => {
-      const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '300ms' }));
-      const dead = await granted(backend, trial.claim({ ...wish, ttlMs: 100 }));
-      await trial.checkExpiries();
-      await sleep(150);
-      await trial.checkExpiries();
-      expect(await backend.release(dead, 5_000)).toBe('gone');
-      await sleep(300);
-      expect(await trial.names()).toEqual([]);
-    },
-  );
+  it.each(modes)('all expire after a lockDelay in mode $mode', async (wish) => {
+    const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '300ms' }));
+    const dead = await granted(backend, trial.claim({ ...wish, ttlMs: 100 }));
+    await trial.checkExpiries();
+    await sleep(150);
+    await trial.checkExpiries();
+    expect(await backend.release(dead, 5_000)).toBe('gone');
+    await sleep(300);
+    expect(await trial.names()).toEqual([]);
+  });
 
   it('are as cheap to claim and to release with a lockDelay as without', async () => {
     const cost = async (backend: LockBackend): Promise<string[]> => {
       await backend.release(await granted(backend, trial.claim()));
       await trial.admin.config('RESETSTAT');
-      // held for no time, whatever the machine does: behind longer holds one more command goes ahead of the release
+      // Simulates an instant release, since a longer hold adds a command.
       const grant = await granted(backend, trial.claim());
       await backend.release({ ...grant, sentAtMs: Infinity });
       const stats = await trial.admin.info('commandstats');

@@ -21,32 +21,29 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
 
   const wishes = [{}, { queue: true }, { mode: 'shared' }, { mode: 'permits', of: 3, queue: true }] as const;
 
-  it.each(wishes)(
-    '[11] by a connection that broke, is refused after its owner gave up (%j)',
-    async (wish) => {
-      const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}`));
-      const claim = trial.claim(wish);
-      road.hold();
-      const lost = failureOf(backend.claim(claim));
-      await until(() => road.isHolding, 'the claim on its way');
-      road.hangUp();
-      const deliver = road.open();
-      expect(await lost).toMatchObject({ certainty: 'unknown' });
-      await until(async () => {
-        return backend.abandon(claim).then(
-          () => true,
-          () => false,
-        );
-      }, 'the abandonment, over the next connection');
-      await trial.admin.config('RESETSTAT');
-      deliver();
-      await until(async () => (await trial.scriptCalls()) > 0, 'the arrival of the claim');
-      expect(await trial.names()).toEqual([]);
-      await granted(backend, trial.claim());
-    },
-  );
+  it.each(wishes)('[11] over a broken connection is refused once abandoned (%j)', async (wish) => {
+    const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}`));
+    const claim = trial.claim(wish);
+    road.hold();
+    const lost = failureOf(backend.claim(claim));
+    await until(() => road.isHolding, 'the claim on its way');
+    road.hangUp();
+    const deliver = road.open();
+    expect(await lost).toMatchObject({ certainty: 'unknown' });
+    await until(async () => {
+      return backend.abandon(claim).then(
+        () => true,
+        () => false,
+      );
+    }, 'the abandonment, over the next connection');
+    await trial.admin.config('RESETSTAT');
+    deliver();
+    await until(async () => (await trial.scriptCalls()) > 0, 'the arrival of the claim');
+    expect(await trial.names()).toEqual([]);
+    await granted(backend, trial.claim());
+  });
 
-  it('[11] is not sent again by a client of ours, whatever the URL says', async () => {
+  it('[11] is never resent by an owned client, regardless of URL options', async () => {
     const late = 'autoResendUnfulfilledCommands=true&maxRetriesPerRequest=20&enableOfflineQueue=true';
     const { backend } = await trial.connect(redis(`redis://127.0.0.1:${road.port}?${late}`));
     road.hold();
@@ -58,7 +55,7 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('[11] is refused as well when the core gave up on it, and leaves the key to others', async () => {
+  it('[11] is refused after the core timed out, leaving the key free', async () => {
     const locks = new Locks(redis(`redis://127.0.0.1:${road.port}`), {
       prefix: 'trial',
       callTimeout: '200ms',
@@ -78,7 +75,7 @@ describe('a claim that reaches a Redis server long after it was sent', () => {
     await locks.stop();
   });
 
-  it('costs the server a small mark for a minute', async () => {
+  it('leaves a small tombstone for one minute', async () => {
     const { backend } = await trial.connect();
     const claims = Array.from({ length: 100 }, () => trial.claim());
     await Promise.all(claims.map((claim) => backend.abandon(claim)));

@@ -5,20 +5,20 @@ import { busy, granted, RedisFixture, until } from '../../support/backends/redis
 
 const FEW = 100;
 const MANY = 1_000;
-/** How often each step is measured; the shortest counts, because another process may run in between. */
+/** The fastest sample counts, because other processes may interrupt. */
 const SAMPLES = 9;
 
-/** What a step cost the server. */
+/** The server cost of one operation. */
 interface Work {
   /** Commands, those inside of the script included. */
   readonly commands: number;
-  /** 0 for what can be measured only once: chance would decide. */
+  /** 0 if only one sample is possible, which would be too noisy. */
   readonly timeUs: number;
 }
 
 type Step = (nth: number) => Promise<unknown>;
 
-describe('the line on a Redis server', () => {
+describe('the cost of the Redis wait queue', () => {
   let trial: RedisFixture;
   let backend: LockBackend;
   beforeAll(async () => {
@@ -34,7 +34,7 @@ describe('the line on a Redis server', () => {
   };
 
   it.each(['exclusive', 'shared', 'permits'] as const)(
-    '[15] costs a step no more for a thousand places than for a hundred (%s)',
+    '[15] is the same per operation for 1,000 waiters as for 100 (%s)',
     async (mode) => {
       const few = await workByStep(mode, FEW);
       const many = await workByStep(mode, MANY);
@@ -52,7 +52,7 @@ describe('the line on a Redis server', () => {
     },
   );
 
-  /** A lock that is held, with so many places in its line; what each step on it costs. */
+  /** Measures each operation on a held lock with this many waiters. */
   async function workByStep(mode: LockMode, places: number): Promise<Map<string, Work>> {
     ({ backend } = await trial.connect());
     const wish = wishes[mode];
@@ -93,7 +93,7 @@ describe('the line on a Redis server', () => {
     return work;
   }
 
-  /** Everybody shows life before each step: else it would have to bury them. */
+  /** Sends heartbeats first, so that the operation has no expired entries to purge. */
   async function measured(claims: readonly Claim[], step: Step, samples = SAMPLES): Promise<Work> {
     const works: Work[] = [];
     for (let nth = 0; nth < samples; nth++) {
@@ -117,8 +117,8 @@ describe('the line on a Redis server', () => {
     return { commands, timeUs };
   }
 
-  it('[39] lets a crowd of readers in by hints alone, whoever of them asks first', () =>
-    // whoever shows no life for a second is not told
+  it('[39] admits many readers through notifications alone, in any retry order', () =>
+    // Waiters without a heartbeat for a second are not notified.
     retryOnOverload(async () => {
       await trial.clear();
       ({ backend } = await trial.connect());
@@ -132,14 +132,14 @@ describe('the line on a Redis server', () => {
       await backend.release(writer);
       while (inside.size < readers.length) {
         await until(() => told.length > 0, `a hint for more than ${inside.size} of them`, 10_000);
-        // the last one who was told asks first
+        // The last one notified retries first.
         for (let place = told.pop(); place; place = told.pop())
           if ('fence' in (await place.retry())) inside.add(place);
       }
       expect((await backend.inspect('trial:key'))?.holders).toHaveLength(300);
     }));
 
-  it('[37] buries a crowd that died in the line a part at a time, and goes on with the next', async () => {
+  it('[37] purges many dead waiters in batches and serves the next live one', async () => {
     ({ backend } = await trial.connect());
     const holder = await granted(backend, trial.claim());
     const { backend: there } = await trial.connect();
@@ -155,7 +155,7 @@ describe('the line on a Redis server', () => {
       if ((await backend.stay?.([claim]))?.[0]) answer = await next.retry();
       return 'fence' in answer;
     }, 'the turn of the one behind them');
-    // a slow machine may take its time, and one after the other they would take a quarter of an hour
+    // Generous for a slow machine; expiring them one by one would take 15 minutes.
     expect(performance.now() - freedMs).toBeLessThan(15_000);
     expect((await backend.inspect('trial:key'))?.waiting).toBe(0);
   });

@@ -10,7 +10,7 @@ const clusterOf = ({ nodes }: RedisClusterTopology, options: object) =>
   createCluster({ rootNodes: nodes.map((socket) => ({ socket })), ...options });
 type ClusterClient = ReturnType<typeof clusterOf>;
 
-describe('locks on a Redis cluster, with a client of node-redis', () => {
+describe('locks on a Redis cluster with node-redis', () => {
   const trial = new BackendFixture();
   const clients: ClusterClient[] = [];
   let world: RedisClusterTopology;
@@ -36,7 +36,7 @@ describe('locks on a Redis cluster, with a client of node-redis', () => {
 
   testMoves(trial, () => world, connect);
 
-  it('knows all its nodes with their roles, though the client has no connection to the replicas', async () => {
+  it('reports all nodes and roles without connections to the replicas', async () => {
     const { backend } = await connect();
     const nodes = await backend.nodes();
     expect(nodes.map(({ role, state }) => `${role} ${state}`).sort()).toEqual([
@@ -59,7 +59,7 @@ describe('locks on a Redis cluster, with a client of node-redis', () => {
     expect(reports).toEqual([]);
   });
 
-  it('leaves it open, and without a listener of ours', async () => {
+  it('leaves the client open and removes its listeners', async () => {
     const mine = client();
     await mine.connect();
     const emitters = [mine, ...(await Promise.all(mine.masters.map((node) => mine.nodeClient(node))))];

@@ -7,7 +7,7 @@ import { listed } from '../../support/backends/listed.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { failureOf, granted, RedisFixture, until, waitFor } from '../../support/backends/redis-fixture.js';
 
-it('warns of a Redis that grants locks without the replicas that it is told to have', async () => {
+it('warns if the server ignores min-replicas-to-write for scripts', async () => {
   const trial = await RedisFixture.open('--min-replicas-to-write', '1');
   const warningsOf = async (version: string): Promise<string[]> => {
     const info = (text: string): string => text.replace(/redis_version:.*/, `redis_version:${version}`);
@@ -44,7 +44,7 @@ describe('a cluster behind one address', () => {
   });
   afterAll(() => server.stop());
 
-  /** It does not say that it is one, and no client is redirected. */
+  /** Reports standalone mode and never redirects. */
   const info = (text: string): string => text.replace('redis_mode:cluster', 'redis_mode:standalone');
   const withoutKeys = ([command, , keyCount]: readonly string[]): string | undefined =>
     command?.startsWith('eval') && keyCount === '0'
@@ -54,7 +54,7 @@ describe('a cluster behind one address', () => {
   it.each<[string, Dialect]>([
     ['scripts with keys of two slots', { info }],
     ['scripts without keys either', { info, refusal: withoutKeys }],
-  ])('keeps locks, though it takes no %s', async (_, dialect) => {
+  ])('supports locks although it accepts no %s', async (_, dialect) => {
     await using wire = await emulate(dialect, server.port);
     const { backend, reports } = await trial.start(redis(wire.url));
     const grants = [];
@@ -71,7 +71,7 @@ describe('a cluster behind one address', () => {
     expect(reports).toEqual([]);
   });
 
-  it('says what to allow a user whose rights hide it', async () => {
+  it('names the missing ACL pattern if that prevents detection', async () => {
     const rules = ['on', '>x', '&*', '+@all'];
     await server.call('ACL', 'SETUSER', 'ann', ...rules, '~{trial*');
     await using wire = await emulate({ info }, server.port);
@@ -84,7 +84,7 @@ describe('a cluster behind one address', () => {
     await granted((await trial.start(redis(url))).backend, trial.claim());
   });
 
-  it('is refused at the start when scripts may not touch what they were not given', async () => {
+  it('is rejected at startup if scripts cannot access undeclared keys', async () => {
     const refusal = ([command, source]: readonly string[]): string | undefined =>
       command === 'eval' && source?.includes(':held')
         ? 'ERR script tried accessing undeclared key'

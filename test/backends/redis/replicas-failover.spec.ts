@@ -13,7 +13,7 @@ class Trial extends BackendFixture implements AsyncDisposable {
   }
 }
 
-it('[46] no lock that replicas acknowledged is lost in a fail-over that loses what they do not have', async () => {
+it('[46] keeps every acknowledged lock through a lossy failover', async () => {
   await using world = await RedisSentinelTopology.start();
   for (let round = 0; round < FAIL_OVERS; round++) {
     await using trial = new Trial();

@@ -66,7 +66,7 @@ describe('locks that replicas have to acknowledge', () => {
     },
   );
 
-  it('[46] are not granted while too few acknowledge, by word of how many did', async () => {
+  it('[46] are not granted with too few acknowledgements, and the error gives the count', async () => {
     const { backend } = await trial.connect(one());
     replica.freeze();
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
@@ -83,7 +83,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(message).toContain('within 100 ms');
   });
 
-  it('[46] that were not acknowledged are taken back, and their callers told', async () => {
+  it('[46] are released and reported as failed if unacknowledged', async () => {
     const locks = await service();
     replica.freeze();
     const failure: unknown = await locks.acquire('key', { wait: 0 }).catch((error: unknown) => error);
@@ -94,7 +94,7 @@ describe('locks that replicas have to acknowledge', () => {
     await granted(backend, trial.claim());
   });
 
-  it('[46] come to whoever waits as soon as the replicas are back', async () => {
+  it('[46] are granted to waiters once the replicas return', async () => {
     const locks = await service();
     replica.freeze();
     const waiting = locks.acquire('key', { wait: '30s' });
@@ -105,7 +105,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[46] are renewed with certainty only when it was acknowledged; a loss is the word of the primary', async () => {
+  it('[46] need acknowledgement to confirm a renewal, but not a loss', async () => {
     const { backend } = await trial.connect(one());
     const grants = [
       await granted(backend, trial.claim()),
@@ -118,7 +118,7 @@ describe('locks that replicas have to acknowledge', () => {
     await until(async () => (await backend.renew(grants))[0] === 'renewed', 'an acknowledged renewal');
   });
 
-  it('[46] are told to be lost in time when renewals are not acknowledged', async () => {
+  it('[46] are reported lost before expiry if renewals are unacknowledged', async () => {
     const locks = await service({ ttl: '1500ms' });
     const lease = await locks.acquire('key', { wait: 0 });
     replica.freeze();
@@ -127,7 +127,7 @@ describe('locks that replicas have to acknowledge', () => {
     replica.thaw();
   });
 
-  it('have fences for turns only when a replica knows of them', async () => {
+  it('reserve fencing tokens for `turns` only with acknowledgement', async () => {
     const { backend } = await trial.connect(one());
     const grant = await granted(backend, trial.claim());
     expect(await backend.reserve?.(grant, 10)).toBeGreaterThan(grant.fence);
@@ -138,7 +138,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await backend.release(grant)).toBe('released');
   });
 
-  it('are released, abandoned and looked at without replicas', async () => {
+  it('are released, abandoned and inspected without replicas', async () => {
     const { backend } = await trial.connect(one());
     const grant = await granted(backend, trial.claim());
     await busy(backend, trial.claim({ queue: true }));
@@ -148,7 +148,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await backend.evict('trial:key')).toBe(false);
   });
 
-  it('[46] are handed on within a process by grants that count as well', async () => {
+  it('[46] need acknowledgement for handoffs within a process', async () => {
     const { backend } = await trial.connect(one());
     const first = await granted(backend, trial.claim());
     replica.freeze();
@@ -158,7 +158,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await next).toMatchObject({ certainty: 'unknown' });
   });
 
-  it('cost one question to the replicas for all claims of a turn', async () => {
+  it('share one WAIT among the claims of a tick', async () => {
     const { backend } = await trial.connect(one());
     await trial.admin.config('RESETSTAT');
     const claims = Array.from({ length: 500 }, (_, n) => trial.claim({ key: `trial:${n}` }));
@@ -168,7 +168,7 @@ describe('locks that replicas have to acknowledge', () => {
     for (const { key } of claims.slice(-20)) expect(await replica.call('EXISTS', `{${key}}`)).toBe(1);
   });
 
-  it('[46] are denied by a server that has too few replicas by its own rule', async () => {
+  it('[46] are denied if min-replicas-to-write is not met', async () => {
     const { backend } = await trial.connect(one());
     await trial.admin.config('SET', 'min-replicas-to-write', '2');
     const { message, certainty } = await failureOf(backend.claim(trial.claim()));
@@ -176,7 +176,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(message).toContain('too few of its replicas are reachable');
   });
 
-  it('[46] do not count when the connection broke before the answer of the replicas: it may be another server by then', async () => {
+  it('[46] are unconfirmed if the connection breaks during WAIT', async () => {
     const client = new Redis(trial.server.url, { retryStrategy: () => 20 });
     own.push(client);
     client.on('error', () => undefined);
@@ -184,7 +184,7 @@ describe('locks that replicas have to acknowledge', () => {
     replica.freeze();
     const failure = failureOf(backend.claim(trial.claim()));
     await until(async () => /cmd=wait/.test(String(await trial.admin.client('LIST'))), 'the wait');
-    // this client asks again over the next connection what it asked over the last
+    // This client resends in-flight commands after a reconnect.
     const broken = client.stream;
     client.disconnect(true);
     await until(() => client.stream !== broken && client.status === 'ready', 'the next connection');
@@ -192,7 +192,7 @@ describe('locks that replicas have to acknowledge', () => {
     expect(await failure).toMatchObject({ certainty: 'unknown' });
   });
 
-  it('[46] are refused at the start, in a sentence, where too few replicas are in reach', async () => {
+  it('[46] fail at startup if too few replicas are connected', async () => {
     const { message } = await failureOf(
       redis(trial.server.url, { replicas: 2 }).start({
         clock: trial.clock,

@@ -18,7 +18,7 @@ const runs =
   ([name, hash]) =>
     name === 'evalsha' && hash === sha;
 
-describe('a client that was handed in, and sends again what was in flight when its connection broke', () => {
+describe('a user-supplied client that resends in-flight commands', () => {
   let trial: RedisFixture;
   let wire: FaultProxy;
   let client: Redis;
@@ -46,7 +46,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     return locks;
   }
 
-  it('[30] makes no loss of a release that the server carried out twice', async () => {
+  it('[30] does not report a loss after a duplicated release', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const lost = wire.loseReply(runs(releaseScript));
@@ -55,7 +55,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect(await released).toBe(true);
   });
 
-  it('[30] makes no loss of a release when the scripts are gone by the second time', async () => {
+  it('[30] does not report a loss if the resent release gets NOSCRIPT', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const lost = wire.loseReply(runs(releaseScript));
@@ -65,7 +65,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect(await released).toBe(true);
   });
 
-  it('[32] takes a key from the one who had it, not from whoever has it the second time', async () => {
+  it('[32] does not evict the next holder with a resent eviction', async () => {
     const self = await service();
     const { backend } = await trial.connect();
     await granted(backend, trial.claim());
@@ -77,7 +77,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect(await backend.release(next)).toBe('released');
   });
 
-  it('[30] makes no loss of a hand-off that the server carried out twice', async () => {
+  it('[30] does not report a loss after a duplicated handoff', async () => {
     const self = await service();
     const lease = await self.acquire('key');
     const next = self.acquire('key', { wait: '5s' });
@@ -91,7 +91,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect(await second.release()).toBe(true);
   });
 
-  it('makes no denial of a claim that was granted, and denied the second time', async () => {
+  it('does not report a granted claim as denied if its resend is refused', async () => {
     const { backend } = await trial.connect(redis(client));
     const claim = trial.claim();
     const lost = wire.loseReply(runs(claimScript));
@@ -110,7 +110,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect((await backend.inspect('trial:key'))?.holders).toMatchObject([{ owner: claim.owner }]);
   });
 
-  it('is denied what it refuses the first time', async () => {
+  it('reports a refusal of the first attempt as denied', async () => {
     const { backend } = await trial.connect(redis(client));
     await trial.admin.config('SET', 'min-replicas-to-write', '3');
     try {
@@ -120,7 +120,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     }
   });
 
-  it('is not believed when it was made to put a step into a transaction of others', async () => {
+  it("does not trust a reply from inside the application's transaction", async () => {
     const { backend } = await trial.connect(redis(client));
     const grant = await granted(backend, trial.claim());
     await client.multi({ pipeline: false });
@@ -130,7 +130,7 @@ describe('a client that was handed in, and sends again what was in flight when i
     expect(await backend.release(grant)).toBe('released');
   });
 
-  it('is given nothing to keep for later while its connection is being closed', async () => {
+  it('queues no command while its connection is closing', async () => {
     const { backend } = await trial.connect(redis(client));
     wire.pause();
     client.disconnect(true);
@@ -151,18 +151,18 @@ describe('a client that was handed in, and sends again what was in flight when i
   });
 });
 
-describe('whether an answer may be the second one', () => {
+describe('resend detection', () => {
   const clock = new ManualClock();
   const cluster = (options: object): Cluster => new Cluster([{ port: 1 }], { lazyConnect: true, ...options });
 
-  it('goes by the pause that a cluster makes before it sends anything again', async () => {
+  it("uses a cluster client's retry delay", async () => {
     const repeated = resendTracker(cluster({ retryDelayOnFailover: 100 }), clock)();
     expect(repeated()).toBe(false);
     await clock.advance(99);
     expect(repeated()).toBe(true);
   });
 
-  it('is no where nothing is sent again', async () => {
+  it('is negative if resending is disabled', async () => {
     const patient = resendTracker(cluster({ retryDelayOnFailover: 0 }), clock)();
     await clock.advance(60_000);
     expect(patient()).toBe(false);

@@ -9,7 +9,7 @@ import { RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 const SECOND_MS = 1_000;
 
-describe('a crowd on a Redis server', () => {
+describe('the Redis backend at scale', () => {
   let trial: RedisFixture;
   const services: Locks[] = [];
   beforeAll(async () => {
@@ -44,7 +44,7 @@ describe('a crowd on a Redis server', () => {
     return list.split('\n').length;
   }
 
-  it('[15] waits on five thousand keys over two connections, and shows life for all in a few calls', async () => {
+  it('[15] waits on 5,000 keys with two connections and batched heartbeats', async () => {
     const keys = named(5_000);
     const [holder, waiter] = [await service(), await service()];
     const leases = await hold(holder, keys);
@@ -57,7 +57,7 @@ describe('a crowd on a Redis server', () => {
     const startMs = performance.now();
     await sleep(5 * SECOND_MS);
     const seconds = (performance.now() - startMs) / SECOND_MS;
-    // 20 for the signs of life of each 300 ms; a tenth of all ask anew at each of them: 500
+    // Per 300 ms: 20 heartbeat batches, and 500 retries (a tenth of the waiters).
     expect((await trial.scriptCalls()) / seconds).toBeLessThan(1.25 * (520 / 0.3));
     expect(await connections()).toBe(before);
     expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(2);
@@ -67,7 +67,7 @@ describe('a crowd on a Redis server', () => {
     await waiting;
   });
 
-  it('[15] serves ten thousand callers of one key in one process in order, with one place in the line', async () => {
+  it('[15] serves 10,000 local callers in order with one queue entry', async () => {
     const [holder, crowd] = [await service(), await service()];
     const lease = await holder.acquire('k', { wait: 0 });
     const served: number[] = [];
@@ -83,7 +83,7 @@ describe('a crowd on a Redis server', () => {
     expect(await trial.scriptCalls()).toBeLessThan(2.2 * 10_000);
   });
 
-  it('[28] keeps ten thousand leases for three of their ttls, in a few calls a renewal and two kilobytes each', async () => {
+  it('[28] renews 10,000 leases for three TTLs, in batches and with 2 KB each', async () => {
     const locks = await service();
     const keys = named(10_000);
     await hold(locks, ['warm-up']);

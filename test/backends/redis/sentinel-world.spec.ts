@@ -1,14 +1,14 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 
-describe('a world of Sentinels', () => {
+describe('the Sentinel fixture', () => {
   let world: RedisSentinelTopology;
   beforeAll(async () => {
     world = await RedisSentinelTopology.start();
   });
   afterAll(() => world.stop());
 
-  it('keeps what was written through a clean fail-over', async () => {
+  it('keeps writes in a clean failover', async () => {
     const before = await world.primary();
     await before.call('SET', 'written', '1');
     await before.call('WAIT', 2, 1000);
@@ -19,7 +19,7 @@ describe('a world of Sentinels', () => {
     expect(await world.replicas()).toContain(before);
   });
 
-  it('loses acknowledged writes in a losing one, and the old primary comes back as a replica', async () => {
+  it('loses acknowledged writes in a lossy failover, and rejoins the old primary as a replica', async () => {
     const before = await world.primary();
     await before.call('SET', 'kept', '1');
     await before.call('WAIT', 2, 1000);
@@ -30,7 +30,7 @@ describe('a world of Sentinels', () => {
     expect(await world.replicas()).toContain(before);
   });
 
-  it('replaces a primary that is frozen', async () => {
+  it('replaces a paused primary', async () => {
     const before = await world.primary();
     before.freeze();
     const after = await world.successorOf(before);

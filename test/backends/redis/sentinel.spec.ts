@@ -24,7 +24,7 @@ describe('locks behind Redis Sentinels', () => {
   const connect = (more: object = {}): Promise<Client> =>
     trial.start(redis({ sentinels: world.sentinels, name: world.name, ...more }));
 
-  it('knows the primary, the replicas and the Sentinels, also those that are dead', async () => {
+  it('reports the primary, replicas and Sentinels, including dead ones', async () => {
     const { backend } = await connect();
     const before = await backend.nodes();
     expect(before.map(({ role, state }) => `${role} ${state}`)).toEqual([
@@ -45,7 +45,7 @@ describe('locks behind Redis Sentinels', () => {
     ]);
   });
 
-  it('take all but the address from a URL that is given as well', async () => {
+  it('takes everything but the address from an additional URL', async () => {
     const { backend } = await trial.start(
       redis('redis://ignored/2', { sentinels: world.sentinels, name: world.name }),
     );
@@ -58,7 +58,7 @@ describe('locks behind Redis Sentinels', () => {
     { what: 'a client of the application', target: () => redis(client({})) },
   ];
 
-  it.each(targets)('goes on after a clean fail-over, with $what', async ({ target }) => {
+  it.each(targets)('continues after a clean failover, with $what', async ({ target }) => {
     const { backend, doubts } = await trial.start(target());
     const holder = await granted(backend, trial.claim());
     const place = await busy(backend, trial.claim({ queue: true }));
@@ -68,7 +68,7 @@ describe('locks behind Redis Sentinels', () => {
     await world.failOver();
     await until(() => doubts.includes(undefined) && ear.hints > 0, 'the doubt and a hint');
     await renewed(backend, holder);
-    // it was silent for long, and has lost its place in the line
+    // Its queue entry has expired by now.
     await place.retry();
     const { hints } = ear;
     expect(await backend.release(holder)).toBe('released');
@@ -77,7 +77,7 @@ describe('locks behind Redis Sentinels', () => {
     expect(next.fence).toBeGreaterThan(holder.fence);
   });
 
-  it.each(targets)('goes on after the primary died, with $what', async ({ target }) => {
+  it.each(targets)('continues after the primary dies, with $what', async ({ target }) => {
     const { backend, doubts } = await trial.start(target());
     const holder = await granted(backend, trial.claim());
     const before = await world.primary();
@@ -87,7 +87,7 @@ describe('locks behind Redis Sentinels', () => {
     await renewed(backend, holder);
   });
 
-  it('leaves a primary that was frozen', async () => {
+  it('leaves a paused primary', async () => {
     const { backend } = await connect();
     const holder = await granted(backend, trial.claim());
     const before = await world.primary();
@@ -97,7 +97,7 @@ describe('locks behind Redis Sentinels', () => {
     await renewed(backend, holder);
   });
 
-  it('leaves a primary that was frozen and is being connected to, with a client of the application', async () => {
+  it("leaves a paused primary during a user-supplied client's handshake", async () => {
     const mine = client({ disconnectTimeout: 50 });
     const { backend } = await trial.start(redis(mine));
     const holder = await granted(backend, trial.claim());
@@ -110,7 +110,7 @@ describe('locks behind Redis Sentinels', () => {
     await renewed(backend, holder);
   });
 
-  it.each(targets)('leaves an old primary that nobody demoted, with $what', async ({ target }) => {
+  it.each(targets)('leaves an old primary that was not demoted, with $what', async ({ target }) => {
     const { backend } = await trial.start(target());
     const before = await world.primary();
     await before.call('ACL', 'SETUSER', 'default', '-slaveof', '-replicaof');
@@ -128,9 +128,9 @@ describe('locks behind Redis Sentinels', () => {
     }
   });
 
-  it('denies what a demoted primary refuses, and asks the Sentinels anew', async () => {
+  it('denies requests to a demoted primary and queries the Sentinels again', async () => {
     await using primary = await RedisServer.start();
-    // one that would need another's vote to do anything itself
+    // A Sentinel that cannot reach its quorum alone.
     const file = [`sentinel monitor lone 127.0.0.1 ${primary.port} 2`];
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });
     const sentinels = [{ host: '127.0.0.1', port: guard.port }];
@@ -151,7 +151,7 @@ describe('locks behind Redis Sentinels', () => {
     }
   });
 
-  it('says in a sentence that the Sentinels know no such primary', async () => {
+  it('explains an unknown primary name', async () => {
     const { certainty, message } = await failureOf(connect({ name: 'nobody' }));
     expect(certainty).toBe('denied');
     expect(message).toMatch(
@@ -159,14 +159,14 @@ describe('locks behind Redis Sentinels', () => {
     );
   });
 
-  it('says in a sentence that no Sentinel is there', async () => {
+  it('explains that no Sentinel is reachable', async () => {
     const port = await freePort();
     const { message } = await failureOf(connect({ sentinels: [{ host: '127.0.0.1', port }] }));
     expect(message).toContain('cannot be reached (');
     expect(message).toContain(`127.0.0.1:${port}`);
   });
 
-  it('says in a sentence what is behind an address that was mistaken for another', async () => {
+  it('explains an address that leads to the wrong kind of server', async () => {
     const [guard] = world.sentinelServers;
     const [server] = world.servers;
     const address = (of: RedisServer | undefined): object => ({ host: '127.0.0.1', port: of!.port });
@@ -187,7 +187,7 @@ describe('locks behind Redis Sentinels', () => {
     );
   });
 
-  it('works when the first Sentinel is dead, and when it is frozen', async () => {
+  it('works if the first Sentinel is dead or paused', async () => {
     const [first] = world.sentinelServers;
     await first!.kill();
     const { backend } = await connect();

@@ -21,7 +21,7 @@ import {
 import { Tunnel } from '../../support/network/tunnel.js';
 import { freePort } from '../../support/network/ports.js';
 
-/** What docs/backends/redis.md lets the user do who keeps the locks of the prefix `shop`. */
+/** The ACL that docs/backends/redis.md recommends for the prefix `shop`. */
 const page = readFileSync(new URL('../../../docs/backends/redis.md', import.meta.url), 'utf8');
 const rulesOnPage = /^ACL SETUSER locks on >secret (.+)$/m.exec(page)?.[1] ?? '';
 
@@ -35,21 +35,21 @@ describe('starting on a Redis server', () => {
 
   const refusal = async (backend: LockBackend): Promise<string> => {
     const { message, certainty } = await failureOf(trial.connect(backend));
-    // who cannot be reached may be there in a moment, and a replica may be promoted
+    // Retryable: a server may come up, and a replica may be promoted.
     expect(certainty).toBe(
       /cannot be reached|it is a read-only replica/.test(message) ? 'unknown' : 'denied',
     );
     return message;
   };
 
-  it('fails in a sentence when nobody listens there', async () => {
+  it('explains a refused connection', async () => {
     const address = `127.0.0.1:${await freePort()}`;
     expect(await refusal(redis(`redis://${address}`))).toBe(
       `Redis at ${address} cannot be reached (connect ECONNREFUSED ${address}): start it, or correct the address given to redis().`,
     );
   });
 
-  it('fails in a sentence, without the password, when the password is wrong', async () => {
+  it('explains a wrong password without printing it', async () => {
     await trial.admin.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
     const backend = redis(`redis://ann:wr0ng@127.0.0.1:${trial.server.port}`);
     const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
@@ -57,7 +57,7 @@ describe('starting on a Redis server', () => {
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
-  it('fails in a sentence when a password is missing', async () => {
+  it('explains a missing password', async () => {
     await trial.admin.config('SET', 'requirepass', 'secret');
     try {
       expect(await refusal(redis(trial.server.url))).toContain(
@@ -68,7 +68,7 @@ describe('starting on a Redis server', () => {
     }
   });
 
-  it('fails in a sentence when the user may not run scripts', async () => {
+  it('explains an ACL that denies scripts', async () => {
     await trial.admin.call('ACL', 'SETUSER', 'bob', 'on', '>x', '~*', '&*', '+@all', '-@scripting');
     const backend = redis(`redis://bob:x@127.0.0.1:${trial.server.port}`);
     expect(await refusal(backend)).toContain("cannot be used: the user's ACL does not allow it (NOPERM");
@@ -83,7 +83,7 @@ describe('starting on a Redis server', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('needs no more of an ACL than its page says', async () => {
+  it('works with the documented ACL', async () => {
     const rules = ['on', '>x', ...rulesOnPage.replace('{shop', '{trial').split(' ')];
     // as it is before Redis 7
     await trial.admin.config('SET', 'acl-pubsub-default', 'allchannels');
@@ -105,7 +105,7 @@ describe('starting on a Redis server', () => {
     expect(reports).toEqual([]);
   });
 
-  it('reports that the user may not publish, and works without hints', async () => {
+  it('warns and polls if the ACL denies publishing', async () => {
     const rules = ['on', '>x', '~*', '&*', '+@all', '-publish'];
     await trial.admin.call('ACL', 'SETUSER', 'gus', ...rules);
     const { backend, reports } = await trial.connect(redis(`redis://gus:x@127.0.0.1:${trial.server.port}`));
@@ -119,13 +119,13 @@ describe('starting on a Redis server', () => {
     expect(await backend.release(holder)).toBe('released');
   });
 
-  it('tries every command that a script uses', () => {
+  it('probes every command that a script uses', () => {
     const used = allScripts.flatMap(({ source }) => [...source.matchAll(/\b(?:call|pcall)\('(\w+)'/g)]);
     const tried = [...checkAclScript.source.matchAll(/\{ '(\w+)'/g)].map(([, command]) => command);
     expect(new Set(tried)).toEqual(new Set(used.map(([, command]) => command)));
   });
 
-  it('says how far the clock of the server is from ours', async () => {
+  it('reports clock skew', async () => {
     const now = jest
       .spyOn(Date, 'now')
       .mockImplementation(() => performance.timeOrigin + performance.now() - 3_600_000);
@@ -141,7 +141,7 @@ describe('starting on a Redis server', () => {
     }
   });
 
-  it('warns of settings of a client by which it does things late', async () => {
+  it('warns of client settings that cause late resends', async () => {
     const warningsOf = async (options: object): Promise<string[]> => {
       const client = new Redis({ port: trial.server.port, ...options });
       const { reports, backend } = await trial.connect(redis(client));
@@ -169,7 +169,7 @@ describe('starting on a Redis server', () => {
     );
   });
 
-  it('leaves a server that became a replica when its address leads to another one by now', async () => {
+  it('reconnects after a demotion, in case the address leads to the new primary', async () => {
     const next = await RedisServer.start();
     await using tunnel = await Tunnel.to(trial.server.port);
     const { backend } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}`));
@@ -206,7 +206,7 @@ describe('starting on a Redis server', () => {
     expect(await trial.admin.dbsize()).toBe(0);
   });
 
-  it('grants nothing on a server that lacks the database and is at the address by now', async () => {
+  it('grants nothing after reconnecting to a server that lacks the database', async () => {
     await using next = await RedisServer.start('--databases', '2');
     await using tunnel = await Tunnel.to(trial.server.port);
     const { backend, reports } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}/3`));
@@ -235,11 +235,11 @@ describe('starting on a Redis server', () => {
     [{ cluster: 'redis://h:1/2' }, undefined, 'a cluster only has database 0'],
     [{ cluster: ['redis://h:1/2'] }, undefined, 'a cluster only has database 0'],
     [{ cluster: ['redis://h:1'], redisOptions: { db: 2 } }, undefined, 'a cluster only has database 0'],
-  ])('refuses %j, a part of which would not count', (target, options, why) => {
+  ])('rejects %j, which would be partly ignored', (target, options, why) => {
     expect(() => redis(target as string, options)).toThrow(why);
   });
 
-  it('fails in a sentence on a replica', async () => {
+  it('explains that the server is a replica', async () => {
     await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
     try {
       expect(await refusal(redis(trial.server.url))).toContain(
@@ -250,7 +250,7 @@ describe('starting on a Redis server', () => {
     }
   });
 
-  it('waits for a replica that is promoted meanwhile, and else says what it is', async () => {
+  it("waits for a replica's promotion, and otherwise reports its role", async () => {
     await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
     const start = async (startTimeout: '300ms' | '60s'): Promise<boolean> => {
       const locks = new Locks(redis(trial.server.url), { startTimeout });
@@ -292,7 +292,7 @@ describe('starting on a Redis server', () => {
     expect(await refusal(redis(closed))).toContain('the supplied client is closed');
   });
 
-  it('refuses the client of another package, in place of going to a server that nobody named', () => {
+  it('rejects an unsupported client instead of defaulting to localhost', () => {
     const foreign = { connect: () => undefined, evalSha: () => undefined };
     expect(() => redis(foreign)).toThrow(
       'redis() received an unsupported client; pass an ioredis Redis or Cluster, a node-redis client from `createClient`, `createCluster` or `createSentinel`, or the server address.',
@@ -317,7 +317,7 @@ describe('starting on a Redis server', () => {
     expect(check({ redis_mode: 'sentinel' })).toThrow('it is a Sentinel');
   });
 
-  it('reports that the server may throw locks away when its memory is full', async () => {
+  it('warns of an eviction policy', async () => {
     await trial.admin.config('SET', 'maxmemory', '1gb', 'maxmemory-policy', 'volatile-lru');
     try {
       const { reports } = await trial.connect();
@@ -329,7 +329,7 @@ describe('starting on a Redis server', () => {
     }
   });
 
-  it('reports that the user may not listen, and works without hints', async () => {
+  it('warns and polls if the ACL denies subscribing', async () => {
     await trial.admin.call('ACL', 'SETUSER', 'eve', 'on', '>x', '~*', 'resetchannels', '+@all');
     const { backend, reports } = await trial.connect(redis(`redis://eve:x@127.0.0.1:${trial.server.port}`));
     expect(reports.map(({ message }) => message)).toEqual([
@@ -344,7 +344,7 @@ describe('starting on a Redis server', () => {
     expect(await place.retry()).toHaveProperty('fence');
   });
 
-  it('says before the start and after the stop that it is not running', async () => {
+  it('reports "not running" before start and after stop', async () => {
     const backend = redis(trial.server.url);
     expect((await failureOf(backend.claim(trial.claim()))).message).toContain('is not running');
     await trial.connect(backend);

@@ -11,7 +11,7 @@ interface Command {
   reject: (error: unknown) => void;
 }
 
-/** As the instrumentations of OpenTelemetry and Sentry do it: theirs around the command's, which they call unbound. */
+/** Wraps each command's callbacks and calls them unbound, like the OpenTelemetry and Sentry instrumentations. */
 function trace(client: Redis): string[] {
   const spans: string[] = [];
   const send = client.sendCommand.bind(client);
@@ -50,7 +50,7 @@ describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i'
   });
   afterAll(() => trial.close());
 
-  it('has its locks, and each step among its spans', async () => {
+  it('records a span for each lock operation', async () => {
     const grant = await granted(backend, trial.claim());
     expect(spans).toEqual(['evalsha']);
     await sleep(5);
@@ -58,14 +58,14 @@ describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i'
     expect(spans).toEqual(['evalsha', 'time', 'evalsha']);
   });
 
-  it('has them when the server has forgotten the scripts', async () => {
+  it('recovers from SCRIPT FLUSH', async () => {
     await trial.admin.script('FLUSH');
     const grant = await granted(backend, trial.claim());
     expect(spans).toEqual(['evalsha failed', 'eval']);
     expect(await backend.release(grant)).toBe('released');
   });
 
-  it('is served on when what traces it throws', async () => {
+  it('keeps working after the tracer throws', async () => {
     const send = client.sendCommand.bind(client);
     client.sendCommand = () => {
       throw new Error('no tracer');

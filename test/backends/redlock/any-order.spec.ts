@@ -20,11 +20,11 @@ interface Hold {
   untilMs: number;
 }
 
-/** Three clients who want one lock, on nodes and over connections to which anything happens. */
+/** Three clients contend for one lock under random node and network faults. */
 class Play {
   readonly faults: string[] = [];
   grants = 0;
-  /** Of them, those that came with a message. */
+  /** Grants that arrived by direct handoff. */
   takenOver = 0;
   private readonly clock = new ManualClock();
   private readonly quorum: SimulatedQuorum;
@@ -33,7 +33,7 @@ class Play {
   private lastFence = 0n;
   private owners = 0;
 
-  /** @param abstainsForMs how long a node that was restarted gives no vote */
+  /** @param abstainsForMs length of the restart quarantine */
   constructor(
     private readonly random: Random,
     private readonly size: number,
@@ -83,7 +83,7 @@ class Play {
     this.holds.delete(backend);
     const isFollowed = this.random.chance(0.5);
     const released = backend.release(grant, 0, isFollowed);
-    // in the same turn, so one step may do for both
+    // In the same tick, so that the release and the claim can be merged.
     const next = isFollowed ? this.claim(backend) : undefined;
     await released.catch(() => backend.abandon(grant.claim).catch(() => undefined));
     await next;
@@ -109,7 +109,6 @@ class Play {
     await backend.abandon(claim).catch(() => undefined);
   }
 
-  /** Or a while without one. */
   private hintFor(place: Place): Promise<void> {
     return new Promise((resolve) => {
       place.onHint(resolve);
@@ -156,7 +155,7 @@ async function playAll(
 }
 
 it.each([3, 5])(
-  '[44, 47] whatever happens to %d nodes, one holds it at a time, and fences rise',
+  '[44, 47] keeps mutual exclusion and increasing tokens under random faults on %d nodes',
   async (size) => {
     const { faults, grants, takenOver } = await playAll(size, TTL_MS);
     expect(faults).toEqual([]);
@@ -165,7 +164,7 @@ it.each([3, 5])(
   },
 );
 
-it('[44] they do not when nodes vote right after they have forgotten everything', async () => {
+it('[44] violates them without the restart quarantine', async () => {
   const { faults } = await playAll(3, 0);
   expect(faults).not.toEqual([]);
 });

@@ -15,7 +15,7 @@ import {
 import { RedisQuorum } from '../../support/servers/redis-quorum.js';
 import { until } from '../../support/until.js';
 
-/** Nominal ticks, by who ran them. */
+/** Scheduled tick times, by instance. */
 const runs: { readonly tick: string; readonly fence: bigint }[] = [];
 const led: string[] = [];
 
@@ -73,7 +73,7 @@ afterEach(async () => {
   await quorum?.stop();
 });
 
-it('[44, 51, 54] locks, elections and ticks work on a quorum, also while a minority is away', async () => {
+it('[44, 51, 54] runs locks, elections and ticks while a minority is unreachable', async () => {
   quorum = await RedisQuorum.start(3);
   const replicas = await Promise.all(['a', 'b', 'c'].map((name) => start(Jobs, name)));
   const jobs = replicas.map((app) => app.get(Jobs));
@@ -90,7 +90,7 @@ it('[44, 51, 54] locks, elections and ticks work on a quorum, also while a minor
   expect(led).toHaveLength(1);
 });
 
-it('[3] shards are refused at the start, with the reason', async () => {
+it('[3] rejects shards at startup, with the reason', async () => {
   quorum = await RedisQuorum.start(3);
   await expect(start(ShardedJobs, 'a')).rejects.toThrow(
     /has no shared locks, .* Independent nodes can establish a majority for one holder, but cannot count several holders/,

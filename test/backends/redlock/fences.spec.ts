@@ -9,7 +9,7 @@ const SEED = 20_261_220;
 
 const CLIENTS = 5;
 
-/** Grants one after the other while minorities come and go, on nodes whose clocks disagree: how often a fence did not rise. */
+/** Counts non-increasing tokens over sequential grants, with failing minorities and skewed node clocks. */
 async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
   const random = new Random(SEED);
   const clock = new ManualClock();
@@ -45,11 +45,11 @@ async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
   return falls;
 }
 
-it('[47] fences rise over 100,000 grants while random minorities are away, and clocks of nodes disagree', async () => {
+it('[47] increases fencing tokens over 100,000 grants despite node failures and clock skew', async () => {
   expect(await fallsOf(true, GRANTS)).toBe(0);
 });
 
-it('[47] they do not without being written back, which the traits say', async () => {
+it('[47] does not with `fenced: false`, as the traits declare', async () => {
   expect(await fallsOf(false, GRANTS / 10)).toBeGreaterThan(10);
   const { backend } = await new SimulatedQuorum(new ManualClock()).connect(false);
   expect(backend.traits.fence).toBe('none');

@@ -41,14 +41,14 @@ afterEach(async () => {
   await quorum?.stop();
 });
 
-it('[47] a node that takes a vote back after the last fence has expired keeps nothing for ever', async () => {
+it('[47] leaves no key without expiry when withdrawing a vote after its token expired', async () => {
   quorum = await RedisQuorum.start(1);
   const server = quorum.server(0);
   const name = voteName('app:a');
   const last = Date.now() * 1000;
   await server.call('SET', `${name}:fence`, last, 'PX', 10_000);
   expect(await vote('w', `${last + 1}`)).toBe(1);
-  // as ten minutes later
+  // Simulates ten minutes passing.
   await server.call('DEL', `${name}:fence`);
   expect(await ask(withdrawScript, 'w', '1')).toBe(1);
   expect(await quorum.names(0)).toEqual([]);
@@ -58,7 +58,7 @@ it.each([
   { how: 'abandoned', end: () => ask(abandonScript, 'late', '', '60000') },
   { how: 'taken back', end: () => ask(withdrawScript, 'late', '1', '', '60000') },
   { how: 'evicted', end: () => vote('late').then(() => ask(evictScript)) },
-])('[44] a node gives a free key to anybody but a try that was $how before it arrived', async ({ end }) => {
+])('[44] refuses a free key only to an attempt that was $how before it arrived', async ({ end }) => {
   quorum = await RedisQuorum.start(1);
   await end();
   expect(await vote('late')).toBe(0);
@@ -67,7 +67,7 @@ it.each([
   expect(await quorum.server(0).call('GET', voteName('app:a'))).toBe('other|1|60000|0|');
 });
 
-describe('redlock() refuses, in a sentence,', () => {
+describe('redlock() rejects', () => {
   it.each([
     { what: 'two nodes', options: { nodes: ['redis://a', 'redis://b'] }, why: 'received 2 nodes' },
     { what: 'an address that is missing', options: { nodes: ['redis://a', '', 'redis://c'] }, why: 'Node 2' },
@@ -97,7 +97,7 @@ describe('redlock() refuses, in a sentence,', () => {
     });
   });
 
-  it('[44] more nodes that are away than there may be, with a word on each', async () => {
+  it('[44] too many unreachable nodes, describing each', async () => {
     quorum = await RedisQuorum.start(3);
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
     const failure: unknown = await trial.start(quorum.backend()).catch((error: unknown) => error);
@@ -107,19 +107,19 @@ describe('redlock() refuses, in a sentence,', () => {
   });
 });
 
-describe('of nodes that keep their writes on disk', () => {
+describe('with durable nodes', () => {
   beforeEach(async () => {
     quorum = await RedisQuorum.start(5);
   });
 
-  it('[44] a minority may be away at the start, and takes part when it is back', async () => {
+  it('[44] starts without a minority and adds it when it returns', async () => {
     await Promise.all([quorum.server(3).kill(), quorum.server(4).kill()]);
     const locks = await serve();
     const lease = await locks.acquire('seat');
     expect(await locks.health({ maxAge: 0 })).toMatchObject({ status: 'degraded' });
     await Promise.all([quorum.server(3).restart(), quorum.server(4).restart()]);
     await until(async () => (await locks.health({ maxAge: 0 })).status === 'up', 'all nodes');
-    // the holder gets the votes that he lacks by his renewals
+    // Renewals restore the holder's missing votes.
     for (const nth of [3, 4])
       await until(
         async () => (await quorum.names(nth)).includes('{app:seat}:vote'),
@@ -131,7 +131,7 @@ describe('of nodes that keep their writes on disk', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[44, 22] with a majority frozen nobody is granted, every call ends, and holders are told in time', async () => {
+  it('[44, 22] with a majority paused, grants nothing, settles every call and notifies holders in time', async () => {
     const [holder, other] = [await serve(), await serve()];
     const lease = await holder.acquire('seat');
     const startMs = performance.now();
@@ -148,7 +148,7 @@ describe('of nodes that keep their writes on disk', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('[32, 44] with a node that hangs, locks are looked at and listed all the same', async () => {
+  it('[32, 44] inspects and lists locks despite an unresponsive node', async () => {
     const locks = await serve();
     const lease = await locks.acquire('seat');
     quorum.server(0).freeze();
@@ -160,7 +160,7 @@ describe('of nodes that keep their writes on disk', () => {
     expect(await lease.release()).toBe(true);
   });
 
-  it('[10, 44] a wait that was aborted leaves no key on any node, frozen ones included', async () => {
+  it('[10, 44] leaves no key after an aborted wait, even on paused nodes', async () => {
     const [holder, other] = [await serve(), await serve()];
     const lease = await holder.acquire('seat');
     const abort = new AbortController();
@@ -189,7 +189,7 @@ describe('of nodes that keep their writes on disk', () => {
     }
   });
 
-  it('[44] with a node away, two who want the same key at once do not wait for it', async () => {
+  it('[44] resolves contention without waiting for an unreachable node', async () => {
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
     const pair = [await serve(), await serve()];
     const startMs = performance.now();
@@ -201,19 +201,19 @@ describe('of nodes that keep their writes on disk', () => {
     expect(performance.now() - startMs).toBeLessThan(20_000);
   });
 
-  it('[3] a lock that is longer than a restarted node waits is refused, unless there is a maxTtl for it', async () => {
+  it('[3] refuses a TTL above maxTtl', async () => {
     const locks = await serve();
     await expect(locks.acquire('seat', { ttl: '1m' })).rejects.toThrow('raise maxTtl of redlock()');
     const patient = await serve({ maxTtl: '1m' });
     expect(await (await patient.acquire('seat', { ttl: '1m' })).release()).toBe(true);
-    // nobody renews it, so its nodes go by how long it lasts itself
+    // For an unrenewed lock, its own TTL sets the quarantine.
     const firm = await locks.acquire('seat', { ttl: '1m', renew: false });
     const adopted = await (await serve()).adopt(firm.handle());
     expect(await adopted.release()).toBe(true);
   });
 });
 
-it('of an even number is said what that is worth', async () => {
+it('warns of an even number of nodes', async () => {
   quorum = await RedisQuorum.start(4);
   const { reports } = await trial.start(quorum.backend());
   expect(reports.map(({ message }) => message)).toEqual([
@@ -221,14 +221,14 @@ it('of an even number is said what that is worth', async () => {
   ]);
 });
 
-describe('of nodes that forget everything when they are restarted', () => {
+describe('with non-durable nodes', () => {
   const TTL_MS = 3_000;
 
   beforeEach(async () => {
     quorum = await RedisQuorum.start(3, []);
   });
 
-  it('[44] none votes before the longest ttl has passed; until then nobody is granted, and the log says until when', async () => {
+  it('[44] grants nothing during the restart quarantine and logs its end', async () => {
     const { backend, reports } = await trial.start(quorum.backend({ durable: false, maxTtl: TTL_MS }));
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringMatching(
@@ -251,7 +251,7 @@ describe('of nodes that forget everything when they are restarted', () => {
     await backend.release(answer);
   });
 
-  it('[44] a holder with a bare majority that loses a vote is told before the next one is granted', async () => {
+  it('[44] notifies a holder that loses its bare majority before the next grant', async () => {
     const locks = await serve({ durable: false, maxTtl: TTL_MS }, TTL_MS);
     const other = await serve({ durable: false, maxTtl: TTL_MS }, TTL_MS);
     await until(async () => (await locks.health({ maxAge: 0 })).status === 'up', 'the votes');
@@ -268,7 +268,7 @@ describe('of nodes that forget everything when they are restarted', () => {
     await next.release();
   });
 
-  it('[44] a vote that a client sends again, to a server that was restarted meanwhile, does not count', async () => {
+  it('[44] ignores a vote that was resent to a restarted server', async () => {
     const clients = quorum.urls.map((url) =>
       new Redis(url, { disconnectTimeout: 100 }).on('error', () => undefined),
     );
@@ -288,13 +288,13 @@ describe('of nodes that forget everything when they are restarted', () => {
     }
   });
 
-  it('a node that says it is durable, and keeps no log, is not believed', async () => {
+  it('ignores `durable` for a node without AOF', async () => {
     const { backend } = await trial.start(quorum.backend({ durable: true, maxTtl: '1h' }));
     expect(await backend.nodes()).toEqual(Array(3).fill(expect.objectContaining({ state: 'down' })));
   });
 });
 
-it('[44, 45] a node may be a cluster, whose vote decides while another node is away', async () => {
+it("[44, 45] counts a cluster node's deciding vote", async () => {
   quorum = await RedisQuorum.start(2);
   const world = await RedisClusterTopology.start();
   try {

@@ -43,7 +43,7 @@ async function refused(backend: LockBackend, claim = claimOf()): Promise<void> {
   assert(!isGrant(await backend.claim(claim)), 'it is not granted');
 }
 
-/** For nodes by their number from 1 on. */
+/** Node numbers start at 1. */
 function set(
   numbers: readonly number[],
   change: (road: SimulatedClient['connections'][number]) => void,
@@ -51,7 +51,7 @@ function set(
   for (const number of numbers) change(client.connections[number - 1]!);
 }
 
-/** Nodes 4 and 5 are away while it is claimed, and back then: a bare majority. */
+/** Acquires with a bare majority while nodes 4 and 5 are temporarily unreachable. */
 async function grantedByThree(): Promise<Grant> {
   set([4, 5], (road) => (road.isDown = true));
   const grant = await granted(client.backend);
@@ -68,7 +68,7 @@ describe('a holder', () => {
     { renewed: [1, 2, 3], down: [], freeInMs: TTL_MS },
     { renewed: [1, 2], down: [4, 5], freeInMs: TTL_MS },
   ])(
-    '[16, 44] whose last renewal reached the nodes $renewed is waited for until a majority is free, with $down away',
+    '[16, 44] last renewed on nodes $renewed blocks waiters until a majority is free, with $down unreachable',
     async ({ renewed, down, freeInMs }) => {
       const grant = await granted(client.backend);
       await clock.advance(6_000);
@@ -99,10 +99,10 @@ describe('a holder', () => {
     await refused((await quorum.connect()).backend);
   });
 
-  it('[44] gets the vote of a node that was away, though somebody gave up a try there meanwhile', async () => {
+  it("[44] regains a returning node's vote despite an abandoned attempt there", async () => {
     const grant = await grantedByThree();
     const { backend, connections } = await quorum.connect();
-    // so it knows the time of the nodes
+    // Lets it learn the node clocks.
     await granted(backend, claimOf({ key: 'app:other' }));
     await clock.advance(1);
     for (const road of connections) road.holdResponses();
@@ -115,7 +115,7 @@ describe('a holder', () => {
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
   });
 
-  it('[44] with a bare majority that loses one is told so before anybody else can have the lock', async () => {
+  it('[44] learns that it lost its bare majority before the next grant', async () => {
     const grant = await grantedByThree();
     quorum.nodes[0]!.restartEmpty(30_000);
     const other = await quorum.connect();
@@ -125,7 +125,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[19] is never brought back by a renewal after the end, though all nodes are free', async () => {
+  it('[19] is not revived by a renewal after expiry, even if all nodes are free', async () => {
     const grant = await granted(client.backend);
     await clock.advance(TTL_MS + 1);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
@@ -133,7 +133,7 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[20] does not know what became of it while a majority is silent, and that is no loss', async () => {
+  it('[20] gets an unknown outcome, not a loss, while a majority is unresponsive', async () => {
     const grant = await granted(client.backend);
     set([1, 2, 3], (road) => road.freeze());
     const renewed = client.backend.renew([grant]);
@@ -167,13 +167,13 @@ describe('a holder', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[30] who releases an expired lock is told at once that it was gone', async () => {
+  it('[30] gets "gone" immediately when releasing an expired lock', async () => {
     const grant = await granted(client.backend);
     await clock.advance(TTL_MS + 1);
     expect(await client.backend.release(grant)).toBe('gone');
   });
 
-  it('[32] who is evicted gets no vote back, however late the other nodes hear of it', async () => {
+  it('[32] regains no vote after an eviction, however late that reaches the other nodes', async () => {
     const grant = await granted(client.backend);
     const { backend, connections } = await quorum.connect();
     for (const road of connections) road.freeze();
@@ -187,24 +187,24 @@ describe('a holder', () => {
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 
-  it('[44] does not get votes of nodes that know of a later fence', async () => {
+  it('[44] regains no vote on nodes with a higher fencing token', async () => {
     const grant = await grantedByThree();
     await clock.advance(10);
-    // all but one forget it, without anybody noticing
+    // All nodes but one silently lose it.
     for (const node of quorum.nodes.slice(1)) node.restartEmpty(0);
     const other = await quorum.connect();
     const later = await granted(other.backend);
     expect(later.fence).toBeGreaterThan(grant.fence);
     await other.backend.release(later);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
-    // as a vote that was on its way for long would be
+    // Simulates a long-delayed vote.
     for (const road of client.connections) road.restore(grant);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 });
 
 describe('a claim', () => {
-  it('[26] whose votes took longer than its ttl is no grant, and leaves no key', async () => {
+  it('[26] fails and leaves no key if voting outlasts its TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
     set([1, 2, 3], (road) => road.freeze());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
@@ -218,7 +218,7 @@ describe('a claim', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[26] is no grant when this process read the votes after the ttl', async () => {
+  it('[26] fails if this process reads the votes after the TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
     set([1, 2, 3, 4, 5], (road) => road.holdResponses());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
@@ -242,7 +242,7 @@ describe('a claim', () => {
   it('[44] waits once for a node that hangs, where its vote would decide', async () => {
     const other = await quorum.connect();
     set([4, 5], (road) => road.freeze());
-    // two votes for somebody else, one for nobody: the frozen ones decide
+    // Two votes for another owner and one free: the paused nodes decide.
     const rival = claimOf();
     for (const road of other.connections.slice(0, 1))
       await road.vote({ claim: rival, round: '1' }, undefined);
@@ -252,7 +252,7 @@ describe('a claim', () => {
     await refused(client.backend);
   });
 
-  it('[44] fails with a word on each node when half of them are away or silent, in bounded time', async () => {
+  it('[44] fails in bounded time, describing each node, if half are unavailable', async () => {
     set([1, 2], (road) => (road.isDown = true));
     set([3], (road) => road.freeze());
     const answer = client.backend.claim(claimOf()).catch((error: Error) => error);
@@ -267,7 +267,7 @@ describe('a claim', () => {
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
-  it('[44] fails without waiting again for nodes that have been silent, and says that', async () => {
+  it('[44] fails without waiting again for unresponsive nodes, and says so', async () => {
     set([3, 4, 5], (road) => road.freeze());
     const first = client.backend.claim(claimOf()).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
@@ -292,9 +292,9 @@ describe('a claim', () => {
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('[44] that came first to too few nodes, as did another, ends in a grant for one of them', async () => {
+  it('[44] resolves a split vote with one grant', async () => {
     const other = await quorum.connect();
-    // so both know the time of the nodes
+    // Lets both learn the node clocks.
     for (const { backend } of [client, other])
       await backend.release(await granted(backend, claimOf({ key: 'app:other' })));
     set([5], (road) => (road.isDown = true));
@@ -335,7 +335,7 @@ describe('a waiter', () => {
     return { place, roads: connections };
   }
 
-  it('[15] has the lock with the message of the release, and a higher fence, without asking', async () => {
+  it('[15] receives the lock and a higher token by direct handoff', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     const stoodAtMs = clock.now();
@@ -348,7 +348,7 @@ describe('a waiter', () => {
     expect(new Set(holders())).toEqual(new Set([next?.claim.owner]));
   });
 
-  it('[15] is not passed over by a caller of the process that had the lock and came later', async () => {
+  it("[15] is not overtaken by a later caller in the holder's process", async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     await clock.advance(5);
@@ -360,7 +360,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()?.fence).toBeGreaterThan(grant.fence);
   });
 
-  it('[15] comes behind a caller of that process who came earlier, though he was sent later', async () => {
+  it('[15] follows an earlier caller in that process whose request was sent later', async () => {
     const sinceMs = clock.now();
     const grant = await granted(client.backend);
     await clock.advance(5);
@@ -381,7 +381,7 @@ describe('a waiter', () => {
     { what: 'as it was claimed', ttlMs: TTL_MS },
     { what: 'that was extended', ttlMs: 2 * TTL_MS },
   ])(
-    '[15] has a turn after 100 ms, though the process that has a lock $what is behind the nodes with its clock',
+    '[15] is served after 100 ms even if the process that has a lock $what has a slow clock',
     async ({ ttlMs }) => {
       let grant = await granted(client.backend);
       for (const node of quorum.nodes) node.skewMs = 60_000;
@@ -406,7 +406,7 @@ describe('a waiter', () => {
     { what: 'whose process heard of a node that was ahead for a while', ahead: 1, isSetBack: true },
     { what: 'though the clocks of all nodes were set forward meanwhile', ahead: 5 },
     { what: 'who came a moment after them', ahead: 0, crowdAtMs: 0 },
-  ])('[15] $what is not overtaken by callers without end', async ({ ahead, isSetBack, crowdAtMs }) => {
+  ])('[15] $what is not starved', async ({ ahead, isSetBack, crowdAtMs }) => {
     let grant = await granted(client.backend);
     const wrong = quorum.nodes.slice(0, ahead);
     for (const node of wrong) node.skewMs = 60_000;
@@ -431,7 +431,7 @@ describe('a waiter', () => {
     assert(isGrant(await place.retry()));
   });
 
-  it('[44] does not take it over when too few nodes have passed it on, and keeps its place', async () => {
+  it('[44] stays queued if only a minority handed off its votes', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     set([1, 2, 3], (road) => road.freeze());
@@ -444,7 +444,7 @@ describe('a waiter', () => {
     assert(isGrant(await place.retry()));
   });
 
-  it('[44] does not believe a message that comes after the lease that it brought has ended', async () => {
+  it('[44] ignores a handoff message that arrives after its lease expired', async () => {
     const grant = await granted(client.backend);
     const { place, roads } = await waitBehind(grant);
     for (const road of roads) road.holdMessages();
@@ -457,7 +457,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()).toBeUndefined();
   });
 
-  it('[44] does not count votes that it gave back, though an earlier try was answered late', async () => {
+  it('[44] does not count withdrawn votes after a late response to an earlier attempt', async () => {
     const grant = await granted(client.backend);
     const { place, roads } = await waitBehind(grant);
     for (const road of roads) {
@@ -468,7 +468,7 @@ describe('a waiter', () => {
     set([3, 4, 5], (road) => road.freeze());
     await clock.advance(1);
     void client.backend.release(grant);
-    // nobody waited for the first answer any longer
+    // The first request has timed out.
     const second = place.retry();
     await clock.advance(1);
     set([3], (road) => road.thaw());
@@ -480,7 +480,7 @@ describe('a waiter', () => {
     expect(place.takeOver?.()).toBeUndefined();
   });
 
-  it('[44] that took it over keeps a vote of which it hears late', async () => {
+  it('[44] keeps a vote that arrives after the handoff', async () => {
     const grant = await granted(client.backend);
     const { place, roads } = await waitBehind(grant);
     quorum.nodes[4]!.restartEmpty(0);
@@ -496,7 +496,7 @@ describe('a waiter', () => {
     expect(holders()).toEqual(Array(5).fill(next.claim.owner));
   });
 
-  it('[15] is not overtaken for ever by a process that never asked the node whose clock is ahead', async () => {
+  it('[15] is not starved by a process that never saw the fastest node clock', async () => {
     quorum.nodes[0]!.skewMs = 60_000;
     const other = await quorum.connect();
     other.connections[0]!.isDown = true;
@@ -524,7 +524,7 @@ describe('a waiter', () => {
     expect(holders()).toEqual(Array(5).fill(first.owner));
   });
 
-  it('[22] asks when its last sign of life is so old that little of the lease may be left', async () => {
+  it('[22] asks the nodes if its last heartbeat is too old to leave enough of the lease', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
     await clock.advance(TTL_MS / 2 + 1);
@@ -535,8 +535,8 @@ describe('a waiter', () => {
   });
 });
 
-describe('a fence', () => {
-  it('[47] rises when a node that knew the last one restarts empty', async () => {
+describe('a fencing token', () => {
+  it('[47] increases after a node that stored the last one restarts empty', async () => {
     let last = 0n;
     for (let n = 0; n < 50; n++) {
       const grant = await granted(client.backend);
@@ -547,12 +547,12 @@ describe('a fence', () => {
     }
   });
 
-  it('[47] is not one that was given before, when a vote comes after it was computed', async () => {
-    // its votes are 1 to 3; 4 hears of it late
+  it('[47] is not reused if a vote arrives after it was chosen', async () => {
+    // Nodes 1 to 3 vote for it; the request to node 4 is delayed.
     set([4, 5], (road) => road.freeze());
     set([1, 2, 3], (road) => road.holdResponses());
     const slow = client.backend.claim(claimOf());
-    // the third forgets its vote, and somebody else is granted by 3 to 5 meanwhile
+    // Node 3 loses its vote, and nodes 3 to 5 grant the lock to another owner.
     quorum.nodes[2]!.restartEmpty(0);
     quorum.nodes[3]!.skewMs = 60_000;
     const other = await quorum.connect();

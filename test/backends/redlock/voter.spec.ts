@@ -87,7 +87,7 @@ describe.each([
     return vote.floor;
   };
 
-  it('has one vote a key, and says whose it is', async () => {
+  it('grants one vote per key and reports its holder', async () => {
     const first = tryOf();
     const second = tryOf({ key: first.claim.key });
     expect(await one.vote(first, undefined)).toEqual({ kind: 'yes', floor: expect.any(Number) });
@@ -106,7 +106,7 @@ describe.each([
     expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 0 });
   });
 
-  it('writes a fence only for whose vote it is, and only a higher one', async () => {
+  it('stores a fencing token only for the holder, and only if it is higher', async () => {
     const first = tryOf();
     const floor = await floorOf(one, first);
     expect(await one.writeFence(first.claim, floor + 1_000_000)).toBe(floor + 1_000_000);
@@ -120,14 +120,14 @@ describe.each([
     await two.release(second.claim, 0, 0);
   });
 
-  it('writes a fence with the vote, unless it knows one as high, or is far ahead of it', async () => {
+  it('stores the token with the vote unless it is too low or far behind the clock', async () => {
     const first = tryOf();
     const { key } = first.claim;
     const fence = (await floorOf(one, first)) + 1_000_000;
     await one.release(first.claim, 0, 0);
     const second = tryOf({ key });
     expect(await one.vote({ ...second, fence }, undefined)).toEqual({ kind: 'yes', floor: fence, fence });
-    // a later try of the same claim has the same one
+    // A later attempt of the same claim gets the same token.
     const again = { ...second, round: '2', fence: fence + 5 };
     expect(await two.vote(again, undefined)).toEqual({ kind: 'yes', floor: fence, fence });
     await two.release(second.claim, 0, 0);
@@ -143,7 +143,7 @@ describe.each([
     await one.release(late.claim, 0, 0);
   });
 
-  it('forgets the fence of a try that came to nothing, and the holder gets his vote back', async () => {
+  it("rolls back a failed attempt's token, so that the holder's vote can be restored", async () => {
     const holder = tryOf();
     const { key } = holder.claim;
     const fence = (await floorOf(one, holder)) + 1_000_000;
@@ -156,7 +156,7 @@ describe.each([
     two.restore(grantOf(holder.claim, fence));
     expect(await two.inspect(key)).toMatchObject({ holder: holder.claim.owner });
     await one.release(holder.claim, 0, 0);
-    // the same when it was abandoned before that was known
+    // Also if the claim was abandoned before the withdrawal.
     const another = tryOf({ key });
     await two.vote({ ...another, fence: fence + 9 }, undefined);
     await two.abandon(another.claim);
@@ -165,7 +165,7 @@ describe.each([
     expect(await two.inspect(key)).toMatchObject({ holder: undefined, fence });
   });
 
-  it('passes its vote on to who has waited longest, with his ttl and a new fence, and tells him', async () => {
+  it('hands off to the first waiter, with its TTL and a new token', async () => {
     const first = tryOf();
     const { key } = first.claim;
     const fence = (await floorOf(one, first)) + 1_000_000;
@@ -183,14 +183,14 @@ describe.each([
     expect({ holder, waiting, known }).toEqual({ holder: second.claim.owner, waiting: 0, known: fence });
     expect(leftMs).toBeGreaterThan(10_000);
     expect(leftMs).toBeLessThanOrEqual(15_000);
-    // who did not get enough of them gives it back, and keeps his place
+    // A waiter without a majority withdraws the vote and stays queued.
     expect(await two.vote(second, refusal.ticket)).toEqual({ kind: 'yes', floor: fence, fence });
     two.withdraw(second, refusal.ticket);
     expect(await two.inspect(key)).toMatchObject({ holder: undefined, waiting: 1 });
     await two.abandon(second.claim);
   });
 
-  it('does not believe that anybody comes later than now', async () => {
+  it('replaces a ticket from the future', async () => {
     const first = tryOf();
     const { key } = first.claim;
     const floor = await floorOf(one, first);
@@ -199,12 +199,12 @@ describe.each([
     const refusal = await two.vote(waiter, late);
     assert(refusal.kind === 'no');
     expect(Number(refusal.ticket)).toBeLessThanOrEqual(refusal.atUs);
-    // nor does it lose its place by saying that again
+    // Repeating the ticket does not cost the queue position.
     expect(await two.vote(waiter, late)).toMatchObject({ kind: 'no', ticket: refusal.ticket });
     for (const { claim } of [first, waiter]) await two.abandon(claim);
   });
 
-  it('goes from a release to the next claim of the same client in one step', async () => {
+  it('releases and votes for the same client atomically', async () => {
     const first = tryOf();
     const { key } = first.claim;
     const fence = (await floorOf(one, first)) + 1_000_000;
@@ -213,14 +213,14 @@ describe.each([
     expect(await released).toBe(true);
     expect(await vote).toEqual({ kind: 'yes', floor: fence, fence });
     expect(await two.inspect(key)).toMatchObject({ holder: next.claim.owner, waiting: 0, fence });
-    // there is nothing to give back, and somebody else has it
+    // Nothing to release: another owner holds the vote.
     const late = one.releaseAndVote(first.claim, fence + 2, tryOf({ key }), undefined);
     expect(await late.released).toBe(false);
     expect(await late.vote).toMatchObject({ kind: 'no', holder: next.claim.owner, ticket: '' });
     expect(await two.release(next.claim, 0, 0)).toBe(true);
   });
 
-  it('passes over whoever came a moment earlier then, and nobody who came before that', async () => {
+  it('lets that claim overtake only waiters that arrived just before it', async () => {
     const first = tryOf();
     const { key } = first.claim;
     const fence = (await floorOf(one, first)) + 1_000_000;
@@ -241,7 +241,7 @@ describe.each([
     expect(await vote).toMatchObject({ kind: 'no', holder: waiter.claim.owner });
     await until(() => heard.length > 0, 'the hint');
     expect(heard).toEqual([{ fence: BigInt(fence + 3), aliveUntil: expect.any(Number) }]);
-    // nor does one without a place in the line
+    // A non-queuing claim does not overtake either.
     const brief = tryOf({ key });
     expect(await two.releaseAndVote(waiter.claim, fence + 4, brief, undefined).vote).toMatchObject({
       kind: 'no',
@@ -249,7 +249,7 @@ describe.each([
     await one.abandon(third.claim);
   });
 
-  it('takes back the vote of that try alone', async () => {
+  it("withdraws only the given attempt's vote", async () => {
     const first = tryOf();
     await one.vote(first, undefined);
     await one.vote({ ...first, round: '2' }, undefined);
@@ -259,7 +259,7 @@ describe.each([
     expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
   });
 
-  it('prolongs votes, and gives none by that', async () => {
+  it('renews votes without granting any', async () => {
     const first = tryOf();
     await one.vote(first, undefined);
     const other = tryOf();
@@ -268,7 +268,7 @@ describe.each([
     await one.release(first.claim, 0, 0);
   });
 
-  it('gives a holder his vote back, unless it is taken, or somebody has had the lock since', async () => {
+  it('restores a vote unless it is taken or there was a newer holder', async () => {
     const first = tryOf();
     const floor = await floorOf(one, first);
     await one.writeFence(first.claim, floor + 1);
@@ -281,7 +281,7 @@ describe.each([
     await two.release(later.claim, 0, 0);
   });
 
-  it('refuses whoever was abandoned, busy or not', async () => {
+  it('refuses an abandoned owner, whether or not the key is free', async () => {
     const first = tryOf();
     await one.vote(first, undefined);
     const second = tryOf({ key: first.claim.key });
@@ -292,7 +292,7 @@ describe.each([
     expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
   });
 
-  it('keeps a key for who has waited longest, tells him, and keeps the place of one whose try failed', async () => {
+  it('reserves the key for the first waiter, and keeps a failed attempt queued', async () => {
     const first = tryOf();
     const { key } = first.claim;
     await one.vote(first, undefined);
@@ -330,17 +330,17 @@ describe.each([
     await two.abandon(second.claim);
   });
 
-  it('has nobody in its line who has its vote', async () => {
+  it('dequeues the owner that it votes for', async () => {
     const first = tryOf();
     await one.vote(first, '');
-    // that try came to nothing, and the next one begins without knowing its place
+    // That attempt failed, and the next one starts without its ticket.
     one.withdraw(first, '');
     expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 1 });
     expect(await one.vote({ ...first, round: '2' }, '')).toMatchObject({ kind: 'yes' });
     expect(await one.inspect(first.claim.key)).toMatchObject({ waiting: 0 });
     await one.release(first.claim, 0, 0);
     expect(await one.inspect(first.claim.key)).toMatchObject({ holder: undefined });
-    // refused here, he has a majority without this vote, and gets it when it is free
+    // Refused here but holding a majority, it gets this vote once that is free.
     const second = tryOf({ key: first.claim.key });
     await two.vote(first, undefined);
     await one.vote(second, '');
@@ -351,7 +351,7 @@ describe.each([
     await one.release(second.claim, 0, 0);
   });
 
-  it('gives no vote back to whoever was evicted', async () => {
+  it("does not restore an evicted owner's vote", async () => {
     const first = tryOf();
     await one.vote(first, undefined);
     expect(await two.evict(first.claim.key)).toBe(true);
@@ -360,7 +360,7 @@ describe.each([
     expect(await one.vote(first, undefined)).toEqual({ kind: 'gone' });
   });
 
-  it('lingers for nobody, until it is evicted', async () => {
+  it('keeps a lingering vote unavailable until evicted', async () => {
     const first = tryOf();
     await one.vote(first, undefined);
     expect(await one.release(first.claim, 10_000, 0)).toBe(true);

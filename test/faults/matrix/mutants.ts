@@ -51,7 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
     cells: ['27R'],
     patches: [
       {
-        file: 'backends/redis/steps/claim-operations.ts',
+        file: 'backends/redis/operations/claim-operations.ts',
         find: 'return { claim, fence, sentAtMs };',
         replace: 'return { claim, fence, sentAtMs: connection.clock.now() };',
       },

@@ -16,13 +16,13 @@ import {
 } from './redis-client.js';
 import { cannotStart, isDemoted, isMissingScript, notRunning, NotSent, redisError } from '../redis-error.js';
 import { FenceClock } from '../servers/fence-clock.js';
-import { RedisNotifications } from '../wake-ups/redis-notifications.js';
+import { RedisNotifications } from '../notifications/redis-notifications.js';
 import { assertReplicated } from '../servers/replica-acks.js';
 import type { RedisServers } from '../servers/redis-servers.js';
-import { sendAnsweredLast } from '../wake-ups/answered-last.js';
+import { sendAnsweredLast } from '../notifications/answered-last.js';
 import { neverResent, resendTracker, type WasResent } from './resends.js';
-import { ScriptCall, takesScriptCalls } from '../steps/script-call.js';
-import type { ScriptRequest } from '../steps/script-request.js';
+import { ScriptCall, takesScriptCalls } from '../operations/script-call.js';
+import type { ScriptRequest } from '../operations/script-request.js';
 import { settingsWarnings } from './risky-settings.js';
 import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
 import { within } from '../../../common/timeouts.js';

@@ -2,8 +2,8 @@
 import type { Timer } from '../../../common/clock.js';
 import type { BackendContext, LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import { BackendError } from '../../../spi/backend-error.js';
-import { ClusterSubscription } from '../wake-ups/cluster-subscription.js';
-import { holdersName, lockName } from '../steps/key-names.js';
+import { ClusterSubscription } from '../notifications/cluster-subscription.js';
+import { holdersName, lockName } from '../operations/key-names.js';
 import { PROBE_KEY, canAccessTogether } from './key-access-probe.js';
 import { hasAddress, parseClusterNodes, type ClusterMember } from './cluster-members.js';
 import {
@@ -24,7 +24,7 @@ import {
   type RedisCluster,
   type RedisNode,
 } from '../client/redis-client.js';
-import type { Subscription, Listener } from '../wake-ups/subscription.js';
+import type { Subscription, Listener } from '../notifications/subscription.js';
 import { assertCovered } from './redis-server-info.js';
 import { messageOf } from '../redis-error.js';
 import type { RedisServers } from './redis-servers.js';

@@ -2,7 +2,7 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RedisClient } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
-import { lockName } from '../steps/key-names.js';
+import { lockName } from '../operations/key-names.js';
 
 /** Cannot collide with a lock, because prefixes contain no `#`. */
 export const PROBE_KEY = '#:start';

@@ -1,6 +1,6 @@
 import type { LockMode, NodeHealth } from '../../../spi/lock-backend.js';
 import type { RedisNode } from '../client/redis-client.js';
-import type { Subscription, Listener } from '../wake-ups/subscription.js';
+import type { Subscription, Listener } from '../notifications/subscription.js';
 
 /** The servers behind a client, in whatever topology. */
 export interface RedisServers {

@@ -1,6 +1,6 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Claim, Grant, RenewOutcome } from '../../../spi/lock-backend.js';
-import { lockName } from '../steps/key-names.js';
+import { lockName } from '../operations/key-names.js';
 import { keyPrefixOf, type RedisNode } from '../client/redis-client.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import type { ResolvedLockSettings } from '../redis-settings.js';

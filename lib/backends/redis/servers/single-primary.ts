@@ -1,11 +1,11 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import { FailoverMonitor } from './failover-monitor.js';
-import { fenceName, lockName, prefixOf } from '../steps/key-names.js';
+import { fenceName, lockName, prefixOf } from '../operations/key-names.js';
 import { HEALTH_TIMEOUT_MS, probeHealth, healthOf, downStatus, PROBE_OPTIONS } from './node-health.js';
 import { OutageReporter } from '../client/outage-reporter.js';
 import { addressOf, isSentinelClient, keyPrefixOf, type RedisNode } from '../client/redis-client.js';
-import { ServerSubscription, type Subscription, type Listener } from '../wake-ups/subscription.js';
+import { ServerSubscription, type Subscription, type Listener } from '../notifications/subscription.js';
 import type { RedisServers } from './redis-servers.js';
 import { sentinelHealth } from './sentinel-health.js';
 import { PROBE_KEY, canAccessTogether } from './key-access-probe.js';

@@ -1,4 +1,4 @@
-import { lockName, prefixOf } from '../steps/key-names.js';
+import { lockName, prefixOf } from '../operations/key-names.js';
 import { slotOf, slotsOfNumbered } from './slots.js';
 
 /**

@@ -3,7 +3,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { databaseOf, type RedisNode } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
 import { checkAclScript, allScripts } from '../scripts/redis-script.js';
-import { lockName } from '../steps/key-names.js';
+import { lockName } from '../operations/key-names.js';
 import { PROBE_KEY } from './key-access-probe.js';
 import { assertUsable, warningsOf, parseInfo, type RedisMode } from './redis-server-info.js';
 

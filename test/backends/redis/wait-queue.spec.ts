@@ -10,7 +10,7 @@ import {
   type Client,
 } from '../../support/backends/redis-fixture.js';
 
-describe('the line on a Redis server', () => {
+describe('the Redis wait queue', () => {
   let trial: RedisFixture;
   beforeAll(async () => {
     trial = await RedisFixture.open();
@@ -18,7 +18,7 @@ describe('the line on a Redis server', () => {
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
 
-  it('[36] serves several processes in the order of their arrival', async () => {
+  it('[36] serves several processes in FIFO order', async () => {
     const clients: Client[] = [];
     for (let i = 0; i < 3; i++) clients.push(await trial.connect());
     const backends = clients.map(({ backend }) => backend);
@@ -43,7 +43,7 @@ describe('the line on a Redis server', () => {
     expect(served).toEqual(Array.from({ length: 12 }, (_, i) => i));
   });
 
-  it('[36] keeps a newcomer out as long as somebody waits, and leaves no trace of a claim that does not', async () => {
+  it('[36] prevents barging, and stores nothing for a non-waiting claim', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const head = trial.claim({ queue: true });
@@ -54,7 +54,7 @@ describe('the line on a Redis server', () => {
     expect((await backend.inspect('trial:key'))?.waiting).toBe(0);
   });
 
-  it('[37] skips a dead head of the line within a second of its heartbeat', async () => {
+  it('[37] skips a dead queue head within a second of its last heartbeat', async () => {
     const [{ backend }, { backend: dead }] = [await trial.connect(), await trial.connect()];
     const holder = await granted(backend, trial.claim());
     const claimedMs = performance.now();
@@ -64,11 +64,11 @@ describe('the line on a Redis server', () => {
     await backend.release(holder);
     await next;
     expect(performance.now() - claimedMs).toBeGreaterThan(990);
-    // a slow machine may take its time, and a lease would last for 20 s
+    // Generous for a slow machine; a lease would last 20 s.
     expect(performance.now() - claimedMs).toBeLessThan(10_000);
   });
 
-  it('[10] tells nothing to who has left, and keeps nothing of him here', async () => {
+  it('[10] neither notifies nor retains a waiter that has left', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const [leaver, next] = [
@@ -78,12 +78,12 @@ describe('the line on a Redis server', () => {
     const [gone, ear] = [listenTo(leaver), listenTo(next)];
     leaver.leave?.();
     await backend.release(holder);
-    // its place stands until it is abandoned, and gets the lock
+    // Its entry remains until abandoned, and receives the lock.
     await until(async () => (await backend.inspect('trial:key'))?.waiting === 1, 'the hand-over');
     expect([gone.hints, ear.hints]).toEqual([0, 0]);
   });
 
-  it('[37] lets a place that fell silent join the end again', async () => {
+  it('[37] requeues an expired waiter at the tail', async () => {
     const { backend } = await trial.connect();
     await granted(backend, trial.claim());
     const early = await busy(backend, trial.claim({ queue: true }));
@@ -97,7 +97,7 @@ describe('the line on a Redis server', () => {
     expect(early.busy.ahead).toBe(1);
   });
 
-  it('[39] holds new readers back while a writer waits, and then lets all of them in together', async () => {
+  it('[39] blocks new readers while a writer waits, then admits them together', async () => {
     const { backend } = await trial.connect();
     const reader = await granted(backend, trial.claim({ mode: 'shared' }));
     const writer = await busy(backend, trial.claim({ queue: true }));
@@ -133,7 +133,7 @@ describe('the line on a Redis server', () => {
     expect(await later.retry()).toHaveProperty('fence');
   });
 
-  it('[42] counts by the smallest number of permits among the holders, and forgets it when they leave', async () => {
+  it('[42] applies the smallest permit limit among the current holders', async () => {
     const { backend } = await trial.connect();
     const permits = (of: number): object => ({ mode: 'permits', of });
     const modest = await granted(backend, trial.claim(permits(2)));
@@ -146,7 +146,7 @@ describe('the line on a Redis server', () => {
     expect((await backend.inspect('trial:key'))?.of).toBe(5);
   });
 
-  it('[42] gives the permits of dead holders back when their leases end', async () => {
+  it('[42] frees the permits of expired holders', async () => {
     const { backend } = await trial.connect();
     for (let i = 0; i < 3; i++) await granted(backend, trial.claim({ mode: 'permits', of: 3, ttlMs: 80 }));
     await sleep(100);
@@ -162,12 +162,12 @@ describe('the line on a Redis server', () => {
     const connections = String(await trial.admin.client('LIST'))
       .trim()
       .split('\n');
-    // ours, and the one that asks
+    // The backend's connection and the test's.
     expect(connections).toHaveLength(1 + 1);
     expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
-  it('[15] hands over with two server calls where the lock cannot come with the hint', async () => {
+  it('[15] hands off in two server calls without direct handoff', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const next = waitFor(backend, trial.claim({ queue: true, firm: true }));
@@ -178,7 +178,7 @@ describe('the line on a Redis server', () => {
     expect(await trial.scriptCalls()).toBe(2);
   });
 
-  it('[12] keeps a hint that comes before anybody listens for it', async () => {
+  it('[12] retains a notification that arrives before its listener', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const place = await busy(backend, trial.claim({ queue: true }));
@@ -188,7 +188,7 @@ describe('the line on a Redis server', () => {
     await until(() => ear.hints === 1, 'the hint');
   });
 
-  it('[13] leaves the hints of others alone when somebody gives up', async () => {
+  it('[13] keeps notifying other waiters when one gives up', async () => {
     const { backend } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const leaver = trial.claim({ queue: true });
@@ -201,7 +201,7 @@ describe('the line on a Redis server', () => {
     expect(gone.hints).toBe(0);
   });
 
-  it('[14] subscribes again when the subscription is killed, and wakes everybody', async () => {
+  it('[14] resubscribes and wakes all waiters after the subscription is killed', async () => {
     const { backend, doubts } = await trial.connect();
     const holder = await granted(backend, trial.claim());
     const ears: { hints: number }[] = [];
@@ -214,7 +214,7 @@ describe('the line on a Redis server', () => {
     expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
-  it('[32] casts doubt on all leases that are evicted, in the processes that hold them', async () => {
+  it('[32] makes holders revalidate evicted leases', async () => {
     const [one, other, bystander] = [await trial.connect(), await trial.connect(), await trial.connect()];
     const first = await granted(one.backend, trial.claim({ mode: 'shared' }));
     const second = await granted(other.backend, trial.claim({ mode: 'shared' }));

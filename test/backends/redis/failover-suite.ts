@@ -8,10 +8,10 @@ import {
 
 const RECOVERY_LIMIT_MS = 6_000;
 
-/** How many runs of each suite were asked for, by `npm run failovers`; none in an ordinary test. */
+/** Runs per suite, set by `npm run failovers`. */
 const asked = Number(process.env['INTERLOCK_FAILOVERS'] ?? 0);
 
-/** The strikes of a suite: the usual ones, or as many as were asked for, in turn. */
+/** Returns the default faults, or cycles through faults for the requested number of runs. */
 export function strikes(usual: FailoverKind[], whenAsked = usual): [run: number, strike: FailoverKind][] {
   const kinds = asked ? whenAsked : usual;
   return Array.from({ length: asked || usual.length }, (_, at) => [
@@ -20,12 +20,12 @@ export function strikes(usual: FailoverKind[], whenAsked = usual): [run: number,
   ]);
 }
 
-/** Only where runs were asked for: an ordinary test has no opinion on speed. */
+/** Only with `npm run failovers`: regular tests do not assert on speed. */
 export function expectQuickRecovery({ recoveredMs }: FailoverReport): void {
   if (asked) expect(recoveredMs).toBeLessThan(RECOVERY_LIMIT_MS);
 }
 
-/** One test for each run; prints a line for each when a number of runs was asked for. */
+/** Defines one test per run, and prints its result with `npm run failovers`. */
 export function testFailOvers(
   topology: string,
   sentence: string,

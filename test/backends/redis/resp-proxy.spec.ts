@@ -10,7 +10,7 @@ import { realProcess } from '../../support/real-process.js';
 
 const isGet: CommandFilter = ([name]) => name === 'get';
 
-describe('a wire', () => {
+describe('the RESP fault proxy', () => {
   let server: RedisServer;
   let wire: FaultProxy;
   beforeAll(async () => {
@@ -48,7 +48,7 @@ describe('a wire', () => {
       expect(performance.now() - startMs).toBeGreaterThan(39);
     });
 
-    it('loses the reply to the n-th command, which was carried out, and the connection with it', async () => {
+    it('executes the n-th command but drops its reply and the connection', async () => {
       const lost = wire.loseReply(nth(2, ([name]) => name === 'incr'));
       await client.del('n');
       const counts = await Promise.allSettled([client.incr('n'), client.incr('n'), client.incr('n')]);
@@ -57,7 +57,7 @@ describe('a wire', () => {
       expect(Number(await server.call('GET', 'n'))).toBeGreaterThanOrEqual(2);
     });
 
-    it('holds a reply, and those after it, until told', async () => {
+    it('holds a reply and all later ones until resumed', async () => {
       await client.set('n', 'held');
       const held = wire.holdReply(isGet);
       const order: string[] = [];
@@ -73,7 +73,7 @@ describe('a wire', () => {
       expect(order).toEqual(['held', 'ping']);
     });
 
-    it('passes messages on, which answer no command', async () => {
+    it('forwards pub/sub messages', async () => {
       const subscriber = client.duplicate({ lazyConnect: true });
       await subscriber.connect();
       const heard: string[] = [];
@@ -84,7 +84,7 @@ describe('a wire', () => {
       subscriber.disconnect();
     });
 
-    it('holds everything back in silence, and delivers it afterwards', async () => {
+    it('buffers all traffic while stalled and delivers it afterwards', async () => {
       wire.pause('replies');
       const reply = client.incr('silent');
       await until(async () => (await server.call('GET', 'silent')) !== null, 'the command is carried out');
@@ -99,7 +99,7 @@ describe('a wire', () => {
     });
   });
 
-  it('holds messages back that come over a connection of their own, and nothing else', async () => {
+  it('holds only the messages of a subscriber connection', async () => {
     const asking = new Redis({ port: wire.port, protocol: 2 });
     const listening = new Redis({ port: wire.port, protocol: 2 });
     try {
@@ -171,7 +171,7 @@ describe('a wire', () => {
       expect(await lease.release()).toBe(true);
     });
 
-    it('[24] survives a connection that breaks while it begins to listen again', async () => {
+    it('[24] survives a disconnect while resubscribing', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
       realProcess.on('unhandledRejection', note);
@@ -191,7 +191,7 @@ describe('a wire', () => {
       }
     });
 
-    it('[24] survives it as well with a client that was handed in, and would listen again by itself', async () => {
+    it('[24] survives a disconnect while a user-supplied client resubscribes', async () => {
       const unhandled: unknown[] = [];
       const note = (reason: unknown): void => void unhandled.push(reason);
       realProcess.on('unhandledRejection', note);

@@ -12,7 +12,7 @@ import {
   until,
 } from '../../support/backends/redis-fixture.js';
 
-describe('a claim right behind a release of the same key, on one backend', () => {
+describe('a release directly followed by a claim of the same key', () => {
   let trial: RedisFixture;
   beforeAll(async () => {
     trial = await RedisFixture.open();
@@ -25,14 +25,14 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     readonly next: Promise<Grant | Place>;
   }
 
-  /** As the core does it: both in one turn of the event loop. */
+  /** Issues both in one tick, like the core. */
   function handOn(backend: LockBackend, grant: Grant, claim: Claim): Outcome {
     return { released: backend.release(grant, 0, true), next: backend.claim(claim) };
   }
 
-  // a client that was handed in gets each fence by the server's time, one of ours the first in a while
+  // A user-supplied client always gets clock-based tokens, an owned one only after a pause.
   it.each(['our own client', 'a client that was handed in'])(
-    'is one step of the server, with a higher fence and a lease of its own (%s)',
+    'takes one script call and yields a new lease with a higher token (%s)',
     async (whose) => {
       const client = new Redis({ port: trial.server.port });
       const { backend } = await trial.connect(whose === 'our own client' ? undefined : redis(client));
@@ -59,7 +59,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     ['is the end of', 'ann-1', 'joann-1'],
     ['is a pattern for', 'a.n', 'ann'],
     ['is stored behind', '20000', 'ann-1'],
-  ])("takes nothing from a holder for a name that %s the holder's", async (_, owner, holder) => {
+  ])("does not release for an owner name that %s the holder's", async (_, owner, holder) => {
     const { backend } = await trial.connect();
     const held = await granted(backend, trial.claim({ owner: holder, ttlMs: 20_000 }));
     const stale = { ...held, claim: { ...held.claim, owner } };
@@ -70,7 +70,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await backend.release(held)).toBe('released');
   });
 
-  it('waits for a lockDelay, when the lease was over before its release', async () => {
+  it('respects the lockDelay of an expired lease', async () => {
     const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '5s' }));
     const first = await granted(backend, trial.claim({ ttlMs: 100 }));
     const place = await busy(backend, trial.claim({ queue: true }));
@@ -80,7 +80,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await released).toBe('gone');
   });
 
-  it('sees who waits elsewhere, though a server that evicts keys had forgotten him for a while', async () => {
+  it('respects a remote waiter whose entry was temporarily evicted', async () => {
     const [here, elsewhere] = [await trial.connect(), await trial.connect()];
     const first = await granted(here.backend, trial.claim());
     const patient = await busy(elsewhere.backend, trial.claim({ queue: true }));
@@ -91,7 +91,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await handOn(here.backend, second, trial.claim()).next).toHaveProperty('busy');
   });
 
-  it('has whoever waits ask again when a server that evicts keys has forgotten the line', async () => {
+  it('makes waiters retry if the queue was evicted', async () => {
     const { backend } = await trial.connect();
     await granted(backend, trial.claim());
     const claim = trial.claim({ queue: true });
@@ -101,12 +101,12 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await backend.stay?.([claim])).toEqual([true]);
   });
 
-  it('lets whoever has the lock now go on before who gave it back', async () => {
+  it('resumes the new holder before the previous one', async () => {
     const { backend } = await trial.connect();
     const { released, next } = handOn(backend, await granted(backend, trial.claim()), trial.claim());
     const order: string[] = [];
     const comesBack = released.then((outcome) => order.push(outcome));
-    // so many turns later it is with the caller of the core
+    // The number of microtasks until the result reaches the core's caller.
     const goesOn = next
       .then(later)
       .then(later)
@@ -115,7 +115,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(order).toEqual(['granted', 'released']);
   });
 
-  it('does not pass by somebody elsewhere who waits', async () => {
+  it('does not overtake a remote waiter', async () => {
     const [here, elsewhere] = [await trial.connect(), await trial.connect()];
     const first = await granted(here.backend, trial.claim());
     const claim = trial.claim({ queue: true });
@@ -128,7 +128,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await patient.retry()).toMatchObject({ fence: expect.any(BigInt) });
   });
 
-  it('takes the head of the line out of it when that is who claims', async () => {
+  it('dequeues the claimant if it is the queue head', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     const place = await busy(backend, trial.claim({ queue: true }));
@@ -139,7 +139,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await trial.names()).toEqual(['{trial:key}']);
   });
 
-  it('is decided apart from a release that comes too late', async () => {
+  it('decides the claim independently of a late release', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await backend.evict('trial:key');
@@ -153,7 +153,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await taken.next).toMatchObject({ busy: { holder: second.claim.owner } });
   });
 
-  it('was released, though nobody is there any more to claim anew when somebody else was ahead', async () => {
+  it('confirms the release even if the backend stops before the claim is retried', async () => {
     const [here, elsewhere] = [await trial.connect(), await trial.connect()];
     const first = await granted(here.backend, trial.claim());
     await busy(elsewhere.backend, trial.claim({ queue: true }));
@@ -165,7 +165,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     await stopped;
   });
 
-  it('is refused when its owner has given up already, and the release holds', async () => {
+  it('releases but refuses an abandoned claimant', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     const claim = trial.claim();
@@ -177,7 +177,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await trial.names()).toEqual([]);
   });
 
-  it('is refused by a server that is out of memory, and the release holds', async () => {
+  it('releases but refuses the claim when the server is out of memory', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     await trial.admin.config('SET', 'maxmemory', '1');
@@ -192,7 +192,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await trial.names()).toEqual([]);
   });
 
-  it('is left alone by other keys and modes', async () => {
+  it('is not merged across keys or modes', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     const others = {
@@ -206,7 +206,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
     expect(await trial.names()).toEqual(['{trial:b}', '{trial:key}:group', '{trial:key}:held']);
   });
 
-  it('is not needed: the lock is given back without one', async () => {
+  it('still releases if no claim follows', async () => {
     const { backend } = await trial.connect();
     const first = await granted(backend, trial.claim());
     expect(await backend.release(first, 0, true)).toBe('released');
@@ -215,7 +215,7 @@ describe('a claim right behind a release of the same key, on one backend', () =>
   });
 });
 
-/** One promise later. */
+/** Delays by one microtask. */
 function later<T>(value: T): Promise<T> {
   return Promise.resolve(value);
 }

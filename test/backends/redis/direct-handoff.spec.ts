@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
-import { lockName } from '../../../lib/backends/redis/steps/key-names.js';
+import { lockName } from '../../../lib/backends/redis/operations/key-names.js';
 import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
 import { handOverSuite } from '../../conformance/hand-over-suite.js';
 import { busy, granted, listenTo, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
-/** So long after its last sign of life a place is kept. */
+/** Heartbeat timeout of a queue entry. */
 const SILENCE_MS = 1_000;
 
 describe('on Redis', () => {
@@ -18,7 +18,7 @@ describe('on Redis', () => {
   });
 });
 
-describe('a release on Redis with somebody of another process at the head of the line', () => {
+describe('a release with a remote waiter at the queue head', () => {
   let trial: RedisFixture;
   beforeAll(async () => {
     trial = await RedisFixture.open();
@@ -26,7 +26,7 @@ describe('a release on Redis with somebody of another process at the head of the
   afterEach(() => trial.clear());
   afterAll(() => trial.close());
 
-  it('does not hand the lock to one who has been abandoned, though a place of its is still there', async () => {
+  it('does not hand off to an abandoned owner that is still queued', async () => {
     const { backend: here } = await trial.connect();
     const holder = await granted(here, trial.claim());
     const { key, owner } = trial.claim();
@@ -37,8 +37,8 @@ describe('a release on Redis with somebody of another process at the head of the
   });
 });
 
-describe('a message that was under way for longer than the lease that it brings', () => {
-  it('is not believed, though the one who waits has taken a place anew', async () => {
+describe('a handoff message that arrives after its lease expired', () => {
+  it('is ignored even if the waiter has queued again', async () => {
     const trial = await RedisFixture.open();
     const client = new Redis({ port: trial.server.port, protocol: 2 });
     const messages = secondLineOf(client);
@@ -67,7 +67,7 @@ describe('a message that was under way for longer than the lease that it brings'
   });
 });
 
-describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol) => {
+describe.each([2, 3] as const)('the reply to a release, with RESP%i', (protocol) => {
   let trial: RedisFixture;
   let client: Redis;
   let here: LockBackend;
@@ -84,7 +84,7 @@ describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol
   });
   afterAll(() => trial.close());
 
-  /** Sends a command anew, by itself, for the first time that a script is not known. */
+  /** Makes the client resend after the first NOSCRIPT. */
   function onceAgain(): { reconnectOnError: (error: Error) => false | 2 } {
     let again: false | 2 = 2;
     return {
@@ -107,7 +107,7 @@ describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol
     return names;
   }
 
-  it('comes behind the message to whom the lock was handed', async () => {
+  it('arrives after the handoff message', async () => {
     const other = new Redis({ port: trial.server.port, protocol });
     try {
       const messages = secondLineOf(other);
@@ -131,14 +131,14 @@ describe.each([2, 3] as const)('the answer to a release, with RESP%i', (protocol
     }
   });
 
-  it('is asked for by the script alone when the lock was held for a moment only', async () => {
+  it('takes a single command after a brief hold', async () => {
     const grant = await granted(here, trial.claim());
     const names = namesSent();
     expect(await here.release({ ...grant, sentAtMs: Infinity })).toBe('released');
     expect(names).toEqual(['evalsha']);
   });
 
-  it('comes as well when the client sends the script again, which it does by itself', async () => {
+  it('arrives even if the client resends the script', async () => {
     const grant = await granted(here, trial.claim());
     await sleep(5);
     await trial.admin.script('FLUSH');
@@ -161,7 +161,7 @@ function secondLineOf(client: Redis): () => Redis['stream'] {
   };
 }
 
-describe('a place that hears that the lock is its own', () => {
+describe('a waiter that receives a handoff', () => {
   const claim: Claim = { key: 'k', owner: 'o', mode: 'exclusive', take: 1, of: 1, ttlMs: 1, queue: true };
   const grant: Grant = { claim, fence: 1n, sentAtMs: 0 };
   let place: QueueEntry;
@@ -179,14 +179,14 @@ describe('a place that hears that the lock is its own', () => {
     place = new QueueEntry(backend, claim, {}, { sentAtMs: 3, aliveUntil: 1_000 });
   });
 
-  it('counts from the sign of life that the message names', async () => {
+  it('starts the lease at the heartbeat that the message names', async () => {
     place.recordHeartbeat({ sentAtMs: 5, aliveUntil: 1_002 });
     place.notify({ fence: 1n, aliveUntil: 1_002 });
     expect(await place.retry()).toBe(grant);
     expect(stoodAtMs).toBe(5);
   });
 
-  it('asks when that is another than the last that was answered', async () => {
+  it('asks the server if that is not the last confirmed heartbeat', async () => {
     place.notify({ fence: 1n, aliveUntil: 1_000 });
     place.update({}, { sentAtMs: 5, aliveUntil: 1_002 });
     expect(await place.retry()).toBe(place);

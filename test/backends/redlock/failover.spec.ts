@@ -28,7 +28,7 @@ function nodes(more: RedisOptions = {}): (string | RedisOptions)[] {
   return [...singles.urls, { sentinels: world.sentinels, name: world.name, ...more }];
 }
 
-it('[44] a node whose fail-over can lose votes is told of, and gives none for a while after one', async () => {
+it('[44] warns of a node whose failover can lose votes, and quarantines it after one', async () => {
   const { backend, reports } = await trial.start(redlock({ nodes: nodes(), durable: true, maxTtl: '3s' }));
   expect(reports.map(({ message }) => message)).toEqual([
     expect.stringMatching(
@@ -37,7 +37,7 @@ it('[44] a node whose fail-over can lose votes is told of, and gives none for a 
   ]);
   const isWary = async (): Promise<boolean> =>
     (await backend.nodes()).some(({ error = '' }) => error.includes('may have lost votes'));
-  // there may have been one right before the start
+  // A failover may have happened just before startup.
   expect(await isWary()).toBe(true);
   await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'all votes');
   await world.failOver();
@@ -47,7 +47,7 @@ it('[44] a node whose fail-over can lose votes is told of, and gives none for a 
   expect(await backend.release(answer)).toBe('released');
 });
 
-it('[44, 46] with `replicas: 1` its votes outlive the fail-over, and count at once', async () => {
+it('[44, 46] keeps votes through a failover with `replicas: 1`, without quarantine', async () => {
   const backend = redlock({ nodes: nodes({ replicas: 1 }), durable: true, maxTtl: '1h' });
   const { reports } = await trial.start(backend);
   expect(reports).toEqual([]);
