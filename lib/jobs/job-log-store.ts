@@ -55,7 +55,7 @@ export const LOG_RETENTION_MS = 90 * 86_400_000;
 
 /** Whether a log differs from the client's position. */
 export function hasChanged(
-  { generation, length }: Pick<LogPosition, 'no' | 'length'>,
+  { generation, length }: Pick<LogPosition, 'generation' | 'length'>,
   position: LogPosition | undefined,
 ): boolean {
   return position?.generation !== generation || position.length !== length;

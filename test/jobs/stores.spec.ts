@@ -129,7 +129,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     expect(before.pages).toEqual([]);
     const answer = await journal.exchange({ log: 'a', entry: '["x"]', position: nothing('a') }, []);
     const page = only(answer);
-    expect(page).toMatchObject({ log: 'a', no: 0, base: undefined });
+    expect(page).toMatchObject({ log: 'a', generation: 0, base: undefined });
     expect(page.tail).toMatch(/^\d{13} \["x"\]\n$/);
     expect(Math.abs(answer.nowMs - Date.now())).toBeLessThan(60_000);
     expect(Number(page.tail.slice(0, 13))).toBeGreaterThanOrEqual(before.nowMs);

@@ -136,7 +136,7 @@ export class JobLogClient {
         const append = {
           log: position.log,
           entry: asciiJson({ type: 'cleared' }),
-          known: position,
+          position,
           base: '{}',
         };
         const { pages } = await this.exchange(`delete the records of the job ${job}`, append, []);
@@ -225,7 +225,7 @@ export class JobLogClient {
     if (!isNext) {
       // the log was recreated with the same generation, so the server omitted its base: force a full read
       if (base === undefined && no > 0) {
-        Object.assign(cached, emptyLog(log, cached.state), { mark: { log, no: -1, length: 0 } });
+        Object.assign(cached, emptyLog(log, cached.state), { position: { log, generation: -1, length: 0 } });
         return;
       }
       cached.state = new type(base);
@@ -262,7 +262,7 @@ function logIn<S>(logs: Map<string, CachedLog<S>>, log: string, type: StateClass
 }
 
 function appendOf({ position, state }: CachedLog<State>, entry: Entry, maxTail = MAX_TAIL_LENGTH): LogAppend {
-  const append = { log: position.log, entry: asciiJson(entry), known: position };
+  const append = { log: position.log, entry: asciiJson(entry), position };
   return position.length > maxTail ? { ...append, base: state.snapshot } : append;
 }
 

@@ -42,7 +42,7 @@ export class MemoryJobLogStore implements JobLogStore {
       const log = this.logs.get(name) ?? { generation: 0, base: '', tail: '' };
       this.logs.set(name, log);
       if (base !== undefined && log.generation === position.generation)
-        Object.assign(log, { no: log.generation + 1, base, tail: log.tail.slice(position.length) });
+        Object.assign(log, { generation: log.generation + 1, base, tail: log.tail.slice(position.length) });
       log.tail += `${nowMs} ${entry}\n`;
       positions.set(name, position);
     }
