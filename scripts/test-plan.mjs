@@ -29,7 +29,7 @@ const isExhaustive = matcher(
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
   'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
-  'test/console/page/for-everybody',
+  'test/console/page/accessibility',
   'test/backends/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
   'test/{leadership/processes,backends/redlock/any-order,backends/redlock/fences}',

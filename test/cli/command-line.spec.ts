@@ -43,7 +43,7 @@ interface Settings {
   readonly environment?: Record<string, string>;
 }
 
-/** The command line as a process of its own, that may go on for long. */
+/** Runs the CLI in a child process, for long-running commands. */
 class Running {
   heard = '';
   readonly end: Promise<Run>;
@@ -63,7 +63,7 @@ class Running {
     }));
   }
 
-  /** Waits until it has said something. */
+  /** Waits for the expected output. */
   says(what: string): Promise<void> {
     return until(() => this.heard.includes(what), `it says ${what}`);
   }
@@ -77,7 +77,7 @@ function run(args: readonly string[], settings?: Settings): Promise<Run> {
   return new Running(args, settings).end;
 }
 
-/** The same inside of this process, which takes a tenth of the time. */
+/** Runs the CLI in this process, which is ten times faster. */
 async function runHere(
   args: readonly string[],
   { input = '', environment = {} }: Settings = {},
@@ -95,7 +95,7 @@ interface World {
   stop(): Promise<void>;
 }
 
-/** It has exclusive locks alone, and a test of its own. */
+/** Supports only exclusive locks, so it has a separate test. */
 const REDLOCK = 'redis+redlock';
 
 const worlds: [string, () => Promise<World>][] = [
@@ -159,7 +159,7 @@ const worlds: [string, () => Promise<World>][] = [
   ],
 ];
 
-/** They start side by side; each is waited for where it is needed. */
+/** The servers start concurrently, and each is awaited on first use. */
 const opened = new Map<string, Promise<World>>();
 beforeAll(() => {
   for (const [name, open] of worlds) {
@@ -187,7 +187,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     world = await worldOf(name);
   });
 
-  /** `seat:12` is held by web-1 and wanted by web-2; of `report:today`, two permits of three are taken. */
+  /** web-1 holds `seat:12` and web-2 waits for it; two of the three permits of `report:today` are in use. */
   const occupy = async (ttl: Duration = '30s'): Promise<void> => {
     holder = new Locks(world.backend(), { identity: 'web-1', prefix: 'shop', ttl });
     waiter = new Locks(world.backend(), { identity: 'web-2', prefix: 'shop' });
@@ -208,12 +208,12 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
   const start = (args: string, settings?: Settings): Running => new Running(complete(args), settings);
   const call = (args: string, settings?: Settings): Promise<Run> => runHere(complete(args), settings);
 
-  it('lists what is held, for people and for programs', async () => {
+  it('lists held locks as a table and as JSON', async () => {
     await occupy();
     // the server knows processes, not callers
     for (let n = 0; n < 5; n++) void waiter.acquire('seat:12', { wait: '1m' }).catch(() => undefined);
     let people: Run | undefined;
-    // one who was not heard of for a moment, because the machine is busy, is not counted
+    // on a loaded machine, a waiter with a late heartbeat is briefly not counted
     await until(async () => {
       people = await call('ls');
       return / 1$/m.test(people.output);
@@ -251,7 +251,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     });
   });
 
-  it('shows a key, and says when nobody holds it', async () => {
+  it('inspects a held key and a free key', async () => {
     await occupy();
     const [people, programs, free] = await Promise.all(
       ['inspect seat:12', 'inspect seat:12 --json', 'inspect seat:13'].map((args) => call(args)),
@@ -267,8 +267,8 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     ]);
   });
 
-  it('releases a key when somebody says yes, and only then; its holder is told', async () => {
-    // whom no message tells finds out by a renewal
+  it('releases a key only after confirmation, and notifies its holder', async () => {
+    // without a notification, the holder detects the loss at its next renewal
     await occupy('6s');
     const lost = new Promise((resolve) => {
       holder.events$.subscribe((event) => event.type === 'lost' && resolve(event.key));
@@ -295,7 +295,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     expect(await lost).toBe('seat:12');
   });
 
-  it('examines the servers, takes locks and hands them on', async () => {
+  it('checks server health, locking and handoff', async () => {
     holder = new Locks(world.backend(), { prefix: 'shop' });
     await holder.start();
     const people = await call('doctor');
@@ -314,7 +314,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
     for await (const { key } of holder.list()) expect(key).not.toMatch(/^doctor/);
   });
 
-  it('watches what changes, until it is interrupted or its time is over', async () => {
+  it('watches changes until interrupted or timed out', async () => {
     await occupy();
     const watching = start('watch seat: --json --interval 50ms');
     await watching.says('web-1');
@@ -342,7 +342,7 @@ describe.each(worlds.filter(([name]) => name !== REDLOCK))('the command line on 
   });
 });
 
-it('the command line lists, shows and releases what a quorum has granted', async () => {
+it('the command line lists, inspects and releases Redlock locks', async () => {
   const { url, backend } = await worldOf(REDLOCK);
   const holder = new Locks(backend(), { identity: 'web-1', prefix: 'shop' });
   const lease = await holder.acquire('seat:12');
@@ -357,8 +357,8 @@ it('the command line lists, shows and releases what a quorum has granted', async
 describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) => LockBackend]>([
   ['postgres', postgres],
   ['mysql', mysql],
-])('the command line on %s, with tables of another name,', (database, backendAt) => {
-  it('finds the locks, and makes no tables where there are none', async () => {
+])('the command line on %s with custom table names', (database, backendAt) => {
+  it('finds the locks and creates no tables', async () => {
     const { url } = await worldOf(database);
     const holder = new Locks(backendAt(url, { name: 'till' }), { identity: 'web-1' });
     await holder.acquire('seat:12');
@@ -371,7 +371,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
     await holder.stop();
   });
 
-  it('says which SQL makes what is missing there', async () => {
+  it('prints the SQL for missing objects', async () => {
     const { url } = await worldOf(database);
     const missing = async (): Promise<string> =>
       (await runHere(['sql', database, '--url', url, '--name', 'late'])).output.trim();
@@ -379,7 +379,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
     const backend = backendAt(url, { name: 'late' });
     const locks = new Locks(backend);
     await locks.start();
-    // what is beside the locks is made by whoever needs it first
+    // feature tables are created on first use
     const rest = await missing();
     for (const part of ['jobs', 'cell_v1', 'signal_ear_v1', 'queue_v1'])
       expect(rest).toContain(`late_${part}`);
@@ -387,7 +387,7 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
     await locks.stop();
   });
 
-  it('says which SQL makes them', async () => {
+  it('prints the full migration', async () => {
     const { code, output } = await runHere(['sql', database, '--schema', 'shop', '--name', 'till']);
     expect(code).toBe(0);
     expect(output).toMatch(/["`]shop["`]\.["`]till_/);
@@ -395,8 +395,8 @@ describe.each<['postgres' | 'mysql', (url: string, settings: { name: string }) =
   });
 });
 
-describe('the doctor of PostgreSQL', () => {
-  it('names who keeps old versions of rows by a snapshot, since when, and how to end it', async () => {
+describe('doctor on PostgreSQL', () => {
+  it('reports a session with an old snapshot, its age and the remedy', async () => {
     await using server = await PostgresServer.start('max_prepared_transactions=2');
     const locks = new Locks(postgres(server.url));
     await locks.start();
@@ -467,13 +467,13 @@ describe('the command line', () => {
     expect([code, output]).toEqual([2, '']);
   });
 
-  it('ends with the code for a wrong command line', async () => {
+  it('exits with the usage error code', async () => {
     const ended = await run(['ls', '--speed', '3']);
     expect(ended).toEqual({ code: 2, output: '', notes: expect.stringMatching(/^Unknown option '--speed'/) });
   });
 
-  it('says in a sentence that there is no server', async () => {
-    // a port of our own, where nobody answers
+  it('reports an unreachable server', async () => {
+    // a port reserved by this test, with no lock server
     const silent = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
     await once(silent, 'listening');
     const url = `redis://127.0.0.1:${(silent.address() as AddressInfo).port}`;
@@ -492,7 +492,7 @@ describe('the command line', () => {
     });
   });
 
-  it('prints the SQL of a database, without one, by each name that it has in URLs', async () => {
+  it('prints the migration for each URL scheme without a server', async () => {
     const sql = async (database: string): Promise<string> => {
       const { code, output } = await runHere(['sql', database]);
       expect(code).toBe(0);
@@ -504,7 +504,7 @@ describe('the command line', () => {
     expect([await sql('postgresql'), await sql('mariadb')]).toEqual([postgresSql, mysqlSql]);
   });
 
-  it('says how it is used, and of which version it is, in the usual ways', async () => {
+  it('prints its help and version', async () => {
     const [usage, ...others] = await Promise.all(
       ['--help', '-h', 'help', 'ls --help', 'help ls'].map((args) => runHere(args.split(' '))),
     );
@@ -515,13 +515,13 @@ describe('the command line', () => {
       expect(await runHere([flag])).toEqual({ code: 0, notes: '', output: `${version}\n` });
   });
 
-  it('shows keys so that none steers the terminal, and a long one widens its own row alone', async () => {
+  it('escapes control characters in keys, and widens only the row of a long key', async () => {
     await using server = await RedisServer.start();
     const call = (...args: string[]): Promise<Run> => runHere([...args, '--url', server.url]);
     const holder = new Locks(redis(server.url), { identity: 'web-1' });
     const long = `order:${'x'.repeat(150)}`;
     for (const key of ['seat:12', long]) await holder.acquire(key);
-    // by somebody else's program
+    // written by another program
     await server.call('SET', '{interlock:\x1b[31mred\nkey\x9b}', 'web-1~n-9|60000|9', 'PX', 60_000);
     const { output } = await call('ls');
     const rows = output.trimEnd().split('\n');
@@ -542,7 +542,7 @@ describe('the command line', () => {
     await holder.stop();
   });
 
-  it('looks as the docs show it', async () => {
+  it('matches the output in the docs', async () => {
     const { url, backend } = await worldOf('redis');
     const holder = new Locks(backend(), { identity: 'web-1' });
     const waiter = new Locks(backend(), { identity: 'web-2' });
@@ -561,13 +561,13 @@ describe('the command line', () => {
     expect(withoutNumbers(shownInDocs(0))).toEqual(withoutNumbers(seen));
   });
 
-  it('examines each backend as the docs show it', async () => {
+  it('matches the documented doctor output for each backend', async () => {
     const others = worlds.map(([name]) => name).filter((name) => name !== 'redis');
     const seen = await Promise.all(
       others.map(async (name) => {
         const { url, backend } = await worldOf(name);
         const application = new Locks(backend());
-        await application.start(); // makes the tables
+        await application.start(); // creates the tables
         await application.stop();
         const { output, notes } = await run(['doctor', '--url', url]);
         return `$ npx nestjs-interlock doctor --url ${url}\n${notes}${output}\n`;
@@ -577,13 +577,13 @@ describe('the command line', () => {
   });
 });
 
-/** The n-th of the transcripts. */
+/** Returns the nth transcript in the docs. */
 function shownInDocs(nth: number): string {
   const page = readFileSync(join(root, 'docs/command-line.md'), 'utf8');
   return [...page.matchAll(/```console\n(.*?)```/gs)][nth]?.[1] ?? '';
 }
 
-/** Numbers, versions, owners and columns differ from run to run; lines of a watch come in no order. */
+/** Normalizes numbers, versions, owners, column widths and the order of `watch` lines. */
 function withoutNumbers(transcript: string): string[] {
   return transcript
     .replace(/~[\w-]+/g, '~#')

@@ -7,7 +7,7 @@ import { Locks } from '../../lib/core/locks.js';
 import { EtcdServer } from '../support/servers/etcd-server.js';
 import { until } from '../support/until.js';
 
-it('the command line lists, shows and releases what is held on etcd, and examines it', async () => {
+it('the command line runs ls, inspect, doctor and release on etcd', async () => {
   await using server = await EtcdServer.start();
   const holder = new Locks(etcd(server.url, { folder: '/shops' }), {
     identity: 'web-1',

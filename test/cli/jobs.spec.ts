@@ -16,7 +16,7 @@ describe('the command line', () => {
   let locks: LockService;
   let ledger: JobLogClient;
 
-  /** What a replica would write. */
+  /** Simulates the records of a replica. */
   beforeAll(async () => {
     server = await RedisServer.start();
     locks = new LockService(redis(server.url));
@@ -49,7 +49,7 @@ describe('the command line', () => {
     return { code, output: said, notes: noted };
   }
 
-  it('lists jobs and their runs, for people and for programs', async () => {
+  it('lists jobs and runs as a table and as JSON', async () => {
     const jobs = await run('jobs');
     expect([jobs.code, jobs.notes]).toEqual([0, '']);
     expect(jobs.output.split('\n')[1]?.split(/ {2,}/)).toEqual([
@@ -70,7 +70,7 @@ describe('the command line', () => {
     ]);
   });
 
-  it('pauses and resumes a job, and asks for a run that may be cancelled', async () => {
+  it('pauses, resumes and triggers a job, and cancels the run', async () => {
     expect((await run('pause', JOB)).output).toBe(`Paused ${JOB}; no new runs will start.\n`);
     expect((await run('jobs')).output).toMatch(/ paused by cli:\d+ /);
     const [, id = ''] = /seconds: (\S+)\n$/.exec((await run('trigger', JOB)).output) ?? [];
@@ -114,7 +114,7 @@ describe('the command line', () => {
     expect((await run('jobs')).output).not.toContain('retired');
   });
 
-  it('says in a sentence that nobody has a job, and what is no run', async () => {
+  it('rejects an unknown job and an invalid run id', async () => {
     expect(await run('trigger', 'Reports.daily')).toMatchObject({
       code: 1,
       notes: 'No replica has registered the job "Reports.daily"; use a name from `jobs`.\n',

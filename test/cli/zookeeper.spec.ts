@@ -7,7 +7,7 @@ import { zookeeper } from '../../lib/backends/zookeeper/index.js';
 import { until } from '../support/until.js';
 import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 
-it('the command line lists, shows and releases what is held on ZooKeeper, and examines it', async () => {
+it('the command line runs ls, inspect, doctor and release on ZooKeeper', async () => {
   await using server = await ZookeeperServer.start();
   const holder = new Locks(zookeeper(`${server.url}/app`), { identity: 'web-1', prefix: 'shop', ttl: '3s' });
   const lease = await holder.acquire('seat:12');

@@ -30,8 +30,8 @@ afterEach(() => {
   for (const end of ends.splice(0)) end();
 });
 
-describe('a console that nobody guards', () => {
-  it('does not come up, unless somebody says so in words', () => {
+describe('a console without guards', () => {
+  it('requires open: true', () => {
     expect(() => LockConsoleModule.forRoot({})).toThrow(/has no guards/);
     expect(() => LockConsoleModule.forRoot({ guards: [] })).toThrow(/has no guards/);
     expect(() => LockConsoleModule.forRoot({ open: false as never })).toThrow('open is false');
@@ -39,7 +39,7 @@ describe('a console that nobody guards', () => {
     expect(() => LockConsoleModule.forRoot({ open: true, guards: [StaffGuard] })).toThrow(/remove one/);
   });
 
-  it('refuses options that it does not know', () => {
+  it('rejects unknown options', () => {
     expect(() => LockConsoleModule.forRoot({ open: true, wirte: true } as never)).toThrow(/wirte/);
     expect(() => LockConsoleModule.forRoot({ open: true, path: ':any' })).toThrow(/path is/);
     expect(() => LockConsoleModule.forRoot({ open: true, write: 'yes' as never })).toThrow(/write is "yes"/);
@@ -47,7 +47,7 @@ describe('a console that nobody guards', () => {
 });
 
 describe.each(PLATFORMS)('a console on %s', (platform) => {
-  it('turns a stranger away from each route, also from those that there are not', async () => {
+  it('rejects unauthorized users on all routes, including unknown ones', async () => {
     const { ask, act } = await consoleApp(platform, guarded, locks);
     for (const route of ROUTES) expect([route, (await ask(route)).status]).toEqual([route, 403]);
     const { status } = await ask('/act', { method: 'POST', headers: OWN_PAGE });
@@ -55,7 +55,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     expect((await act('admin', { type: 'release-lock', key: 'a' })).status).toBe(200);
   });
 
-  it('shows everything to a reader, and lets him change nothing', async () => {
+  it('lets a read-only user view everything but change nothing', async () => {
     const { app, ask, act } = await consoleApp(platform, guarded, locks);
     const lease = await app.get(LockService).acquire('seat:1');
     const state = (await (await ask('/state', { staff: 'reader' })).json()) as ConsoleState;
@@ -70,7 +70,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     await lease.release();
   });
 
-  it('tells who took a lock away, by the name that the guard has left', async () => {
+  it('attributes a forced release to the user that the guard set', async () => {
     const { app, act } = await consoleApp(platform, guarded, locks);
     const service = app.get(LockService);
     const events: LockEvent[] = [];
@@ -90,7 +90,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     await lease.release();
   });
 
-  it('does nothing for a page of another site', async () => {
+  it('rejects cross-site requests', async () => {
     const { ask, act } = await consoleApp(platform, guarded, locks);
     const action = { type: 'release-lock', key: 'a' };
     const own = { 'x-interlock-console': '1' };
@@ -111,7 +111,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     expect((await ask('/act', { staff: 'admin' })).status).toBe(405);
   });
 
-  it('says what is wrong with an action that cannot be meant', async () => {
+  it('rejects malformed actions with a descriptive error', async () => {
     const { act } = await consoleApp(platform, guarded, locks);
     for (const action of [
       {},
@@ -122,7 +122,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
       expect((await act('admin', action)).status).toBe(400);
   });
 
-  it('is found under a global prefix, and behind a proxy that strips it, by relative addresses', async () => {
+  it('uses relative URLs under a global prefix and behind a proxy that strips it', async () => {
     const prepare = (app: INestApplication): unknown => app.setGlobalPrefix('api');
     const { url } = await consoleApp(platform, { open: true, path: 'ops/locks' }, locks, prepare, '');
     const proxy = createServer((request, response) => {
@@ -145,7 +145,7 @@ describe.each(PLATFORMS)('a console on %s', (platform) => {
     expect(await state.json()).toMatchObject({ servers: [{ node: 'memory', isUp: true }] });
   });
 
-  it('has a strict policy of its own beside the headers of helmet', async () => {
+  it('keeps its strict content security policy with helmet', async () => {
     const { ask } = await consoleApp(platform, { open: true }, locks, (app) => app.use(helmet()));
     for (const route of ['/', '/app.js', '/state']) {
       const { headers } = await ask(route);

@@ -34,7 +34,7 @@ function shop(): Promise<ConsoleApp> {
   return consoleApp('Express', { guards: [StaffGuard], write: isAdmin }, { imports, providers: [Reports] });
 }
 
-/** Looks until it is so, and tells what there is then. */
+/** Polls the state until the condition holds, and returns it. */
 async function stateWhen({ ask }: ConsoleApp, isSo: (state: ConsoleState) => boolean): Promise<ConsoleState> {
   let state: ConsoleState | undefined;
   await until(async () => {
@@ -45,7 +45,7 @@ async function stateWhen({ ask }: ConsoleApp, isSo: (state: ConsoleState) => boo
 }
 
 describe('the console of an application with jobs', () => {
-  it('shows who lives in which version, which jobs there are, and who has which shards', async () => {
+  it('shows live replicas with their versions, jobs and shard owners', async () => {
     const app = await shop();
     const state = await stateWhen(app, ({ shards }) => shards?.[0]?.replicas.length === 4);
     expect(state).toMatchObject({
@@ -64,7 +64,7 @@ describe('the console of an application with jobs', () => {
     expect(yearly?.nextMs).toBeGreaterThan(state.atMs);
   });
 
-  it('runs and pauses a job in the name of who asked, and cuts what it failed with', async () => {
+  it('attributes triggers and pauses to the user, and truncates errors', async () => {
     const app = await shop();
     const job = 'Reports.yearly';
     await stateWhen(app, ({ jobs }) => jobs?.some((one) => one.job === job) === true);
@@ -79,7 +79,7 @@ describe('the console of an application with jobs', () => {
     expect(runs[0]?.error?.length).toBeLessThan(600);
   });
 
-  it('puts dead letters back', async () => {
+  it('redrives dead letters', async () => {
     const app = await shop();
     const queues = app.app.get(QueueService);
     await queues.push('mail', 'hello');

@@ -12,7 +12,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
 const LOCKS = 100_000;
-/** What one lock is on the server, under the keys of the others. */
+/** Copies the stored form of one lock to the other keys. */
 const COPIES = `
   local lock = redis.call('GET', KEYS[1])
   for nth = 1, ARGV[1] - 1 do
@@ -24,7 +24,7 @@ const ROWS = `
     FROM interlock_lock, generate_series(1, ${LOCKS - 1}) AS nth WHERE key = 'interlock:seat:000000'`;
 const LOOK_MS = 6_000;
 
-/** How many commands a second that many open pages cost. */
+/** Measures the server commands per second for a number of open pages. */
 async function paceOf(url: string, tabs: number, sent: () => number): Promise<number> {
   const closing = new AbortController();
   const open = Array.from({ length: tabs }, async () => {
@@ -41,13 +41,13 @@ async function paceOf(url: string, tabs: number, sent: () => number): Promise<nu
   return pace;
 }
 
-describe('a console beside 100,000 locks', () => {
+describe('a console with 100,000 locks', () => {
   let server: RedisServer;
   let holder: LockService;
   let console: StandaloneServer;
   let client: Redis;
   let monitor: Redis;
-  /** What clients have sent; not what scripts do inside of the server. */
+  /** Client commands, excluding those inside scripts. */
   const commands: string[] = [];
 
   beforeAll(async () => {
@@ -77,7 +77,7 @@ describe('a console beside 100,000 locks', () => {
   const ask = async <T>(path: string): Promise<T> => (await fetch(console.url + path)).json() as Promise<T>;
   const countOf = (name: string): number => commands.filter((one) => one === name).length;
 
-  it('lists them in pages, each of which is one command, and looks through the server in a few', async () => {
+  it('reads each page in one command, and scans the keys in a few', async () => {
     await until(async () => (await ask<ConsoleState>('state')).locks.count === LOCKS + 1, 'all are counted');
     const page = await ask<LockPage>('locks?pattern=seat:*');
     expect(page.count).toBe(LOCKS);
@@ -91,7 +91,7 @@ describe('a console beside 100,000 locks', () => {
     expect([last.count, last.next, last.rows.at(-1)?.key]).toEqual([10, undefined, 'seat:099999']);
   });
 
-  it('finds leaders and queues among what is there', async () => {
+  it('finds leaders and queues', async () => {
     let state = await ask<ConsoleState>('state');
     await until(async () => {
       state = await ask<ConsoleState>('state');
@@ -119,7 +119,7 @@ describe('a console beside 100,000 locks', () => {
     expect(pace).toBeLessThan(20);
   });
 
-  it('answers nobody who has come by another name', async () => {
+  it('rejects requests with another host name', async () => {
     const { port } = new URL(console.url);
     const { request } = await import('node:http');
     const status = await new Promise((resolve, reject) => {
@@ -134,11 +134,11 @@ describe('a console beside 100,000 locks', () => {
   });
 });
 
-describe('a console beside 100,000 locks on PostgreSQL', () => {
+describe('a console with 100,000 locks on PostgreSQL', () => {
   let server: PostgresServer;
   let holder: LockService;
   let console: StandaloneServer;
-  /** All that this process sends. */
+  /** All statements sent by this process. */
   const sending = jest.spyOn(pg.Client.prototype, 'query');
   const sent = (): number => sending.mock.calls.length;
 
@@ -168,7 +168,7 @@ describe('a console beside 100,000 locks on PostgreSQL', () => {
     const next = await ask<LockPage>(`locks?pattern=seat:*&after=${page.next}`);
     expect(next.rows).toHaveLength(page.rows.length);
     expect((await ask<LockPage>('locks?pattern=seat:*9999')).rows).toHaveLength(10);
-    // two pages, and what is looked at beside them
+    // two pages, plus background polls
     expect(sent() - from).toBeLessThan(15);
   });
 

@@ -14,12 +14,12 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { variants } from '../support/variants.js';
 
-/** How often each fault is played: `INTERLOCK_RUNS=25`. */
+/** The repetitions of each fault, as in `INTERLOCK_RUNS=25`. */
 const RUNS = Number(process.env['INTERLOCK_RUNS'] ?? 1);
-/** So many at the same time, each with replicas and records of its own. */
+/** Concurrent repetitions, each with its own replicas and records. */
 const SIDE_BY_SIDE = 5;
 const EVERY_MS = 5_000;
-/** From the death of a replica until its run is done again: two leases, and the pause. */
+/** From a crash to the retry: two leases and the backoff. */
 const SETTLED_LIMIT_MS = 60_000;
 
 const WORLDS = [
@@ -27,18 +27,18 @@ const WORLDS = [
   { name: 'PostgreSQL', Server: PostgresServer, backend: (url: string): LockBackend => postgres(url) },
 ];
 
-/** Two replicas, and somebody who reads the record. */
+/** Two replicas and a reader of their records. */
 interface Company {
   readonly records: JobRecords;
   readonly all: readonly RecordReplica[];
-  /** Two more. */
+  /** Starts two more replicas. */
   start(): Promise<void>;
 }
 
-describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', ({ Server, backend }) => {
+describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, backend }) => {
   let library: CompiledLibrary;
   let server: RedisServer | PostgresServer;
-  /** One after the other: a crowd that starts keeps a small machine busy for longer than a server may be silent. */
+  /** Sequential, because concurrent starts can stall a small machine for longer than the call timeout. */
   let starting: Promise<unknown> = Promise.resolve();
   const locks: LockService[] = [];
   const companies: Company[] = [];
@@ -79,11 +79,11 @@ describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', (
 
   const numbers = Array.from({ length: RUNS }, (_, nth) => nth + 1);
   const plays = numbers.filter((nth) => nth % SIDE_BY_SIDE === 1);
-  /** As many as are played from that one on. */
+  /** One batch of repetitions, from the given index. */
   const openFrom = (first: number): Promise<readonly Company[]> =>
     Promise.all(numbers.slice(first - 1, first - 1 + SIDE_BY_SIDE).map(() => open()));
 
-  it.each(plays)('when a replica is killed in the middle of a run (from %i on)', async (first) => {
+  it.each(plays)('when a replica is killed during a run (from repetition %i)', async (first) => {
     const play = async ({ records, all }: Company): Promise<void> => {
       const dying = await hang(records, all);
       await dying.kill();
@@ -94,23 +94,26 @@ describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', (
     await Promise.all((await openFrom(first)).map(play));
   });
 
-  it.each(plays)('when a replica freezes in a run, and reports late (from %i on)', async (first) => {
-    const play = async ({ records, all }: Company): Promise<void> => {
-      const frozen = await hang(records, all);
-      frozen.freeze();
-      await until(() => isDone(records), 'the second attempt', SETTLED_LIMIT_MS, 200);
-      frozen.thaw();
-      const hasEnded = (): boolean =>
-        frozen.lines.some(({ what, job }) => what === 'ended' && job === 'Jobs.long');
-      await until(hasEnded, 'its end');
-      await sleep(1_000);
-      expect(outcomes(await records.runs('Jobs.long'))).toEqual(['2 done', '1 died']);
-      expect(all.flatMap((one) => one.began('Jobs.long'))).toHaveLength(2);
-    };
-    await Promise.all((await openFrom(first)).map(play));
-  });
+  it.each(plays)(
+    'when a replica stalls during a run and reports late (from repetition %i)',
+    async (first) => {
+      const play = async ({ records, all }: Company): Promise<void> => {
+        const frozen = await hang(records, all);
+        frozen.freeze();
+        await until(() => isDone(records), 'the second attempt', SETTLED_LIMIT_MS, 200);
+        frozen.thaw();
+        const hasEnded = (): boolean =>
+          frozen.lines.some(({ what, job }) => what === 'ended' && job === 'Jobs.long');
+        await until(hasEnded, 'its end');
+        await sleep(1_000);
+        expect(outcomes(await records.runs('Jobs.long'))).toEqual(['2 done', '1 died']);
+        expect(all.flatMap((one) => one.began('Jobs.long'))).toHaveLength(2);
+      };
+      await Promise.all((await openFrom(first)).map(play));
+    },
+  );
 
-  it.each(plays)('when nobody lives for three ticks, as in a deployment (from %i on)', async (first) => {
+  it.each(plays)('when no replica is live for three ticks (from repetition %i)', async (first) => {
     const play = async (company: Company): Promise<void> => {
       const { records, all, start } = company;
       await until(() => all.some((one) => one.began('Jobs.each').length > 0), 'a first tick');
@@ -134,7 +137,7 @@ describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', (
     await Promise.all((await openFrom(first)).map(play));
   });
 
-  it.each(plays)('when the server is away for some ticks (from %i on)', async (first) => {
+  it.each(plays)('when the server is unreachable for several ticks (from repetition %i)', async (first) => {
     const all = await openFrom(first);
     const hasBegun = ({ all }: Company): boolean => all.some((one) => one.began('Jobs.each').length > 0);
     await until(() => all.every(hasBegun), 'a first tick');
@@ -145,7 +148,7 @@ describe.each(variants(WORLDS))('the record of jobs on $name tells the truth', (
     const thawnMs = Date.now();
     const play = async (company: Company): Promise<void> => {
       const { records } = company;
-      // those before may be so many by now that the record has let go of them
+      // earlier runs may have left the history by now
       const ticks = (await eachTickOnce(company, thawnMs)).filter((tick) => Date.parse(tick) > frozenMs);
       expect(ticks.length).toBeGreaterThanOrEqual(4);
       let known: readonly JobRecord[] = [];
@@ -172,7 +175,7 @@ async function isDone(records: JobRecords): Promise<boolean> {
   return (await records.runs('Jobs.long'))[0]?.outcome === 'done';
 }
 
-/** A run that does not end: who has it. */
+/** Starts a run that never ends, and finds its replica. */
 async function hang(records: JobRecords, all: readonly RecordReplica[]): Promise<RecordReplica> {
   await records.trigger('Jobs.long');
   const busy = (): RecordReplica | undefined => all.find((one) => one.began('Jobs.long').length > 0);
@@ -181,7 +184,7 @@ async function hang(records: JobRecords, all: readonly RecordReplica[]): Promise
   return busy() as RecordReplica;
 }
 
-/** Waits until all ticks to that time have had a run, and none had two, by anybody. */
+/** Waits until every tick up to that time has run, and checks that none ran twice. */
 async function eachTickOnce({ records, all }: Company, toMs: number): Promise<readonly string[]> {
   const each = (): readonly string[] => all.flatMap((one) => one.began('Jobs.each')).sort();
   try {
@@ -196,7 +199,7 @@ async function eachTickOnce({ records, all }: Company, toMs: number): Promise<re
   return ticks;
 }
 
-/** Whether all ticks from the first of these to that time are among them. */
+/** Whether there is no gap from the first tick to that time. */
 function isComplete(ticks: readonly string[], toMs: number): boolean {
   const times = [...new Set(ticks)].map((tick) => Date.parse(tick)).filter((ms) => ms <= toMs);
   const [first = Infinity] = times;

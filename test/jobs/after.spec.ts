@@ -50,8 +50,8 @@ class Reports {
   }
 }
 
-describe('a job that follows another one', () => {
-  it('waits without a lock for its run of the same tick, and runs once, wherever that was', async () => {
+describe('a job with a dependency', () => {
+  it('waits for the same tick without holding a lock, then runs once', async () => {
     const one = await apps.start(Imports, Reports);
     const two = await apps.start(Imports, Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -69,7 +69,7 @@ describe('a job that follows another one', () => {
     expect(ran).toHaveLength(2);
   });
 
-  it('is left out when that has failed for good, and not before', async () => {
+  it('is skipped only after the last attempt of its dependency has failed', async () => {
     failing = ['load'];
     loads.open();
     const one = await apps.start(Imports, Reports);
@@ -85,7 +85,7 @@ describe('a job that follows another one', () => {
     ]);
   });
 
-  it('begins once, after the last shard, though the last two end in the same moment', async () => {
+  it('starts once after the last shard, even if two shards finish together', async () => {
     const one = await apps.start(Imports, Reports);
     const two = await apps.start(Imports, Reports);
     await apps.pass(60_000);
@@ -101,7 +101,7 @@ describe('a job that follows another one', () => {
     expect(ran).toEqual(['parts 2', 'parts 2', 'whole']);
   });
 
-  it('never begins when one shard has failed', async () => {
+  it('does not start if a shard has failed', async () => {
     failing = ['parts'];
     const one = await apps.start(Imports, Reports);
     const two = await apps.start(Imports, Reports);
@@ -118,7 +118,7 @@ describe('a job that follows another one', () => {
   });
 });
 
-it('refuses jobs that wait for each other, at the start', async () => {
+it('rejects dependency cycles at startup', async () => {
   class Circle {
     @Cron('0 * * * *', { name: 'egg' })
     @OncePerTick({ after: 'Circle.hen' })

@@ -4,7 +4,7 @@ import { CronTicks } from '../../lib/jobs/ticks/cron-ticks.js';
 
 const DAYS = 4;
 
-/** The ticks of a job that `cron` fires, from the day before a change of clocks on. */
+/** The ticks that `cron` fires, starting on the day before a DST change. */
 function ticksOf(pattern: string, timeZone: string, dayBefore: string): Date[] {
   const cronTime = new CronTime(pattern, timeZone);
   const jobs = new Map([['job', { cronTime }]]);
@@ -20,7 +20,7 @@ function ticksOf(pattern: string, timeZone: string, dayBefore: string): Date[] {
   return [...found].map((tickMs) => new Date(tickMs));
 }
 
-describe('a job of once a day has one tick a date', () => {
+describe('a daily job has one tick per day', () => {
   it.each([
     ['Europe/Berlin', 'back', '2026-10-24'],
     ['America/New_York', 'back', '2026-10-31'],

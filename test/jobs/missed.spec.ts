@@ -31,8 +31,8 @@ function release(pattern: string, misfire: 'skip' | 'last' | 'all' = 'last') {
   return Reports;
 }
 
-describe('a tick at which no replica lived', () => {
-  it('has its run as soon as one lives, with its nominal time, its real start and the cause', async () => {
+describe('a tick without a live replica', () => {
+  it('is caught up by the next replica, with its scheduled time, start time and cause', async () => {
     const Reports = release('0 3 * * *');
     const before = [await apps.start(Reports), await apps.start(Reports)];
     await apps.leapTo('2026-06-01T02:59:00Z');
@@ -50,7 +50,7 @@ describe('a tick at which no replica lived', () => {
     expect(ran).toEqual(['nightly']);
   });
 
-  it('is in the record as missed, and told of once, where it is not made up for', async () => {
+  it('is recorded as missed and reported once if it is not caught up', async () => {
     const Reports = release('0 * * * *', 'skip');
     const before = await apps.start(Reports);
     await apps.stop(before);
@@ -84,7 +84,7 @@ describe('a tick at which no replica lived', () => {
     expect(ran).toHaveLength(runs);
   });
 
-  it('has one run with misfire: last, though the ticks are so close that the last ones may come still', async () => {
+  it('runs once with misfire: last, even while later ticks are in their grace period', async () => {
     const Reports = release('*/5 * * * * *', 'last');
     await apps.stop(await apps.start(Reports));
     await apps.leapTo('2026-06-01T00:05:01Z');
@@ -99,7 +99,7 @@ describe('a tick at which no replica lived', () => {
     expect(ran).toHaveLength(6);
   });
 
-  it('is none for a job that is new, and one for a yearly job whose first date it was', async () => {
+  it('is not missed for a new job, but is for the first tick of a yearly job', async () => {
     const Reports = release('0 0 1 7 *');
     const before = await apps.start(Reports);
     await apps.pass(20_000);
@@ -111,7 +111,7 @@ describe('a tick at which no replica lived', () => {
     expect(ran).toEqual(['nightly']);
   });
 
-  it('is none when the pattern was changed to an earlier time', async () => {
+  it('is not missed if the pattern was changed to an earlier time', async () => {
     const before = await apps.start(release('0 18 * * *'));
     await apps.passUntil('2026-06-01T00:10:00Z');
     await apps.leapTo('2026-06-01T12:00:00Z');

@@ -9,7 +9,7 @@ it.each([
   ['America/Santiago', '2026-04-05T00:00:00Z'],
   ['Australia/Lord_Howe', '2026-04-04T12:00:00Z'],
   ['Europe/Berlin', '2026-10-24T22:00:00Z'],
-])('the next tick is a later one, also when clocks are set back in %s', (timeZone, start) => {
+])('ticks increase when DST ends in %s', (timeZone, start) => {
   const job = CronJob.from({ cronTime: '*/10 * * * *', timeZone, onTick: () => undefined });
   const registry = { getCronJobs: () => new Map([['often', job]]), addCronJob: () => undefined };
   const ticks = new CronTicks(() => [registry]);

@@ -57,7 +57,7 @@ describe.each(WORLDS)('on $name', ({ Server, backend }) => {
     return close(replica);
   };
 
-  /** Who has which shard, with its fence; fails when two have one. */
+  /** Returns the owner and fencing token of each shard; fails if one has two owners. */
   function owners(): Map<number, { readonly name: string; readonly fence: bigint }> {
     const found = new Map<number, { readonly name: string; readonly fence: bigint }>();
     for (const { name, shards } of open) {
@@ -97,7 +97,7 @@ describe.each(WORLDS)('on $name', ({ Server, backend }) => {
     expect(first.shards.owned('imports')).toHaveLength(16);
   });
 
-  it('[51, 53] one leads, whom all others know by name and address', async () => {
+  it('[51, 53] one replica leads, and all others know its identity and address', async () => {
     const first = await start('one');
     const second = await start('two');
     await first.leaders.waitForLeadership();
@@ -116,7 +116,7 @@ describe.each(WORLDS)('on $name', ({ Server, backend }) => {
     expect(term > (leader.term ?? 0n)).toBe(true);
   });
 
-  it('[51] a leadership with the usual ttl goes to the next as soon as its leader resigns', async () => {
+  it('[51] with the default ttl, a standby takes over as soon as the leader resigns', async () => {
     const first = await start('one', '15s');
     await first.leaders.waitForLeadership();
     const second = await start('two', '15s');

@@ -16,7 +16,7 @@ afterEach(async () => {
   await apps[Symbol.asyncDispose]();
 });
 
-/** Up to the tick of a job with that guard; the result runs it. */
+/** Advances to the tick of a job with that guard, and returns a function that fires it. */
 async function jobWith(guard: () => MethodDecorator) {
   class Reports {
     @Cron('0 * * * *')
@@ -49,7 +49,7 @@ describe.each([
     expect([replica.backend.calls.length, exchange.mock.calls.length]).toEqual(expected);
   });
 
-  it('has the run wait for the first of them alone', async () => {
+  it('delays the run only for the first write', async () => {
     const { run } = await jobWith(guard);
     const gate = new Gate();
     const { exchange } = MemoryJobLogStore.prototype;

@@ -40,8 +40,8 @@ class Reports {
   }
 }
 
-describe('the record of a job', () => {
-  it('has one run for each tick, by whom, and what became of it', async () => {
+describe('job records', () => {
+  it('contain one run per tick, with its replica and outcome', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T12:00:00Z');
@@ -64,7 +64,7 @@ describe('the record of a job', () => {
     ]);
   });
 
-  it('lists all jobs, with who has them and what is next', async () => {
+  it('list all jobs with their replicas and next tick', async () => {
     const one = await apps.start(Reports);
     await apps.start(Reports);
     await apps.passUntil('2026-06-01T12:00:00Z');
@@ -80,7 +80,7 @@ describe('the record of a job', () => {
     });
   });
 
-  it('calls a run running for as long as its replica lives', async () => {
+  it('show a run as running while its replica is live', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T12:00:00Z');
@@ -92,7 +92,7 @@ describe('the record of a job', () => {
     expect(await story(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 done']);
   });
 
-  it('calls a run timed-out that took longer than atMost, and tells the listeners of that job alone', async () => {
+  it('show a run that exceeds atMost as timed-out, and notify only the listeners of that job', async () => {
     const told: string[] = [];
     class Limited {
       @Cron('0 * * * *', { name: 'limited' })
@@ -127,7 +127,7 @@ describe('the record of a job', () => {
       settings: { backend: Object.assign(memory(), { link: undefined }) },
       why: 'the backend "memory" does not store them',
     },
-  ])('is missed at the start by a job that needs it, where $why', async ({ settings, why }) => {
+  ])('fail the startup of a job that requires them if $why', async ({ settings, why }) => {
     class Retried {
       @Cron('0 * * * *')
       @OncePerTick({ retry: { times: 1 } })
@@ -142,7 +142,7 @@ describe('the record of a job', () => {
     await app.close();
   });
 
-  it('is not begun with a time zone that there is not: the start fails, and says so', async () => {
+  it('are not created for an invalid time zone, which fails startup', async () => {
     class Elsewhere {
       @Cron('0 * * * *', { timeZone: 'Europe/Atlantis' })
       @OncePerTick()

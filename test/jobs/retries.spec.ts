@@ -50,14 +50,14 @@ class Reports {
 
   @OnJobFailed()
   tell(record: JobRecord): void {
-    // nobody fires the other ones here, which is told as well
+    // the other ticks are not fired here, so they are reported too
     if (record.outcome !== 'missed') told.push(record);
   }
 }
 Reflect.defineMetadata('design:paramtypes', [JobService], Reports);
 
-describe('a job that is tried again', () => {
-  it('has its attempts at their times, for the nominal time, and is told of once after the last', async () => {
+describe('a job with retries', () => {
+  it('retries the same tick after each backoff, and is reported once after the last attempt', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -92,7 +92,7 @@ describe('a job that is tried again', () => {
     expect(new Set(ran).size).toBe(3);
   });
 
-  it('is tried again elsewhere, once and at its time, when its replica dies in the pause', async () => {
+  it('is retried once, on time, by another replica after a crash during the backoff', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     const three = await apps.start(Reports);
@@ -114,7 +114,7 @@ describe('a job that is tried again', () => {
     expect([ran.length, told]).toEqual([2, []]);
   });
 
-  it('is left out while another run is in the way, as its lock says, and waits for that', async () => {
+  it('obeys its lock options while another run holds the lock', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('alone', one);
@@ -123,7 +123,7 @@ describe('a job that is tried again', () => {
     await apps.passUntil('2026-06-01T03:01:00Z');
     await apps.fire('alone', one);
     await apps.pass(10_000);
-    // the retry of the one and the first attempt of the other fall together
+    // the retry of one tick coincides with the first attempt of another
     expect(ran).toHaveLength(2);
     gate.open();
     await apps.pass(1_000);
@@ -150,7 +150,7 @@ describe('a job that is tried again', () => {
     await turns(10);
   });
 
-  it('keeps the state of the newer attempt when a frozen replica reports late', async () => {
+  it('keeps the state of the newer attempt when a stalled replica reports late', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');

@@ -24,7 +24,7 @@ async function replica(troupe: ElectionFixture, count: number = GROUP.shards): P
 const owned = ({ shards }: Replica): readonly Shard[] => shards.owned('imports');
 const counts = (replicas: readonly Replica[]): number[] => replicas.map((one) => owned(one).length);
 
-/** Who owns each shard; fails when two do. */
+/** Returns the owner of each shard; fails if one has two. */
 function map(replicas: readonly Replica[]): Map<number, string> {
   const owners = new Map<number, string>();
   for (const one of replicas) {
@@ -39,7 +39,7 @@ function map(replicas: readonly Replica[]): Map<number, string> {
 const moved = (before: Map<number, string>, after: Map<number, string>): number =>
   [...after].filter(([index, owner]) => before.get(index) !== owner).length;
 
-describe('shares', () => {
+describe('quotas', () => {
   it('add up, differ by one at most, and move no more than they have to', () => {
     for (let shards = 1; shards <= 40; shards++) {
       for (let replicas = 1; replicas <= 12; replicas++) {
@@ -48,7 +48,7 @@ describe('shares', () => {
         expect(Math.max(...shares) - Math.min(...shares)).toBeLessThanOrEqual(1);
         const withOneMore = shares.map((_, older) => quota(shards, older, replicas + 1));
         withOneMore.forEach((share, older) => expect(share).toBeLessThanOrEqual(shares[older] ?? 0));
-        // the one at `left` leaves, and those behind it move up
+        // the replica at `left` leaves, and later ones move up
         for (let left = 0; left < replicas - 1; left++) {
           shares.forEach((share, older) => {
             if (older === left) return;
@@ -72,7 +72,7 @@ describe('many shards', () => {
     replicas.reduce((sum, { backend }) => sum + backend.calls.length, 0);
 
   it.each([4, 32])(
-    'are spread over %i replicas that start together by some calls for each shard and each replica',
+    'are spread over %i replicas that start together, with a few requests per shard and replica',
     async (size) => {
       const troupe = new ElectionFixture();
       const all: Replica[] = [];
@@ -84,7 +84,7 @@ describe('many shards', () => {
       expect(map(all).size).toBe(SHARDS);
       expect(calls(all)).toBeLessThan(4 * SHARDS + 40 * size);
 
-      // one is replaced: only those that move are asked for
+      // after a replica is replaced, only the shards that move are requested
       const before = calls(all);
       const [leaver] = all.splice(2, 1) as [Replica];
       const left = leaver.backend.calls.length;
@@ -96,7 +96,7 @@ describe('many shards', () => {
     },
   );
 
-  it('are said to be owned by one word of each replica, also when it failed to take that back at first', async () => {
+  it('have one shard map entry per replica, even after a failed release', async () => {
     const troupe = new ElectionFixture();
     const first = await replica(troupe, SHARDS);
     await troupe.until(() => isSpread([first]), TTL_MS);
@@ -110,7 +110,7 @@ describe('many shards', () => {
     expect((await first.locks.inspect('shard-map:imports'))?.holders).toHaveLength(2);
   });
 
-  it('are found, too, when their last owners did not say which they had', async () => {
+  it('are acquired even if their previous owners published no shard map', async () => {
     const troupe = new ElectionFixture();
     const silent = await troupe.member();
     const leases = await Promise.all(
@@ -125,7 +125,7 @@ describe('many shards', () => {
 });
 
 describe('sixteen shards', () => {
-  it('are taken in nobody’s request, whoever was the first to join', async () => {
+  it('are acquired outside the request scope of the caller that joined', async () => {
     const troupe = new ElectionFixture();
     const one = await replica(troupe);
     const requests = new AsyncLocalStorage<string>();
@@ -136,7 +136,7 @@ describe('sixteen shards', () => {
     expect([...seen]).toEqual([undefined]);
   });
 
-  it('[54] are spread over 1, 4, 3 and 1 replicas, in time, with the fewest moves, and never in two hands', async () => {
+  it('[54] are spread over 1, 4, 3 and 1 replicas in time, with minimal moves and one owner each', async () => {
     const troupe = new ElectionFixture();
     const first = await replica(troupe);
     const all = [first];
@@ -154,7 +154,7 @@ describe('sixteen shards', () => {
       expect(moved(before, map(all))).toBeLessThanOrEqual(mostMoves);
       before = map(all);
     }
-    // one is told, one is not heard of any more
+    // one replica shuts down, and one becomes unresponsive
     const [leaver] = all.splice(1, 1) as [Replica];
     await troupe.shutDown(leaver);
     await troupe.until(() => (map(all), String(counts(all)) === '6,5,5'), 2 * TTL_MS);
@@ -166,7 +166,7 @@ describe('sixteen shards', () => {
     }
   });
 
-  it('are told of their end before somebody else has them', async () => {
+  it('abort their signals before they are reassigned', async () => {
     const troupe = new ElectionFixture();
     const first = await replica(troupe);
     await troupe.until(() => owned(first).length === 16, 2 * TTL_MS);
@@ -196,7 +196,7 @@ describe('sixteen shards', () => {
     await run;
     await troupe.until(() => owned(second).length === 8, TTL_MS);
     expect(seen.filter((word) => word === 'told')).toHaveLength(8);
-    // what works on although it was told is waited for up to half of the ttl
+    // work that ignores the signal delays the release by up to half the ttl
     troupe.cutOff(second);
     const lost = owned(second);
     await troupe.clock.advance(2_000);
@@ -228,7 +228,7 @@ describe('sixteen shards', () => {
     ]);
   });
 
-  it('come back after an outage, without a hot loop', async () => {
+  it('are reacquired after an outage, without a hot loop', async () => {
     const troupe = new ElectionFixture();
     const all = [await replica(troupe), await replica(troupe)];
     await troupe.until(() => String(counts(all)) === '8,8', 2 * TTL_MS);
@@ -243,7 +243,7 @@ describe('sixteen shards', () => {
     await troupe.until(() => (map(all), counts(all).every((count) => count === 8)), 2 * TTL_MS);
   });
 
-  it('are refused when two places disagree about them', async () => {
+  it('reject conflicting declarations', async () => {
     const troupe = new ElectionFixture();
     const one = await replica(troupe);
     expect(() => one.shards.join({ ...GROUP, shards: 8 })).toThrow(

@@ -76,7 +76,7 @@ const WORLDS: readonly World[] = [
   })),
 ];
 
-it('is kept on every server that is offered', () => {
+it('covers every kind of job log store', () => {
   expect(new Set(WORLDS.map(({ kind }) => kind))).toEqual(new Set(JOB_STORE_KINDS));
   const names = WORLDS.map(({ name }) => name);
   expect(names).toEqual(
@@ -103,7 +103,7 @@ function only({ pages }: ExchangeResult): LogPage {
   return pages[0] as LogPage;
 }
 
-describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
+describe.each(WORLDS)('the job log store on $name', ({ start }) => {
   const trial = new BackendFixture();
   let running: Running;
   let prefixes = 0;
@@ -123,7 +123,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     return createJobLogStore(link, prefix);
   }
 
-  it('answers what was added, with the time of the server', async () => {
+  it('returns appended entries with the server time', async () => {
     const journal = await open();
     const before = await journal.exchange(undefined, [nothing('a')]);
     expect(before.pages).toEqual([]);
@@ -135,7 +135,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     expect(Number(page.tail.slice(0, 13))).toBeGreaterThanOrEqual(before.nowMs);
   });
 
-  it('answers the logs that have changed, and no others', async () => {
+  it('returns only the logs that have changed', async () => {
     const journal = await open();
     const other = await open(`trial-${prefixes}`);
     const a = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
@@ -159,7 +159,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     expect((await (await open()).exchange(undefined, 'all')).pages).toEqual([]);
   });
 
-  it('leaves auxiliary logs out of a full read, and finds one change among 2,000 marks', async () => {
+  it('omits auxiliary logs from a full read, and finds one change among 2,000 positions', async () => {
     const journal = await open();
     const log = '~~output:a';
     const page = only(await journal.exchange({ log, entry: '1', position: nothing(log) }, []));
@@ -169,7 +169,7 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
     expect((await journal.exchange(undefined, [...others, markOf(page)])).pages).toEqual([]);
   });
 
-  it('puts a base in the place of what its author knew, once, and keeps what others have added since', async () => {
+  it('compacts once, up to the position of the writer, and keeps later entries', async () => {
     const journal = await open();
     const other = await open(`trial-${prefixes}`);
     const first = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
@@ -179,14 +179,14 @@ describe.each(WORLDS)('the journal of jobs on $name', ({ start }) => {
       await journal.exchange({ log: 'a', entry: '3', position: known, base: '{"sum":1}' }, []),
     );
     expect([folded.generation, entriesOf(folded)]).toEqual([1, ['2', '3', '']]);
-    // whoever was slower changes nothing but by its entry
+    // the loser of the race only appends its entry
     const late = only(await other.exchange({ log: 'a', entry: '4', position: known, base: '{"sum":9}' }, []));
     expect([late.generation, late.base, entriesOf(late)]).toEqual([1, '{"sum":1}', ['2', '3', '4', '']]);
     const again = await other.exchange(undefined, [{ log: 'a', generation: 1, length: 0 }]);
     expect(only(again).base).toBeUndefined();
   });
 
-  it('keeps every entry of many who add at once, in one order for all', async () => {
+  it('keeps all concurrent appends in one order', async () => {
     const journals = await Promise.all([open('crowd'), open('crowd'), open('crowd')]);
     const entries = Array.from({ length: 30 }, (_, nth) => String(nth));
     const add = async (entry: string, nth: number): Promise<unknown> =>

@@ -7,10 +7,10 @@ import { TickSeries } from '../../lib/jobs/ticks/tick-series.js';
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
-/** Of each series. */
+/** Per series. */
 const CHECKED = 8;
 
-/** Spring and autumn of places that change their clocks, and one that does not. */
+/** The DST changes of several zones, and a zone without DST. */
 const CHANGES: readonly (readonly [zone: string, dates: readonly string[]])[] = [
   ['Europe/Berlin', ['2026-03-29T01:00:00Z', '2026-10-25T01:00:00Z']],
   ['America/New_York', ['2026-03-08T07:00:00Z', '2026-11-01T06:00:00Z']],
@@ -18,7 +18,7 @@ const CHANGES: readonly (readonly [zone: string, dates: readonly string[]])[] = 
   ['Australia/Lord_Howe', ['2026-04-04T15:00:00Z', '2026-10-03T15:30:00Z']],
   ['Asia/Kolkata', ['2026-03-29T01:00:00Z']],
 ];
-/** With the minutes before the change at which it becomes interesting. */
+/** Each with the number of minutes to start before the change. */
 const PATTERNS: readonly (readonly [source: string, minutes: number])[] = [
   ['*/20 * * * * *', 3],
   ['0 * * * * *', 15],
@@ -43,13 +43,13 @@ function ticksOf(source: string, timeZone?: string, utcOffset?: number): { job: 
   return { job, ticks: new CronTicks(() => [null, 'something', registry]) };
 }
 
-/** The times at which `cron` fires around a change of the clocks: each is reckoned from the one before. */
+/** The times at which `cron` fires around a DST change, each computed from the previous one. */
 function firings(job: Job, changeMs: number, minutes: number, zone: string): number[] {
   const times: number[] = [];
   let atMs = changeMs - minutes * 60_000;
   for (let nth = 0; nth < MOST_FIRINGS; nth++) {
     const nextMs = job.cronTime.getNextDateFrom(new Date(atMs), zone).toMillis();
-    // in the repeated hour of the south it goes astray, and reckons times that are over: those ticks have been run
+    // in the repeated hour of southern zones, `cron` returns past times, whose ticks have already run
     if (nextMs <= atMs) {
       atMs = changeMs + 1.5 * HOUR_MS;
       continue;
@@ -61,12 +61,12 @@ function firings(job: Job, changeMs: number, minutes: number, zone: string): num
   return times;
 }
 
-/** What the clock on a wall of the zone shows, as if that were UTC. */
+/** The local time of the zone, interpreted as UTC. */
 function wallMs(atMs: number, timeZone: string): number {
   return Date.parse(`${new Date(atMs).toLocaleString('sv', { timeZone })}Z`);
 }
 
-/** Around a change `cron` also fires in hours that a pattern does not have. Behind a missing hour that is right. */
+/** Around a DST change, `cron` also fires outside the pattern's hours. That is correct only after a skipped hour. */
 function isTooEarly({ cronTime }: Job, atMs: number, zone: string): boolean {
   const { hour } = cronTime as unknown as { hour: Record<number, boolean> };
   const shown = wallMs(atMs, zone);
@@ -75,7 +75,7 @@ function isTooEarly({ cronTime }: Job, atMs: number, zone: string): boolean {
 }
 
 describe('the nominal tick of a run', () => {
-  it('[54] is the one that the timer was set for, whatever the zone and the change of its clocks, though the timer lags', () => {
+  it('[54] is the scheduled time of a late timer, in any zone and across DST changes', () => {
     let looked = 0;
     for (const [zone, dates] of CHANGES) {
       for (const [source, minutes] of PATTERNS) {
@@ -110,7 +110,7 @@ describe('the nominal tick of a run', () => {
     expect(looked).toBeGreaterThan(300);
   });
 
-  it('is another one for each of the six runs in each of the two equal hours', () => {
+  it('is distinct for all six runs in both occurrences of a repeated hour', () => {
     const options = { cronTime: '*/10 * * * *', timeZone: 'Europe/Berlin' };
     const { ticks } = ticksOf(options.cronTime, options.timeZone);
     const times = Array.from({ length: 12 }, (_, nth) => Date.parse('2026-10-25T00:00:00Z') + nth * 600_000);
@@ -118,14 +118,14 @@ describe('the nominal tick of a run', () => {
     expect(times.map((atMs) => ticks.latest(schedule, 'x', atMs + 20, HOUR_MS))).toEqual(times);
   });
 
-  it('goes by a fixed offset, by a date, and by the name of a job whose time was changed', () => {
+  it('supports a fixed offset, a date, and a named job whose time was changed', () => {
     const fixed = ticksOf('0 0 12 * * *', undefined, -330);
     const at = (options: object, name?: string) => ({ kind: 'cron', name, options }) as const;
     const noonMs = Date.parse('2026-06-01T17:30:00Z');
     expect(
       fixed.ticks.latest(at({ cronTime: '0 0 12 * * *', utcOffset: -330 }), 'x', noonMs + 5, HOUR_MS),
     ).toBe(noonMs);
-    // none is registered with this time; it is made after one that is
+    // no timer has this schedule, so it is parsed with the class of another
     const date = new Date(noonMs);
     expect(fixed.ticks.latest(at({ cronTime: date }), 'x', noonMs + 5, HOUR_MS)).toBe(noonMs);
     expect(fixed.ticks.latest(at({ cronTime: date }), 'x', noonMs - 5, HOUR_MS)).toBeUndefined();
@@ -136,7 +136,7 @@ describe('the nominal tick of a run', () => {
     ).toBe(onceMs);
   });
 
-  it('is none when the last one was too long ago', () => {
+  it('is undefined beyond the look-back window', () => {
     const { ticks } = ticksOf('0 0 3 * * *', 'UTC');
     const schedule = {
       kind: 'cron',
@@ -149,7 +149,7 @@ describe('the nominal tick of a run', () => {
     expect(ticks.latest(schedule, 'x', threeMs - 1, 300_000)).toBeUndefined();
   });
 
-  it('is found with a few questions, however dense or sparse the pattern is', () => {
+  it('takes few cron evaluations for dense and sparse patterns', () => {
     let asked = 0;
     const dense = (afterMs: number): number => (asked++, Math.floor(afterMs / 1_000 + 1) * 1_000);
     expect(latestTick(dense, 5_000_400, DAY_MS)).toBe(5_000_000);
@@ -163,7 +163,7 @@ describe('the nominal tick of a run', () => {
     expect(asked).toBeLessThan(100);
   });
 
-  it('is worked out once for all jobs with that pattern, by one question after the first, also when the timer lags', () => {
+  it('takes one evaluation per tick for all jobs with a pattern, even if the timer is late', () => {
     const registry = {
       getCronJobs: () => new Map(jobs.map((job, index) => [String(index), job])),
       addCronJob: () => undefined,
@@ -176,7 +176,7 @@ describe('the nominal tick of a run', () => {
     for (let second = 0; second < 20; second++) {
       const tickMs = Date.parse('2026-06-01T12:00:00Z') + second * 1_000;
       jobs.forEach((_, index) => {
-        // half of them have a name, and so a time of their own
+        // half of them are named, and so have their own CronTime
         const name = index % 2 === 0 ? String(index) : undefined;
         const schedule = { kind: 'cron', name, options: { ...everySecond } } as const;
         expect(ticks.latest(schedule, 'x', tickMs + index * 19, 300_000)).toBe(tickMs);
@@ -190,7 +190,7 @@ describe('the nominal tick of a run', () => {
     expect(others).toEqual(Array(19).fill(1));
   });
 
-  it('[54] is the same whoever has asked before, also when clocks are changed', () => {
+  it('[54] does not depend on earlier lookups, even across DST changes', () => {
     let asked = 0;
     for (const [zone, dates] of CHANGES.filter(([name]) => /Berlin|Sydney/.test(name))) {
       for (const source of ['*/20 * * * * *', '0 30 2 * * *']) {
@@ -218,7 +218,7 @@ describe('the nominal tick of a run', () => {
     expect(asked).toBeGreaterThan(150);
   });
 
-  it('goes by a pattern that is parsed once, though no job with it is registered any more', () => {
+  it('parses a pattern once, even if its timer was deleted', () => {
     const { ticks } = ticksOf('0 0 3 * * *', 'UTC');
     const parsed = jest.spyOn(CronTime.prototype as unknown as { _parse(): void }, '_parse');
     const options = { cronTime: '*/7 * * * * *', timeZone: 'UTC' };
@@ -230,7 +230,7 @@ describe('the nominal tick of a run', () => {
     parsed.mockRestore();
   });
 
-  it('is found again when the clock of the machine is set back, or leaps', () => {
+  it('is found after the system clock jumps backwards or forwards', () => {
     const { ticks } = ticksOf('0 * * * * *', 'UTC');
     const schedule = {
       kind: 'cron',
@@ -245,7 +245,7 @@ describe('the nominal tick of a run', () => {
     }
   });
 
-  it('says what is missing where nothing is scheduled', () => {
+  it('throws a descriptive error without a scheduler', () => {
     const schedule = { kind: 'cron', name: undefined, options: { cronTime: '* * * * * *' } } as const;
     const none = new CronTicks(() => []);
     expect(() => none.latest(schedule, 'Jobs.run', 0, 1_000)).toThrow(

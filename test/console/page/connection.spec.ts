@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import { until } from '../../support/until.js';
-import { calm, troubled } from './scene.js';
+import { calm, troubled } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
-describe('The connection of the console', () => {
-  it('that is lost is shown, and comes back by itself', async () => {
+describe('the console page', () => {
+  it('shows a lost connection and reconnects', async () => {
     const { page, stage } = await visit(calm, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
@@ -14,7 +14,7 @@ describe('The connection of the console', () => {
     stage.hangUp();
     await page.getByText('The connection to the console was lost.').waitFor();
     await page.getByText('The console returned an error (503).').waitFor();
-    // what was known is still there
+    // the previous data stays visible
     await page.getByRole('region', { name: 'Jobs' }).waitFor();
 
     stage.refuse = undefined;
@@ -23,7 +23,7 @@ describe('The connection of the console', () => {
     await page.getByText('live', { exact: true }).waitFor();
   });
 
-  it('is tried at longer and longer intervals, and at once on demand', async () => {
+  it('reconnects with exponential backoff, or at once on demand', async () => {
     const { page, stage } = await visit(calm, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
@@ -40,7 +40,7 @@ describe('The connection of the console', () => {
   it.each([
     [401, 'You are not signed in, or your session has expired. Sign in and reload this page.'],
     [403, 'You do not have access to this console.'],
-  ])('that is refused with %i is explained', async (status, says) => {
+  ])('explains HTTP status %i', async (status, says) => {
     const { page, stage } = await visit(calm, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
@@ -49,11 +49,11 @@ describe('The connection of the console', () => {
     await page.getByText(says).waitFor();
   });
 
-  it('is closed while nobody looks', async () => {
+  it('disconnects while hidden', async () => {
     const { page, stage } = await visit(calm);
     await until(() => stage.audience === 1, 'a listener');
 
-    // a browser that is driven shows all its tabs
+    // an automated browser reports all tabs as visible
     const look = (isHidden: boolean): Promise<unknown> =>
       page.evaluate(
         `Object.defineProperty(document, 'hidden', { configurable: true, value: ${isHidden} });

@@ -1,6 +1,6 @@
 /**
- * `npm run screenshots`: the pictures of the console in the docs, from a state that is always the same. They are made with
- * the font Inter (Debian: fonts-inter).
+ * `npm run screenshots`: renders the console images in the docs from fixed data. Requires the font Inter (Debian:
+ * fonts-inter).
  */
 import { mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -10,14 +10,14 @@ import type { ConsoleState } from '../../../lib/console/state.js';
 import { buildPage } from '../../../scripts/page.mjs';
 import { root, script } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/apps/browser.js';
-import { AT_MS, calm, failedRun, locks, troubled } from './scene.js';
-import { Stage } from './stage.js';
+import { AT_MS, calm, failedRun, locks, troubled } from './sample-data.js';
+import { Stage } from './stub-server.js';
 
 const FOLDER = join(root, 'docs/images');
 const LIMIT_BYTES = 150_000;
 const PICTURES = 60;
 
-/** How it went in the last minute, for the curves. */
+/** The last minute of history, for the sparklines. */
 function* lastMinute(state: ConsoleState): Generator<ConsoleState> {
   for (let second = 1; second < PICTURES; second++) {
     const wave = (place: number): number =>

@@ -7,23 +7,23 @@ import type { ConsoleState } from '../../../lib/console/state.js';
 import { root, run } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/apps/browser.js';
 import { closeLater } from '../../support/apps/http-app.js';
-import { Stage } from './stage.js';
+import { Stage } from './stub-server.js';
 
 let browser: Browser;
 let folder: string;
 const complaints: string[] = [];
 
-/** What a browser says of a request that a test lets fail. */
+/** Browser errors that are expected when a test makes a request fail. */
 const REFUSED = /Failed to load resource/;
 
-/** For a file of tests: the page is built once, and each test ends without a word of complaint from the browser. */
+/** Builds the page once per spec file, and fails any test during which the browser reports an error. */
 export function useBrowser(): void {
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'interlock-console-'));
     await run(process.execPath, [join(root, 'scripts/page.mjs'), folder]);
     browser = await startBrowser();
   });
-  // by then, what the test has opened is closed, the pages first
+  // the test's resources are closed by now, pages first
   afterEach(() => expect(complaints.splice(0)).toEqual([]));
   afterAll(async () => {
     await browser.close();
@@ -32,11 +32,11 @@ export function useBrowser(): void {
 }
 
 interface VisitOptions extends BrowserContextOptions {
-  /** Requests fail in this test, and the browser says so. */
+  /** Whether failed requests are expected. */
   readonly fails?: boolean;
 }
 
-/** A page at that address, which asks nobody else for anything. */
+/** Opens the URL, and checks that the page makes no third-party requests. */
 export async function visitUrl(url: string, { fails = false, ...options }: VisitOptions = {}): Promise<Page> {
   const context = closeLater(await browser.newContext(options));
   const page = await context.newPage();
@@ -53,7 +53,7 @@ export async function visitUrl(url: string, { fails = false, ...options }: Visit
   return page;
 }
 
-/** The page with a state of the test's own. */
+/** Opens the page against a stub server with the given state. */
 export async function visit(
   state: ConsoleState,
   options: VisitOptions & { readonly prepare?: (stage: Stage) => void } = {},

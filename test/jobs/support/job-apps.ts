@@ -6,15 +6,15 @@ import { turns } from '../../support/apps/guarded-app.js';
 import { LeaderApps, type LeaderApp } from '../../support/apps/leader-app.js';
 import { WallClock } from '../../support/wall-clock.js';
 
-/** The longest step in which both clocks go on: a run that is due in between begins that much late. */
+/** The largest step of both clocks. A run may start this much late. */
 const STEP_MS = 1_000;
 
-/** Replicas with jobs and their records, on clocks that a test moves. */
+/** Replicas with jobs and records, on manual clocks. */
 export class JobApps implements AsyncDisposable {
   private readonly apps = new LeaderApps();
   readonly wall: WallClock;
   private readonly offsetMs: number;
-  /** Whether those that are started from here on keep records. */
+  /** Whether newly started replicas keep records. */
   records = true;
   private readonly roads = new Map<LeaderApp, { isCut: boolean }>();
 
@@ -27,7 +27,7 @@ export class JobApps implements AsyncDisposable {
     return this.startAs(undefined, ...providers);
   }
 
-  /** @param identity that of another one, as a container has it after a restart */
+  /** @param identity reuses an identity, as a restarted container does */
   async startAs(identity: string | undefined, ...providers: Provider[]): Promise<LeaderApp> {
     const road = { isCut: false };
     const prepare = (nest: INestApplication): void => {
@@ -52,7 +52,7 @@ export class JobApps implements AsyncDisposable {
       clearTimeout(Reflect.get(job, '_timeout') as NodeJS.Timeout);
   }
 
-  /** Its server is away: for the records alone, or for the locks as well. */
+  /** Partitions a replica from the job records, or from the locks too. */
   cut(replica: LeaderApp, what: 'records' | 'all' = 'all'): void {
     Object.assign(this.roads.get(replica) ?? {}, { isCut: true });
     if (what === 'all') replica.backend.plan = () => 'hang';
@@ -63,12 +63,12 @@ export class JobApps implements AsyncDisposable {
     replica.backend.plan = [];
   }
 
-  /** All of them end well, as in a deployment. */
+  /** Shuts the replicas down gracefully. */
   async stop(...replicas: readonly LeaderApp[]): Promise<void> {
     for (const replica of replicas) await this.apps.stop(replica);
   }
 
-  /** Fires a job on some replicas, as `cron` does when its time has come; what they throw is theirs. */
+  /** Fires a job as `cron` would, without awaiting its result. */
   async fire(name: string, ...replicas: readonly LeaderApp[]): Promise<void> {
     for (const { app } of replicas) {
       void app.get(SchedulerRegistry).getCronJob(name).fireOnTick();
@@ -76,7 +76,7 @@ export class JobApps implements AsyncDisposable {
     }
   }
 
-  /** Lets time pass on the walls and in the timers. */
+  /** Advances the wall clock and the timers. */
   async pass(ms: number): Promise<void> {
     for (let leftMs = ms; leftMs > 0; leftMs -= STEP_MS) {
       const stepMs = Math.min(leftMs, STEP_MS);
@@ -97,7 +97,7 @@ export class JobApps implements AsyncDisposable {
     await this.pass(Date.parse(date) - this.wall.nowMs);
   }
 
-  /** Time in which nobody lives, or everybody stands still. */
+  /** Skips time, as if all replicas were down or suspended. */
   async leapTo(date: string): Promise<void> {
     const ms = Date.parse(date) - this.wall.nowMs;
     this.wall.nowMs += ms;
@@ -116,7 +116,7 @@ export function jobsOf({ app }: LeaderApp): JobService {
   return app.get(JobService);
 }
 
-/** What tests compare of a run, newest last: `03:00:00 cron 1 done`. */
+/** Summarizes a job's runs, oldest first: `03:00:00 cron 1 done`. */
 export async function story(replica: LeaderApp, job: string): Promise<string[]> {
   const runs = await jobsOf(replica).runs(job, { limit: 100 });
   return runs.map(lineOf).reverse();
@@ -126,7 +126,7 @@ function lineOf({ tick, cause, attempt, outcome }: JobRecord): string {
   return `${tick.toISOString().slice(11, 19)} ${cause} ${attempt} ${outcome}`;
 }
 
-/** The way to what is kept in memory, which may be cut. */
+/** Wraps a memory link so that it can be partitioned. */
 function linkBy(link: MemoryLink, road: { readonly isCut: boolean }): MemoryLink {
   const part: MemoryLink['part'] = (name, make) =>
     new Proxy(link.part(name, make), {

@@ -13,7 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const [url = '', prefix = '', name = '', skew = '0'] = process.argv.slice(2);
 const skewMs = Number(skew);
 
-// before anything is loaded that looks at a clock
+// before any module that reads a clock is loaded
 const RealDate = Date;
 globalThis.Date = new Proxy(RealDate, {
   construct: (target, args: [], newTarget) =>
@@ -35,7 +35,7 @@ const { redis } = await import('../../../lib/backends/redis/index.js');
 const { LoopWatch: EventLoopMonitor } = await import('../../support/event-loop-monitor.js');
 type Leadership = import('../../../lib/index.js').Leadership;
 
-/** What a replica tells. */
+/** An event that the replica prints. */
 export interface ChildLine {
   readonly what: 'ready' | 'elected' | 'over' | 'deposed' | 'ran';
   /** The term, or the key of the tick. */
@@ -56,7 +56,7 @@ class Jobs {
   @OnElected()
   elected({ term, signal }: Leadership): void {
     tell('elected', term);
-    // while its event loop stands still, a replica does nothing in that belief
+    // a replica does not act as leader while its event loop is stalled
     const lateMs = (): number => watch.stalledMs(systemClock.now() - 20, systemClock.now());
     signal.addEventListener('abort', () => tell('over', term, lateMs()));
   }

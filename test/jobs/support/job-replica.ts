@@ -8,7 +8,7 @@ import type { ChildLine } from './job-child.js';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
-/** What happened at a replica, and when, in ms of the one clock of this machine. */
+/** A replica's event, timed by the machine's monotonic clock. */
 export interface Happening extends Omit<ChildLine, 'atNs'> {
   readonly replica: string;
   readonly atMs: number;
@@ -18,7 +18,7 @@ export function nowMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** A replica as a process of its own, behind a tunnel of its own. */
+/** A replica in a child process, behind its own tunnel. */
 export class JobReplica {
   private constructor(
     readonly name: string,
@@ -26,7 +26,7 @@ export class JobReplica {
     private readonly tunnel: Tunnel,
   ) {}
 
-  /** @param diary where it writes down what happens, as all replicas do */
+  /** @param events the event list shared by all replicas */
   static async start(
     redisPort: number,
     prefix: string,
@@ -75,7 +75,7 @@ export class JobReplica {
     await this.tunnel[Symbol.asyncDispose]();
   }
 
-  /** As a deployment does it. */
+  /** Shuts down gracefully. */
   async stop(): Promise<number | null> {
     const exit = once(this.child, 'exit');
     this.child.stdin?.end();

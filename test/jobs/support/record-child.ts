@@ -15,7 +15,7 @@ import { postgres } from '../../../lib/backends/postgres/index.js';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { JobService, LockModule, OncePerTick } from '../../../lib/index.js';
 
-/** What a replica tells. */
+/** An event that the replica prints. */
 export interface RecordLine {
   readonly what: 'ready' | 'began' | 'ended';
   readonly job?: string;
@@ -29,21 +29,21 @@ const tell = (line: RecordLine): void => void process.stdout.write(`${JSON.strin
 class Jobs {
   constructor(@Inject(JobService) private readonly jobs: JobService) {}
 
-  /** Whatever happens, each of its ticks has a run. */
+  /** Catches up every missed tick. */
   @Cron('*/5 * * * * *')
   @OncePerTick({ misfire: 'all' })
   each(): Promise<void> {
     return this.work(10);
   }
 
-  /** Of what was missed, the latest. */
+  /** Catches up the latest missed tick. */
   @Cron('*/5 * * * * *')
   @OncePerTick({ misfire: 'last' })
   last(): Promise<void> {
     return this.work(10);
   }
 
-  /** By hand; only its second attempt comes to an end by itself. */
+  /** Triggered manually; only its second attempt finishes unaided. */
   @Cron('0 0 1 1 *')
   @OncePerTick({ retry: { times: 1, backoff: '1s' }, ttl: '2s' })
   long(): Promise<void> {

@@ -5,11 +5,11 @@ import type { CompiledLibrary } from '../../support/processes/compiled-library.j
 import type { RecordLine } from './record-child.js';
 import { until } from '../../support/until.js';
 
-/** What a replica runs, as a `CompiledLibrary` takes it. */
+/** The replica's entry point, for `CompiledLibrary`. */
 export const RECORD_CHILD = 'test/jobs/support/record-child';
 const START_LIMIT_MS = 120_000;
 
-/** A replica with recorded jobs, as a process of its own, and what its bodies have done. */
+/** A child process with recorded jobs, and the runs that it has reported. */
 export class RecordReplica {
   readonly lines: RecordLine[] = [];
 
@@ -18,7 +18,7 @@ export class RecordReplica {
     createInterface(child.stdout).on('line', (text) => void this.lines.push(JSON.parse(text) as RecordLine));
   }
 
-  /** @param library one that has `RECORD_CHILD` */
+  /** @param library must include `RECORD_CHILD` */
   static spawn(library: CompiledLibrary, url: string, prefix: string): RecordReplica {
     const env = { ...process.env, NODE_OPTIONS: '' };
     const args = [library.pathOf(RECORD_CHILD), url, prefix];
@@ -32,7 +32,7 @@ export class RecordReplica {
     if (lines.length === 0) throw new Error('a replica has not come up');
   }
 
-  /** How often a body was begun, by the time that it was for. */
+  /** The started runs of a job, by tick. */
   began(job: string): readonly string[] {
     return this.lines
       .filter((line) => line.what === 'began' && line.job === job)
@@ -54,7 +54,7 @@ export class RecordReplica {
     await exit;
   }
 
-  /** As a deployment does it. */
+  /** Shuts down gracefully. */
   async stop(): Promise<void> {
     if (this.child.exitCode !== null || this.child.signalCode !== null) return;
     const exit = once(this.child, 'exit');

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ConsoleAction } from '../../../lib/console/state.js';
 import { until } from '../../support/until.js';
-import { calm, locks, troubled } from './scene.js';
-import type { Stage } from './stage.js';
+import { calm, locks, troubled } from './sample-data.js';
+import type { Stage } from './stub-server.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
@@ -13,7 +13,7 @@ const prepare = (stage: Stage): void => {
 };
 const RUN = calm.jobs?.find(({ job }) => job === 'Stock.import')?.runs.at(-1)?.id ?? '';
 
-/** The button, what it asks, how it is confirmed, and what is sent. */
+/** The button, dialog title, confirmation button and expected action. */
 const STEPS: readonly [button: string, asks: string, yes: string, action: ConsoleAction][] = [
   ['Release…: seat:002', 'Release this lock?', 'Release lock', { type: 'release-lock', key: 'seat:002' }],
   [
@@ -43,7 +43,7 @@ const STEPS: readonly [button: string, asks: string, yes: string, action: Consol
 ];
 
 describe('An operator', () => {
-  it.each(STEPS)('is asked once more behind "%s", and told the answer', async (button, asks, yes, action) => {
+  it.each(STEPS)('confirms "%s" and sees the result', async (button, asks, yes, action) => {
     const { page, stage } = await visit(troubled, { prepare });
     stage.answer = { done: true, says: 'It was done, says the server.' };
     if (action.type === 'cancel-run')
@@ -62,7 +62,7 @@ describe('An operator', () => {
     await dialog.waitFor({ state: 'detached' });
   });
 
-  it('may think better of it', async () => {
+  it('can dismiss the dialog', async () => {
     const { page, stage } = await visit(calm, { prepare });
 
     await page.getByRole('button', { name: 'Release…: seat:002' }).click();
@@ -74,7 +74,7 @@ describe('An operator', () => {
     expect(stage.actions).toEqual([]);
   });
 
-  it('does one thing by a double click', async () => {
+  it('sends one action on a double click', async () => {
     const { page, stage } = await visit(calm, { prepare });
 
     await page.getByRole('button', { name: 'Run…: Carts.sweep' }).click();
@@ -83,7 +83,7 @@ describe('An operator', () => {
     expect(stage.actions).toHaveLength(1);
   });
 
-  it('hears that nothing was done, and why', async () => {
+  it('sees why an action failed', async () => {
     const { page, stage } = await visit(calm, { prepare });
     stage.answer = { done: false, says: '"seat:002" is not held.' };
 
@@ -92,7 +92,7 @@ describe('An operator', () => {
     await page.getByRole('status').filter({ hasText: '"seat:002" is not held.' }).waitFor();
   });
 
-  it('is told that it is not known, when no answer comes', async () => {
+  it('sees that the outcome is unknown if there is no response', async () => {
     const { page, stage } = await visit(calm, { prepare, fails: true });
 
     await page.getByRole('button', { name: 'Release…: seat:002' }).click();
@@ -101,14 +101,14 @@ describe('An operator', () => {
     await page.getByText('the outcome is unknown. Check the current state before retrying.').waitFor();
   });
 
-  it('who may only look has no buttons to steer by', async () => {
+  it('with read-only access has no action buttons', async () => {
     const { page } = await visit({ ...troubled, write: false }, { prepare });
 
     await page.getByText('seat:018').waitFor();
     expect(await page.getByRole('button', { name: /…:/ }).count()).toBe(0);
   });
 
-  it('loses the buttons with the right', async () => {
+  it('loses the buttons when write access is revoked', async () => {
     const { page, stage } = await visit(calm, { prepare });
     await page.getByRole('button', { name: 'Run…: Carts.sweep' }).waitFor();
 

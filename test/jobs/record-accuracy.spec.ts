@@ -38,8 +38,8 @@ class Reports {
 const failures = (...replicas: readonly LeaderApp[]): unknown[] =>
   replicas.flatMap(({ events }) => events.filter(({ type }) => type === 'job-failed'));
 
-describe('a job that runs', () => {
-  it('is not taken for dead because the lock server was away', async () => {
+describe('a running job', () => {
+  it('is not marked as died after a lock server outage', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -54,7 +54,7 @@ describe('a job that runs', () => {
     expect(await story(two, 'Reports.hourly')).toEqual(['03:00:00 cron 1 running']);
   });
 
-  it('is not taken for dead after all replicas stood still, as on a machine that slept', async () => {
+  it('is not marked as died after all replicas were suspended', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -66,7 +66,7 @@ describe('a job that runs', () => {
 });
 
 describe('a tick', () => {
-  it('is not missed before it is due by the clocks of those who run it', async () => {
+  it('is not missed before it is due on the clocks of its replicas', async () => {
     const one = await apps.start(Reports);
     gate.open();
     apps.wall.nowMs -= 60_000;
@@ -79,7 +79,7 @@ describe('a tick', () => {
 });
 
 describe('the log', () => {
-  it('has what a job threw once, from its schedule', async () => {
+  it('contains the error of a job once, from the scheduler', async () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:30:00Z');

@@ -1,15 +1,15 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ConsoleState, LockRow } from '../../../lib/console/state.js';
-import { calm, locks, troubled } from './scene.js';
+import { calm, locks, troubled } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
 const HOSTILE = '<img src=x onerror=alert(1)>';
-/** What the page itself goes by, and no text that is shown. */
+/** Fields that control rendering and are not displayed. */
 const MEANINGS = new Set(['outcome', 'cause']);
 
-/** The same, with that text in the place of every other; a number makes each another one. */
+/** Replaces every displayed string with the text, numbered to keep it unique. */
 function hostile<T>(value: T, name = '', count = { texts: 0 }): T {
   if (typeof value === 'string' && !MEANINGS.has(name)) return `${HOSTILE}${count.texts++}` as T;
   if (Array.isArray(value)) return value.map((one: unknown) => hostile(one, name, count)) as T;
@@ -21,7 +21,7 @@ function hostile<T>(value: T, name = '', count = { texts: 0 }): T {
   return Object.fromEntries(entries) as T;
 }
 
-/** Every text of the state that somebody reads. */
+/** Collects the displayed strings of the state. */
 function shownTexts({
   title,
   servers,
@@ -46,8 +46,8 @@ function shownTexts({
   };
 }
 
-describe('A text from others', () => {
-  it('stays a text in every field', async () => {
+describe('untrusted text', () => {
+  it('is escaped in every field', async () => {
     const state = hostile({ ...troubled, problems: ['something'] });
     const rows: readonly LockRow[] = hostile(locks.slice(0, 4));
     const [job] = state.jobs ?? [];
@@ -77,7 +77,7 @@ describe('A text from others', () => {
     expect(await page.title()).toContain(HOSTILE);
   });
 
-  it('is cut when it is long, and whole on demand', async () => {
+  it('is truncated when long, and expands on demand', async () => {
     const job = `Import.${'x'.repeat(300)}.last`;
     const [first] = calm.jobs ?? [];
     const { page } = await visit({ ...calm, jobs: first ? [{ ...first, job }] : [] });

@@ -29,8 +29,8 @@ class Jobs {
   }
 }
 
-describe('a tick that several replicas could run', () => {
-  it('goes to each of them in turn', async () => {
+describe('tick placement', () => {
+  it('rotates through the replicas with in-turn', async () => {
     const all = [await apps.start(Jobs), await apps.start(Jobs), await apps.start(Jobs)];
     for (let minute = 0; minute < 6; minute++) {
       await apps.passUntil(`2026-06-01T03:0${minute}:00Z`);
@@ -43,7 +43,7 @@ describe('a tick that several replicas could run', () => {
     expect(names.slice(3)).toEqual(names.slice(0, 3));
   });
 
-  it('goes to the one with the fewest jobs under way, and to a busy one when there is no other', async () => {
+  it('prefers the least busy replica, and falls back to a busy one', async () => {
     const [one, two] = [await apps.start(Jobs), await apps.start(Jobs)];
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('long', one);

@@ -38,8 +38,8 @@ class Reports {
   }
 }
 
-describe('records that cannot be written', () => {
-  it('keep no job from its run, and are made up for when they can be', async () => {
+describe('failed record writes', () => {
+  it('do not prevent runs, and are repeated after recovery', async () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
@@ -63,7 +63,7 @@ describe('records that cannot be written', () => {
     warned.mockRestore();
   });
 
-  it('because the server refuses them are tried less and less often, and told of once', async () => {
+  it('back off and are logged once if the server rejects them', async () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const refused = jest
       .spyOn(MemoryJobLogStore.prototype, 'exchange')
@@ -81,7 +81,7 @@ describe('records that cannot be written', () => {
     expect(await story(one, 'Reports.often')).toContain('02:59:00 cron 1 done');
   });
 
-  it('of a run that began before have its end later', async () => {
+  it('only delay the outcome of a run that has started', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -98,7 +98,7 @@ describe('records that cannot be written', () => {
 });
 
 describe('a replica', () => {
-  it('is one start of a process: the next one of that name does not vouch for the runs of the first', async () => {
+  it('does not keep the runs of an earlier process with the same identity alive', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('long', one);
@@ -115,8 +115,8 @@ describe('a replica', () => {
   });
 });
 
-describe('what is kept of a job', () => {
-  it('has a limit for long errors, and says where they were cut', async () => {
+describe('the stored history of a job', () => {
+  it('truncates long errors and marks them', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('wordy', one);
@@ -124,7 +124,7 @@ describe('what is kept of a job', () => {
     expect(run?.error).toMatch(/^(é\n){250}… \(2000 characters\)$/);
   });
 
-  it('takes no more room after 3,000 runs than after 300, and has the last failure still', async () => {
+  it('is no larger after 3,000 runs than after 300, and retains the last failure', async () => {
     class Pulse {
       @Cron('*/5 * * * * *', { name: 'beat' })
       @OncePerTick()
@@ -136,7 +136,7 @@ describe('what is kept of a job', () => {
     const one = await apps.start(Pulse);
     const journal = exchange.mock.contexts[0] as MemoryJobLogStore;
     exchange.mockRestore();
-    /** Of all that is stored, which is the most that any query reads. */
+    /** The total stored size, which bounds what any query reads. */
     const lengths: number[] = [];
     for (let nth = 0; nth < 3_000; nth++) {
       await apps.pass(5_000);

@@ -17,22 +17,22 @@ import type {
 
 const PAGE_LENGTH = 20;
 const TYPES: Readonly<Record<string, string>> = { html: 'text/html', css: 'text/css', js: 'text/javascript' };
-/** No less strict than that of the console itself. */
+/** At least as strict as the real console's policy. */
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'";
 
-/** Answers as `lib/console/state.ts` has it, with what a test puts into it. */
+/** Serves the API of `lib/console/state.ts` with data that the test supplies. */
 export class Stage implements AsyncDisposable {
-  /** What was asked to be done, in order. */
+  /** The received actions, in order. */
   readonly actions: { readonly action: ConsoleAction; readonly header: unknown }[] = [];
   answer: ConsoleAnswer = { done: true, says: 'It is done.' };
   locks: readonly LockRow[] = [];
   runs: readonly RunRow[] = [];
   run: RunDetails | undefined;
   deadLetters: readonly DeadLetterRow[] = [];
-  /** Instead of an answer. */
+  /** Makes requests fail. */
   refuse: number | undefined;
-  /** Hears a step, and does not say what became of it. */
+  /** Receives actions without responding. */
   isDeaf = false;
   private readonly requests: string[] = [];
   private readonly listeners = new Set<ServerResponse>();
@@ -55,7 +55,7 @@ export class Stage implements AsyncDisposable {
     return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}/interlock/`;
   }
 
-  /** How often something was asked for. */
+  /** Counts the matching requests. */
   asked(route: string): number {
     return this.requests.filter((one) => one === route).length;
   }
@@ -70,7 +70,7 @@ export class Stage implements AsyncDisposable {
     for (const listener of this.listeners) listener.write(`data: ${JSON.stringify(state)}\n\n`);
   }
 
-  /** As a server does that is restarted. */
+  /** Simulates a server restart. */
   hangUp(): void {
     for (const listener of this.listeners) listener.destroy();
   }

@@ -2,18 +2,18 @@ import { describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import type { ConsoleState } from '../../../lib/console/state.js';
 import { until } from '../../support/until.js';
-import { AT_MS, calm, locks, troubled } from './scene.js';
+import { AT_MS, calm, locks, troubled } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
 const part = (page: Page, name: string) => page.getByRole('region', { name, exact: true });
-/** What somebody reads there, in one line. */
+/** Returns the visible text as one line. */
 const textOf = async (page: Page, name: string): Promise<string> =>
   (await part(page, name).innerText()).replaceAll(/\s+/g, ' ');
 
-describe('The page of the console', () => {
-  it('begins with what was due and did not run, until it has', async () => {
+describe('the console page', () => {
+  it('shows missed runs first, until they are resolved', async () => {
     const { page, stage } = await visit(troubled);
 
     const missed = part(page, '1 missed run');
@@ -47,7 +47,7 @@ describe('The page of the console', () => {
     expect(await run.isDisabled()).toBe(false);
   });
 
-  it('names what else needs somebody, and counts it in its title', async () => {
+  it('lists warnings and counts them in its title', async () => {
     const { page, stage } = await visit(troubled);
 
     await page.getByText('exchange-rates has no leader').waitFor();
@@ -64,7 +64,7 @@ describe('The page of the console', () => {
     await until(async () => (await page.title()) === 'shop · production', 'a title without a number');
   });
 
-  it('shows who is alive, in which version, and since when', async () => {
+  it('shows live replicas with their version and uptime', async () => {
     const { page } = await visit(troubled);
 
     const replicas = await textOf(page, 'Replicas');
@@ -74,7 +74,7 @@ describe('The page of the console', () => {
     expect(replicas).toMatch(/D shop-5b6c4-h7rrw:1 4\.12\.0 last heartbeat 4\d s ago/);
   });
 
-  it('shows how the servers are', async () => {
+  it('shows server health', async () => {
     const { page } = await visit(troubled);
 
     const servers = await textOf(page, 'Servers');
@@ -83,7 +83,7 @@ describe('The page of the console', () => {
     expect(servers).toContain('down redis-2:6379 replica connect ECONNREFUSED 10.2.0.14:6379');
   });
 
-  it('shows jobs with their schedule in words, the next date, and what became of their runs', async () => {
+  it('shows jobs with a readable schedule, next tick and run outcomes', async () => {
     const runs = troubled.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
     const { page } = await visit(troubled, { prepare: (stage) => (stage.runs = runs) });
 
@@ -98,7 +98,7 @@ describe('The page of the console', () => {
     expect(await textOf(page, 'Jobs')).toMatch(/Failed 1 h ago 2 Mar 2026, 08:00:20 UTC 1 min A shop-/);
   });
 
-  it('shows who leads, for how long, and with which term', async () => {
+  it('shows each leader with its tenure and term', async () => {
     const { page } = await visit(troubled);
 
     const leaders = await textOf(page, 'Leaders');
@@ -106,7 +106,7 @@ describe('The page of the console', () => {
     expect(leaders).toContain('exchange-rates 2 on standby no leader');
   });
 
-  it('draws shards as a map, and says who has how many', async () => {
+  it('shows a shard map and the count per owner', async () => {
     const { page } = await visit(troubled);
 
     const shards = await textOf(page, 'Shards');
@@ -122,7 +122,7 @@ describe('The page of the console', () => {
     expect(queues).toContain('photos paused oldest waiting for 3 h');
   });
 
-  it('leaves out what an application does not use', async () => {
+  it('hides unused sections', async () => {
     const { atMs, title, write, servers, locks: sums, problems } = calm;
     const { page } = await visit({ atMs, title, write, servers, locks: sums, problems });
 
@@ -131,7 +131,7 @@ describe('The page of the console', () => {
     expect(headings).toEqual(['The console is up to date.', 'Servers', 'Locks']);
   });
 
-  it('lets times go on, and has the exact one behind them', async () => {
+  it('updates relative times, with the exact time as a tooltip', async () => {
     const { page } = await visit(calm);
 
     const since = part(page, 'Queues').locator('time').first();
@@ -140,7 +140,7 @@ describe('The page of the console', () => {
     expect(await since.getAttribute('title')).toBe('2 Mar 2026, 09:41:12 UTC');
   });
 
-  it('says what could not be read, and shows the rest', async () => {
+  it('reports read errors and shows the remaining data', async () => {
     const { page } = await visit({ ...calm, problems: ['The queues could not be read: it took too long.'] });
 
     await page.getByText('The queues could not be read: it took too long.').waitFor();
@@ -148,10 +148,10 @@ describe('The page of the console', () => {
   });
 });
 
-describe('The locks of the console', () => {
+describe('the lock list', () => {
   const prepare = (stage: { locks: typeof locks }): void => void (stage.locks = locks);
 
-  it('say who holds them, since when, and who waits, in order', async () => {
+  it('shows holders, hold times and waiters in order', async () => {
     const { page } = await visit(calm, { prepare });
 
     const lock = part(page, 'Locks').getByRole('listitem').filter({ hasText: 'seat:002' });
@@ -162,13 +162,13 @@ describe('The locks of the console', () => {
     expect(await textOf(page, 'Locks')).toContain('1,284 in use, 2 contended');
   });
 
-  it('are counted seldom when there are very many, and the page says when', async () => {
+  it('shows the age of an old count', async () => {
     const { page } = await visit({ ...calm, locks: { count: 100_000, waitedFor: 0, ageMs: 180_000 } });
 
     await page.getByText('100,000 in use, counted 3 min ago').waitFor();
   });
 
-  it('are found by a pattern', async () => {
+  it('filters by pattern', async () => {
     const { page } = await visit(calm, { prepare });
 
     await page.getByRole('searchbox', { name: 'Search locks by key' }).fill('invoice:*');
@@ -183,7 +183,7 @@ describe('The locks of the console', () => {
     await page.getByText('No locks match this pattern.').waitFor();
   });
 
-  it('come in pages, forth and back', async () => {
+  it('pages forwards and backwards', async () => {
     const { page } = await visit(calm, { prepare });
 
     await page.getByText('seat:018').waitFor();
@@ -194,7 +194,7 @@ describe('The locks of the console', () => {
     await page.getByText('seat:018').waitFor();
   });
 
-  it('are read again when the server has looked again, and not with each picture', async () => {
+  it('reloads after a key scan, not on every snapshot', async () => {
     const { page, stage } = await visit(calm, { prepare });
     await page.getByText('seat:018').waitFor();
 

@@ -1,3 +1,4 @@
+/** Sample console data for page tests and screenshots. */
 import type {
   ConsoleState,
   DeadLetterRow,
@@ -107,7 +108,7 @@ const jobs: readonly JobRow[] = [
   },
 ];
 
-/** A shop on a good morning. */
+/** A healthy shop application. */
 export const calm: ConsoleState = {
   atMs: AT_MS,
   title: 'shop · production',
@@ -237,7 +238,7 @@ export const deadLetters: readonly DeadLetterRow[] = [
   },
 ];
 
-/** The same shop after a night in which much went wrong. */
+/** The same application with many failures. */
 export const troubled: ConsoleState = {
   ...calm,
   servers: [
@@ -295,7 +296,7 @@ export const troubled: ConsoleState = {
 
 const hostOf = (replica: string): string => replica.split('~')[0]!;
 
-/** Locks enough for pages. */
+/** Enough locks for several pages. */
 export const locks: readonly LockRow[] = [
   {
     key: 'invoice:88213',

@@ -17,7 +17,7 @@ beforeAll(async () => {
   await run(process.execPath, [join(root, 'scripts/page.mjs')]);
 });
 
-/** Passes on what comes for `/ops/…` without that part, as gateways do. */
+/** A reverse proxy that strips the `/ops` prefix. */
 async function strippingProxy(target: string): Promise<string> {
   const { port, hostname } = new URL(target);
   const proxy = createServer((request, response) => {
@@ -64,7 +64,7 @@ describe.each(PLATFORMS)('The console on %s', (platform) => {
 
     const page = await visitUrl(`${url}/`);
     await page.getByRole('heading', { name: '<img src=x onerror=alert(1)>' }).waitFor();
-    // such keys are written in plain letters on the server
+    // such keys are stored in escaped form
     await page.getByText('seat:_img_src_x_onerror').waitFor();
     await page.getByRole('button', { name: /^Release…/ }).click();
     await page.getByRole('button', { name: 'Release lock' }).click();
@@ -74,7 +74,7 @@ describe.each(PLATFORMS)('The console on %s', (platform) => {
     await page.getByText('No lock is held at the moment.').waitFor();
   });
 
-  it('works behind a proxy that takes away a part of the path', async () => {
+  it('works behind a proxy that strips a path prefix', async () => {
     const { app, url } = await start();
     await using lease = await app.get(LockService).acquire('seat:12');
     const proxy = await strippingProxy(url);

@@ -3,8 +3,8 @@ import { createRequire } from 'node:module';
 import { describe, expect, it } from '@jest/globals';
 import type { AxeResults } from 'axe-core';
 import type { Page } from 'playwright-core';
-import { calm, deadLetters, failedRun, locks, troubled } from './scene.js';
-import type { Stage } from './stage.js';
+import { calm, deadLetters, failedRun, locks, troubled } from './sample-data.js';
+import type { Stage } from './stub-server.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
@@ -18,7 +18,7 @@ const prepare = (stage: Stage): void => {
 const WIDE = { width: 1280, height: 900 };
 const PHONE = { width: 360, height: 740 };
 
-/** What keeps people from using it, by the rules of WCAG 2.2 AA. */
+/** Returns the WCAG 2.2 AA violations. */
 async function barriers(page: Page): Promise<string[]> {
   await page.evaluate(await readFile(createRequire(import.meta.url).resolve('axe-core'), 'utf8'));
   const { violations, passes } = await page.evaluate<AxeResults>(
@@ -36,7 +36,7 @@ describe('The console', () => {
     ['by night', 'dark', WIDE],
     ['on a phone by day', 'light', PHONE],
     ['on a phone by night', 'dark', PHONE],
-  ] as const)('has no barriers %s', async (_when, colorScheme, viewport) => {
+  ] as const)('has no accessibility violations %s', async (_when, colorScheme, viewport) => {
     const { page, stage } = await visit(troubled, {
       prepare,
       colorScheme,
@@ -64,7 +64,7 @@ describe('The console', () => {
     expect(await barriers(page)).toEqual([]);
   });
 
-  it('follows the setting of the system for light and dark', async () => {
+  it('follows the system colour scheme', async () => {
     const { page } = await visit(calm);
     const ground = (): Promise<string> =>
       page.evaluate('getComputedStyle(document.documentElement).backgroundColor');
@@ -75,7 +75,7 @@ describe('The console', () => {
     expect(await ground()).toBe('rgb(20, 21, 24)');
   });
 
-  it.each([320, 360, 600, 900, 1_280])('fits a window of %i pixels, whatever is in it', async (width) => {
+  it.each([320, 360, 600, 900, 1_280])('does not overflow a window of %i pixels', async (width) => {
     const { page } = await visit(troubled, { prepare, viewport: { width, height: 800 } });
     await page.getByText('seat:018').waitFor();
     await page.getByRole('button', { name: 'Runs of Invoices.send' }).click();
@@ -84,7 +84,7 @@ describe('The console', () => {
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
   });
 
-  it('is used by keyboard alone', async () => {
+  it('is usable with only a keyboard', async () => {
     const { page, stage } = await visit(calm, { prepare });
     await page.getByText('seat:018').waitFor();
 
@@ -115,7 +115,7 @@ describe('The console', () => {
     expect(stage.actions).toHaveLength(1);
   });
 
-  it('stands still for whoever wants less motion', async () => {
+  it('respects prefers-reduced-motion', async () => {
     const { page } = await visit(calm, { reducedMotion: 'reduce' });
     await page.getByRole('button', { name: 'Runs of Stock.import' }).waitFor();
     expect(await page.evaluate('document.getAnimations().length')).toBe(0);

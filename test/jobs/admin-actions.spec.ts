@@ -77,7 +77,7 @@ class Reports {
 }
 Reflect.defineMetadata('design:paramtypes', [JobService], Reports);
 
-/** The same name, and nothing of what the others have. */
+/** A class with the same name, but without the jobs. */
 const Older = (() => {
   class Reports {
     @Cron('* * * * *', { name: 'slow' })
@@ -90,10 +90,10 @@ const Older = (() => {
 })();
 
 describe('a pause', () => {
-  it('holds on a replica that has not heard of it, and outlives a deployment', async () => {
+  it('applies to a replica that has not polled yet, and survives a deployment', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
-    // at once: the other one looks every few seconds
+    // immediately, before the other replica's next poll
     await jobsOf(one).pause('Reports.nightly', { by: 'anna' });
     await apps.leapTo('2026-06-01T03:00:00Z');
     await apps.fire('nightly', two, one);
@@ -112,7 +112,7 @@ describe('a pause', () => {
     expect(ran).toEqual([]);
   });
 
-  it('ends with nothing made up for, and lets a run end that goes on', async () => {
+  it('lets a running job finish, and catches up nothing on resume', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('slow', one);
@@ -128,7 +128,7 @@ describe('a pause', () => {
     expect(await story(one, 'Reports.slow')).toEqual(['03:00:00 cron 1 done', '03:04:00 cron 1 done']);
   });
 
-  it('reaches a job that is too quick to be recorded within seconds', async () => {
+  it('reaches an unrecorded interval job within seconds', async () => {
     const one = await apps.start(Reports);
     await jobsOf(one).pause('Reports.quick');
     await apps.pass(4_000);
@@ -143,8 +143,8 @@ describe('a pause', () => {
   });
 });
 
-describe('a run by hand', () => {
-  it('works while the job is paused, names who wanted it, and leaves the schedule alone', async () => {
+describe('a manual run', () => {
+  it('works while the job is paused, records the user, and keeps the schedule', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     const jobs = jobsOf(two);
@@ -165,7 +165,7 @@ describe('a run by hand', () => {
     expect(ran).toHaveLength(2);
   });
 
-  it('of what only a leader does is done by the leader', async () => {
+  it('of a leader-only job runs on the leader', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.pass(5_000);
@@ -177,7 +177,7 @@ describe('a run by hand', () => {
     expect(run?.replica.startsWith(follower === one ? 'replica-2~' : 'replica-1~')).toBe(true);
   });
 
-  it('is done by a replica that has the job, and no other one touches it', async () => {
+  it('runs only on a replica that has the job', async () => {
     const older = await apps.start(Older);
     await jobsOf(older).list();
     const newer = await apps.start(Reports);
@@ -191,7 +191,7 @@ describe('a run by hand', () => {
     expect(ran).toHaveLength(1);
     const nightly = (await jobsOf(older).list()).find(({ job }) => job === 'Reports.nightly');
     expect(nightly).toMatchObject({ replicas: [], last: { outcome: 'done' } });
-    // after a rollback it is the same job, with its history and what was asked for
+    // after a rollback, the job still has its history and pending run
     const again = await apps.start(Reports);
     await apps.pass(5_000);
     expect(await jobsOf(again).runs('Reports.nightly')).toMatchObject([
@@ -200,7 +200,7 @@ describe('a run by hand', () => {
     ]);
   });
 
-  it('is refused in a sentence for shards, and for what nobody has', async () => {
+  it('is rejected for sharded and unknown jobs', async () => {
     const jobs = jobsOf(await apps.start(Reports));
     expect(await failureOf(jobs.trigger('Reports.parts'))).toMatchObject({
       message:
@@ -214,7 +214,7 @@ describe('a run by hand', () => {
 });
 
 describe('a cancelled run', () => {
-  it('is told to stop, and runs in the record until it has', async () => {
+  it('is aborted, and is recorded as running until it stops', async () => {
     const one = await apps.start(Reports);
     const two = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
@@ -241,7 +241,7 @@ describe('a cancelled run', () => {
     });
   });
 
-  it('sees it by jobs.current where its guard is not that of a tick', async () => {
+  it('aborts the signal of jobs.current under other guards than @OncePerTick', async () => {
     class Imports {
       constructor(private readonly jobs: JobService) {}
 
@@ -266,7 +266,7 @@ describe('a cancelled run', () => {
     ]);
   });
 
-  it('leaves the next one of the same job alone', async () => {
+  it('does not affect the next run', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('slow', one);
@@ -284,8 +284,8 @@ describe('a cancelled run', () => {
   });
 });
 
-describe('a tick that is left out because the last run goes on', () => {
-  it('has a status of its own, and says who was in the way', async () => {
+describe('a tick that overlaps the previous run', () => {
+  it('is recorded as skipped, with the current lock holder', async () => {
     const one = await apps.start(Reports);
     await apps.passUntil('2026-06-01T03:00:00Z');
     await apps.fire('polite', one);
