@@ -2,14 +2,15 @@
 import { BackendError } from '../../../spi/backend-error.js';
 import { addressOption, REMEDIES, type RemedyCode } from '../connection/remedies.js';
 import { closedClient } from '../connection/closed-client.js';
+import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
 import { loginProblemOf } from './login-error.js';
 
 /** The reasons for which a database rejects a statement, with their remedies. */
 export const REFUSALS = {
+  ...TRANSIENT_REFUSALS,
   busyRow: 'another transaction has locked the row of the lock: end that transaction',
   cancelled: 'the statement was cancelled, or took longer than the statement_timeout',
   conflict: 'it repeatedly conflicted with another transaction',
-  connections: 'it has reached its connection limit: raise the limit, or reduce the pool sizes',
   database: 'there is no such database',
   full: 'it has no space or memory left',
   isolation:
@@ -20,7 +21,6 @@ export const REFUSALS = {
   pooler: 'a connection pooler lost the prepared statement',
   readOnly: 'it is read-only, possibly a replica: connect to the primary',
   schema: `there is no such schema: create it, or ${REMEDIES.SQL_SCHEMA_MISSING}`,
-  starting: 'it is starting up or shutting down',
   tables: `the lock tables are missing: ${REMEDIES.SQL_TABLES_MISSING}`,
   transaction:
     'a pooled connection had a transaction open and was closed: commit or roll back before returning a connection to the pool',

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { provide, provideTable } from '../../../sql/schema/feature-table.js';
-import { REFUSALS } from '../../../backends/shared/sql/sql-error.js';
+import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { SqlLink } from '../../../spi/server-link.js';
@@ -18,7 +18,7 @@ import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tabl
 export type RoutineValue = string | number;
 
 /** Refusals that say nothing about the schema. */
-const TRANSIENT = [REFUSALS.starting, REFUSALS.connections];
+const TRANSIENT = [TRANSIENT_REFUSALS.starting, TRANSIENT_REFUSALS.connections];
 
 /** The tables and routines of queues in one database. */
 export class QueueRoutines {
@@ -66,7 +66,7 @@ export class QueueRoutines {
       const cause = error.cause instanceof BackendError ? error.cause : error;
       const { message, said } = cause;
       // without a word of the server, or while it starts
-      if (said === undefined || message.includes(REFUSALS.starting))
+      if (said === undefined || message.includes(TRANSIENT_REFUSALS.starting))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
       const advice = `If a table or routine is missing, run this: ${this.script}`;

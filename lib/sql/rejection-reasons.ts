@@ -1,0 +1,5 @@
+/** The reasons for which a database rejects statements only temporarily, as they appear in error messages. */
+export const TRANSIENT_REFUSALS = {
+  connections: 'it has reached its connection limit: raise the limit, or reduce the pool sizes',
+  starting: 'it is starting up or shutting down',
+} as const;
