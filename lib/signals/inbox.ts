@@ -1,9 +1,9 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
-import type { SignalServer, SyncRequest } from './signal-store.js';
+import type { SignalStore, SyncRequest } from './signal-store.js';
 
-export type StoreOperation<T> = (store: SignalServer) => Promise<T>;
+export type StoreOperation<T> = (store: SignalStore) => Promise<T>;
 
 /** Runs one store operation with a timeout. */
 export type StoreCaller = <T>(what: string, operation: StoreOperation<T>) => Promise<T>;

@@ -2,7 +2,7 @@ import type { Clock } from '../common/clock.js';
 import type { MessageListener, ServerLink } from '../spi/server-link.js';
 import { MemorySignalStore } from './stores/memory/memory-signal-store.js';
 import { RedisSignalStore } from './stores/redis/redis-signal-store.js';
-import type { SignalServer } from './signal-store.js';
+import type { SignalStore } from './signal-store.js';
 import { SqlSignalStore } from './stores/sql/sql-signal-store.js';
 
 export const KINDS = [
@@ -19,7 +19,7 @@ export async function openStore(
   prefix: string,
   clock: Clock,
   listener: MessageListener,
-): Promise<SignalServer> {
+): Promise<SignalStore> {
   switch (link.kind) {
     case 'memory': {
       const store = new MemorySignalStore(link, prefix, listener);

@@ -10,7 +10,7 @@ import { SignalPublisher, type OutgoingSignal } from './signal-publisher.js';
 import type { StoreOperation } from './inbox.js';
 import { decodeAck } from './signal-envelope.js';
 import { KINDS, openStore } from './open-server.js';
-import type { SignalServer } from './signal-store.js';
+import type { SignalStore } from './signal-store.js';
 import { waitFor, type Signal, type WaitLimits } from './wait.js';
 
 /** Applies however short the lock TTL is, because an expired listener misses signals. */
@@ -20,7 +20,7 @@ export class SignalRuntime {
   private readonly subscribers = new SubscriberRegistry();
   private readonly subscriptions: SubscriptionManager;
   private readonly publisher: SignalPublisher;
-  private opening: Promise<SignalServer> | undefined;
+  private opening: Promise<SignalStore> | undefined;
   private closing: Promise<void> | undefined;
   private isClosed = false;
 
@@ -98,7 +98,7 @@ export class SignalRuntime {
     return this.access.ask(what, () => operation(store));
   }
 
-  private store(): Promise<SignalServer> {
+  private store(): Promise<SignalStore> {
     this.opening ??= this.connect().catch((error: unknown) => {
       // the next one tries again
       this.opening = undefined;
@@ -107,7 +107,7 @@ export class SignalRuntime {
     return this.opening;
   }
 
-  private async connect(): Promise<SignalServer> {
+  private async connect(): Promise<SignalStore> {
     const { prefix, clock } = this.access.settings;
     const link = await this.access.link('Signals', KINDS);
     const listener: MessageListener = {

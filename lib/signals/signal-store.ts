@@ -42,7 +42,7 @@ export interface PublishRequest {
  * Each method is atomic and idempotent. Every signal published after a sync has returned reaches that listener, by
  * notification or in a later sync.
  */
-export interface SignalServer {
+export interface SignalStore {
   readonly address: Address;
   /** Leaves time for listeners that poll, however short `callTimeout` is. */
   readonly minAckTimeoutMs?: number;

@@ -223,7 +223,7 @@ describe('a consumer', () => {
     await queues.push('q', 1);
     await apps.clock.settle();
     const serve = jest
-      .spyOn(MemoryQueueStore.prototype, 'serve')
+      .spyOn(MemoryQueueStore.prototype, 'receive')
       .mockRejectedValue(new BackendError('down', 'denied'));
     await apps.clock.advance(10_000);
     serve.mockRestore();

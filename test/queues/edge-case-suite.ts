@@ -95,7 +95,7 @@ export function describeEdgeCases(fixture: () => VirtualTimeStore, isSql: boolea
       const settlements = [settlement(await peer.take(100), 'ack')];
       await advance(500);
       expect(await peer.serve({ settlements, take: 1 }, { maxDeliveries: 1 })).toMatchObject({
-        ended: [true],
+        settled: [true],
       });
     });
 

@@ -384,7 +384,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       const { id, fence } = first!;
       const settlements: Settlement[] = [{ action: 'ack', id, fence, delayMs: 0, reason: '' }];
       expect(await b.serve({ settlements, take: 1, waits: true })).toMatchObject({
-        ended: [true],
+        settled: [true],
         taken: [],
       });
       await a.store.pause(queue, false);

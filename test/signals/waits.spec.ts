@@ -105,8 +105,8 @@ describe('a signal for one', () => {
       const [one, two, sender] = services as [SignalService, SignalService, SignalService];
       await sender.onModuleInit();
       const deaf = new MemorySignalStore(server.link(), 'interlock', { receive: () => {}, missed: () => {} });
-      const looks = [{ name: 'x', maxRetained: 1 }];
-      const visit = { fetchesUnacked: false, looks, removed: [], acks: [] };
+      const added = [{ name: 'x', maxRetained: 1 }];
+      const visit = { fetchesUnacked: false, added, removed: [], acks: [] };
       await deaf.sync({ listener: 'frozen', leaseMs: 60_000, ...visit });
       const controller = new AbortController();
       const first = Promise.allSettled([one.wait('x', { signal: controller.signal })]);

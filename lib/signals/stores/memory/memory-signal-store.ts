@@ -9,7 +9,7 @@ import {
   CLAIM_TTL_MS,
   type PublishRequest,
   type SyncResponse,
-  type SignalServer,
+  type SignalStore,
   type SyncRequest,
 } from '../../signal-store.js';
 
@@ -72,7 +72,7 @@ export function entriesOf(link: MemoryLink, prefix: string): readonly string[] {
   return sharedOf(link, prefix).entries();
 }
 
-export class MemorySignalStore implements SignalServer {
+export class MemorySignalStore implements SignalStore {
   readonly address: Address;
   private readonly shared: SharedSignals;
 

@@ -7,7 +7,7 @@ import {
   MAX_UNACKED_BYTES,
   type PublishRequest,
   type SyncResponse,
-  type SignalServer,
+  type SignalStore,
   type SyncRequest,
 } from '../../signal-store.js';
 
@@ -27,7 +27,7 @@ interface ScriptCall {
 }
 
 /** All keys share one cluster slot, because a script matches signals against patterns. */
-export class RedisSignalStore implements SignalServer {
+export class RedisSignalStore implements SignalStore {
   readonly address: ChannelSubscription;
   private readonly keys: readonly string[];
   private ranAtMs = -Infinity;

@@ -4,7 +4,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
 import type { ChannelSubscription, MessageListener, SqlLink } from '../../../spi/server-link.js';
 import type { Address } from '../../signal-envelope.js';
-import type { PublishRequest, SyncResponse, SignalServer, SyncRequest } from '../../signal-store.js';
+import type { PublishRequest, SyncResponse, SignalStore, SyncRequest } from '../../signal-store.js';
 import { PollInterval } from './poll-interval.js';
 import { SqlSubscriber } from './sql-subscriber.js';
 import { SignalSqlExecutor, type Bind } from './signal-sql-executor.js';
@@ -23,7 +23,7 @@ const MAX_ACK_DELAY_MS = 2_000;
  * A step is a few statements, and each of these is a transaction. What is remembered is written before it is looked who waits,
  * and who begins to wait is written before it is looked what is remembered: so one of them sees the other.
  */
-export class SqlSignalStore implements SignalServer {
+export class SqlSignalStore implements SignalStore {
   readonly address: Address;
   readonly minAckTimeoutMs = MAX_ACK_DELAY_MS;
   readonly pollAcks: (() => Promise<readonly string[]>) | undefined;
