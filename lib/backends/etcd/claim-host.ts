@@ -7,7 +7,7 @@ import type { WaitQueues } from './wait-queues.js';
 import type { QueueWatches } from './predecessor-watcher.js';
 import type { NamePool } from './name-pool.js';
 
-/** What a stake needs of its backend. */
+/** The backend services that `ClaimState` and `QueueEntryWriter` depend on. */
 export interface ClaimHost {
   readonly clock: Clock;
   readonly queues: WaitQueues;
@@ -15,19 +15,17 @@ export interface ClaimHost {
   readonly leases: LeasePool;
   readonly epochKey: ProcessEpochKey;
   readonly watches: QueueWatches;
-  /** One more step of that claim, whatever became of this stake. */
+  /** Retries through the backend, which creates a new state if this one has ended. */
   acquire(claim: Claim): Promise<Grant | Place>;
-  /** It has nothing on the servers any more. */
+  /** Stops tracking a claim that has nothing left on the server. */
   forget(claimState: object): void;
-  /** It is due earlier than before. */
   scheduleExpiry(atMs: number): void;
   report(error: Error): void;
   /**
-   * Who it is that one has to wait for, and until when at most; undefined when somebody has gone, and the line has to be read
-   * again.
+   * Returns the holder and an upper bound for its TTL, or undefined if the queue must be read again.
    *
-   * @param at the place of whoever waits
-   * @param count how many are in the line, where it was abridged
+   * @param at the waiter's position
+   * @param count the length of the queue, if only part of it was read
    */
   describeBlocker(waitQueue: readonly Entry[], at: number, count?: number): Promise<Busy | undefined>;
 }

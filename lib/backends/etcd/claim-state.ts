@@ -1,3 +1,4 @@
+/** The state machine of one claim on etcd. */
 import { asError } from '../../common/errors.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
@@ -12,14 +13,14 @@ import { PredecessorWatcher } from './predecessor-watcher.js';
 import type { PiggybackedRelease } from './piggybacked-release.js';
 import type { ClaimHost } from './claim-host.js';
 
-/** Whoever waits and is not asked about for so long is dropped from the line: three polls, and a little. */
+/** A waiter without heartbeats is dropped after slightly more than three polls. */
 const WAITER_TIMEOUT_MS = 1_000;
-/** Each look that comes to nothing is one at a line that changed under it. */
+/** Bounds the rereads of a queue that keeps changing. */
 const MAX_READS = 100;
 
 /**
- * What one claim has on the servers: an entry that holds the key, or waits for it. The servers keep it for as long as the lease
- * of the whole process lasts; so it is ended from here when its own time is over.
+ * States: `waiting` → `holding` → `ended`; a waiter can also end directly. etcd keeps the entry as long as the
+ * process's shared lease, so this process must delete it when its own TTL expires.
  */
 export class ClaimState {
   private state: 'waiting' | 'holding' | 'ended' = 'waiting';
@@ -32,18 +33,17 @@ export class ClaimState {
   isOrphan = false;
   /** Number of attempts so far. One that timed out for its caller may still be running. */
   private attempts = 0;
-  /** Whoever does not wait joins a line only if it is sure, or almost, to hold the key then. */
+  /** A claim that does not wait joins a non-empty queue only after a read showed room for it. */
   private isAdmitted = false;
-  /** The lock, when it came with an event. */
+  /** A grant that resulted from a watch event and has not been collected. */
   private offered: Grant | undefined;
-  /** The lock may be had, or the place is lost. */
+  /** The waiter should retry: the lock may be available, or its entry lost. */
   private isNotified = false;
-  /** Since the latest look began that nobody asked for. */
+  /** An event has arrived since the latest background read began. */
   private isStale = false;
   private refreshing: Promise<void> | undefined;
   private hasWaited = false;
   private readonly watcher: PredecessorWatcher;
-  /** What leaves in the step that this one joins by. */
   private piggyback: PiggybackedRelease | undefined;
   private ending: Promise<boolean> | undefined;
   expiresAtMs = Infinity;
@@ -65,7 +65,7 @@ export class ClaimState {
     return this.writer.entry;
   }
 
-  /** Its entry, while it has the key. */
+  /** The entry, while the lock is held. */
   get held(): Entry | undefined {
     return this.state === 'holding' ? this.own : undefined;
   }
@@ -74,12 +74,12 @@ export class ClaimState {
     return this.state === 'ended';
   }
 
-  /** It is being removed. */
+  /** A removal is in flight. */
   get isBusy(): boolean {
     return this.ending !== undefined;
   }
 
-  /** Its lease, or the patience with its silence, counts anew. */
+  /** Marks the lock as held and restarts its TTL. */
   hold(entry: Entry, ttlMs: number): void {
     if (this.state === 'ended') return;
     this.state = 'holding';
@@ -97,7 +97,6 @@ export class ClaimState {
     this.expireIn(entry.ttlMs);
   }
 
-  /** A sign of life. */
   heartbeat(): void {
     if (this.state === 'waiting') this.expireIn(WAITER_TIMEOUT_MS);
   }
@@ -106,16 +105,16 @@ export class ClaimState {
     return this.state !== 'waiting' || this.isNotified;
   }
 
-  /** What does not change while it has to wait; undefined when only a look tells. */
+  /** The claim stays blocked while these are unchanged. Undefined if the whole queue matters. */
   get watchedEntries(): readonly Entry[] | undefined {
     const { own, watcher } = this;
     return own && watcher.blocker && [own, watcher.blocker];
   }
 
   /**
-   * Joins the line, or looks how it stands there.
+   * Joins the queue or checks the claim's position.
    *
-   * @param piggyback to be done in the same step
+   * @param piggyback a release to apply in the same transaction
    */
   async acquire(piggyback?: PiggybackedRelease): Promise<Grant | Place> {
     const attempt = ++this.attempts;
@@ -133,7 +132,7 @@ export class ClaimState {
     return response;
   }
 
-  /** Removes all that it has; true when it had something. To be repeated when that fails. */
+  /** Deletes the entry and returns whether there was one. Must be retried on failure. */
   end(): Promise<boolean> {
     this.state = 'ended';
     this.waker.close();
@@ -151,7 +150,7 @@ export class ClaimState {
     }
   }
 
-  /** Nothing of it is there any more, or what is there is somebody else's business. */
+  /** Ends the claim without a deletion, because the entry is gone or no longer belongs to it. */
   detach(): void {
     this.state = 'ended';
     this.waker.close();
@@ -166,7 +165,7 @@ export class ClaimState {
     if (inheritedLease !== undefined) registry.leases.revoke(inheritedLease);
   }
 
-  /** All who were before it have gone, by the word of the servers, and it is there: so it holds the key. */
+  /** Offers the lock without a read, because the watch has proved that the entry is first. */
   private onUnblocked(): void {
     const { claim, own, lease, registry } = this;
     const sentAtMs = lease?.coveredFrom(claim.ttlMs);
@@ -180,7 +179,7 @@ export class ClaimState {
     this.waker.notify();
   }
 
-  /** Something happened to whoever is in the way: only a look tells what it means. Resolves when that is known. */
+  /** Reads the queue in the background, and notifies the waiter if it should retry. */
   async refresh(): Promise<void> {
     if (this.shouldRetry) return;
     this.isStale = true;
@@ -197,7 +196,7 @@ export class ClaimState {
       if (this.state !== 'waiting' || (response && !('fence' in response))) return;
       this.offered = response;
     } catch (error) {
-      // it asks by itself, and hears what is wrong
+      // The waiter's retry surfaces server errors.
       if (!(error instanceof EtcdFailure) && !this.hasEnded) this.registry.report(asError(error));
     }
     this.notify();
@@ -220,9 +219,7 @@ export class ClaimState {
     return offered;
   }
 
-  /**
-   * @param isBackground nobody asked: a lock that is found is kept for whoever is told, and a place that was lost is not taken anew
-   */
+  /** @param isBackground neither marks the lock as held nor recreates a lost entry */
   private async readUntilStable(isBackground = false): Promise<Grant | Place | undefined> {
     for (let reads = 0; reads < MAX_READS; reads++) {
       if (isBackground) {
@@ -238,7 +235,7 @@ export class ClaimState {
     return undefined;
   }
 
-  /** Undefined when it has to be tried again. */
+  /** Returns undefined if the caller must retry. */
   private async view(): Promise<QueueView | undefined> {
     const { claim, registry, own } = this;
     if (!this.lease) {
@@ -254,7 +251,7 @@ export class ClaimState {
       return alive ? (await Promise.all([reading, alive]))[0] : await reading;
     } catch (error) {
       if (!lease.hasEnded && !isRejection(error, ServerError.noLease)) throw error;
-      // the servers ended it, with all that was in it
+      // The lease has expired with all its keys.
       lease.hasEnded = true;
       if (this.lease === lease) this.lease = undefined;
       this.writer.entry = undefined;
@@ -270,7 +267,7 @@ export class ClaimState {
     return this.writer.join(claim, lease, !claim.queue && !this.isAdmitted, piggyback);
   }
 
-  /** Undefined when the line changed meanwhile. */
+  /** Returns undefined if the queue must be read again. */
   private async evaluate(
     view: QueueView,
     sentAtMs: number,
@@ -314,12 +311,12 @@ export class ClaimState {
     };
   }
 
-  /** Who wants permits goes by the one before, and cannot see that it has come in. */
+  /** A semaphore waiter watches its predecessor, whose grant would otherwise cause no event. */
   private notifySuccessor(waitQueue: readonly Entry[], at: number): void {
     const { claim, registry } = this;
     if (claim.mode !== 'permits' || !this.hasWaited || at === waitQueue.length - 1) return;
     this.hasWaited = false;
-    // whoever misses it asks again by itself
+    // Polling covers a failure.
     registry.queues.touch(waitQueue[at]!).then(
       (modified) => {
         if (this.own && modified) this.writer.entry = { ...this.own, modified };

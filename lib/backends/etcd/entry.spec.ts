@@ -5,7 +5,7 @@ const names = new EntryNames('interlock');
 const place = { createRevision: '7', modRevision: '9', lease: '12' };
 
 it.each(['app:a', 'app:a/b', 'app://', 'app:.', 'app:a-b'])(
-  'the key %s is found again in its entries',
+  'recovers the key %s from its entry names',
   (key) => {
     const name = names.of(key, 'web%2F1~x');
     expect(names.keyOf(name)).toBe(key);
@@ -15,7 +15,7 @@ it.each(['app:a', 'app:a/b', 'app://', 'app:.', 'app:a-b'])(
   },
 );
 
-it('the lines of keys of which one begins with the other have nothing in common', () => {
+it('keeps the ranges of two keys disjoint when one is a prefix of the other', () => {
   const waitQueue = names.rangeOf('app:a');
   for (const key of ['app:a/b', 'app:a-b', 'app:a0', 'app:a~']) {
     const name = names.of(key, 'x');
@@ -23,7 +23,7 @@ it('the lines of keys of which one begins with the other have nothing in common'
   }
 });
 
-it('what is written of a claim is read again', () => {
+it('round-trips a claim', () => {
   const value = valueOf({ owner: 'web/1~x', mode: 'permits', take: 2, of: 5 }, 3_000, 'lasting');
   const entry = entryOf({ ...place, key: names.of('app:a', 'x'), value });
   expect(entry).toMatchObject({
@@ -38,14 +38,14 @@ it('what is written of a claim is read again', () => {
 });
 
 it.each(['', 'null', '7', '{"mode":"huge","ttlMs":1}', '{"mode":"exclusive"}', '{'])(
-  'somebody else’s value %j counts as exclusive, for as long as its lease lasts',
+  'treats the foreign value %j as exclusive for the duration of its lease',
   (value) => {
     const entry = entryOf({ ...place, key: 'interlock/app:a/1f', value });
     expect(entry).toMatchObject({ mode: 'exclusive', take: 1, of: 1, timed: 'lasting', owner: '1f' });
   },
 );
 
-it('a line is in the order of creation, without what has no lease', () => {
+it('orders a queue by creation and omits keys without a lease', () => {
   const kvs = ['9', '10', '8'].map((createRevision, index) => ({
     ...place,
     key: `interlock/app:a/${index}`,

@@ -4,10 +4,11 @@ import type { Share } from '../shared/holder-group.js';
 import type { Compare, KeyValue } from './client/messages.js';
 
 /**
- * Who holds a key or waits for it, as etcd has it: `interlock/<key>/<name>`, with the value
- * `{"owner":"…","mode":"exclusive","ttlMs":30000}`. In keys a slash is `%2F`. The order is that of the creation revisions.
+ * The stored format of a holder or waiter: the etcd key `interlock/<key>/<name>` with a value such as
+ * `{"owner":"…","mode":"exclusive","ttlMs":30000}`. Slashes in lock keys become `%2F`. Entries are ordered by creation
+ * revision.
  *
- * What others put there with a lease, as `etcdctl lock` does, counts as exclusive. What has no lease is no lock.
+ * A foreign key with a lease, as `etcdctl lock` writes, counts as exclusive. Keys without a lease are ignored.
  */
 export interface Entry {
   readonly name: string;
@@ -17,8 +18,8 @@ export interface Entry {
   readonly of: number;
   readonly ttlMs: number;
   /**
-   * Undefined while it goes with its process. The others have a lease of their own: `lasting` belongs to its owner until
-   * then, `lingering` to nobody.
+   * Undefined in a shared lease, which ends with the process. Otherwise the entry has a dedicated lease: `lasting` is
+   * still held, and `lingering` is released but keeps the key busy.
    */
   readonly timed: Timed | undefined;
   readonly created: bigint;
@@ -31,7 +32,7 @@ export type Timed = 'lasting' | 'lingering';
 
 const MODES: readonly unknown[] = ['exclusive', 'shared', 'permits'] satisfies LockMode[];
 
-/** The keys in etcd, below one folder. */
+/** Maps lock keys to etcd keys under one folder. */
 export class EntryNames {
   private readonly queues = new Memo((key) => {
     const path = `${this.folder}/${escaped(key)}`;
@@ -44,25 +45,25 @@ export class EntryNames {
     return this.rangeOf(key).key + name;
   }
 
-  /** All entries of a key. */
+  /** The range of all entries of a key. */
   rangeOf(key: string): { readonly key: string; readonly rangeEnd: string } {
     return this.queues.of(key);
   }
 
-  /** All keys that begin with this. */
+  /** The range of all lock keys with this prefix. */
   startingWith(prefix: string): { readonly key: string; readonly rangeEnd: string } {
     const key = `${this.folder}/${escaped(prefix)}`;
     return { key, rangeEnd: `${key}\u007f` };
   }
 
-  /** Undefined for what is in no line: all keys have a colon, behind their prefix. */
+  /** Undefined if the name is no entry. Every lock key has a colon after its prefix. */
   keyOf(name: string): string | undefined {
     const [key = ''] = name.slice(this.folder.length + 1).split('/', 1);
     return key.includes(':') ? unescaped(key) : undefined;
   }
 }
 
-/** First come, first. */
+/** Returns the entries in FIFO order. */
 export function queueOf(kvs: readonly KeyValue[]): Entry[] {
   const entries = kvs.filter(({ lease }) => lease !== '0').map(entryOf);
   return entries.sort((a, b) => (a.created < b.created ? -1 : 1));
@@ -75,17 +76,17 @@ export function entryOf({ key, value, createRevision, modRevision, lease }: KeyV
   return { name: key, owner, created, modified: modRevision, lease, mode, take, of, ttlMs, timed };
 }
 
-/** Whether it is there as it was: not gone, not moved, not made anew. */
+/** The condition that the entry has not been deleted, moved or recreated. */
 export function unchanged({ name, modified }: Entry): Compare {
   return { key: name, target: 'MOD', modRevision: modified };
 }
 
-/** Without an owner, the name stands for it. */
+/** The owner defaults to the entry's name. */
 type EntryValue = Pick<Entry, 'mode' | 'take' | 'of' | 'ttlMs' | 'timed'> & {
   readonly owner?: string | undefined;
 };
 
-/** Of somebody else, whose lease says how long it lasts. */
+/** Assumed for another client's entry, which lasts as long as its lease. */
 const FOREIGN: EntryValue = { mode: 'exclusive', take: 1, of: 1, ttlMs: Infinity, timed: 'lasting' };
 
 function parseValue(value: string): EntryValue {

@@ -1,3 +1,4 @@
+/** The `LockBackend` for etcd. */
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
@@ -25,10 +26,10 @@ import { EtcdRuntime } from './etcd-runtime.js';
 
 const HEALTH_TIMEOUT_MS = 1_000;
 
-/** The owners who gave up of late: an owner comes from one process, though perhaps by several backends. */
+/** Process-wide, because an owner belongs to one process but may use several backends. */
 const tombstones = new OwnerTombstones();
 
-/** Locks on etcd: an entry for each that holds or waits, and leases that end with the process. */
+/** Stores one entry per holder or waiter, in leases that expire when the process dies. */
 export class EtcdBackend implements LockBackend {
   readonly traits: BackendTraits = {
     name: 'etcd',
@@ -37,7 +38,7 @@ export class EtcdBackend implements LockBackend {
     wakeUp: 'queue',
     pollMs: 300,
     remote: true,
-    // a call of gRPC is much work for this process: more at once keep its event loop from the renewals
+    // gRPC calls are CPU-heavy, and more concurrency would delay renewals.
     sideBySide: 32,
   };
   private readonly users = new BackendUsers('etcd');
@@ -137,7 +138,7 @@ export class EtcdBackend implements LockBackend {
     const piggyback = PiggybackedRelease.of(this.releases.takeFor(claim), this.runtime?.registry);
     const response = this.execute(what, async ({ registry }) => {
       assertPossible(claim);
-      // what it had is being removed, by its name: that must not take away what it gets now
+      // A pending removal by name must finish first, or it could delete the new entry.
       await registry
         .findEnding(claim)
         ?.end()
@@ -178,7 +179,7 @@ export class EtcdBackend implements LockBackend {
       return await EtcdRuntime.open(this.settings, context, (claim) => this.acquire(claim));
     } catch (error) {
       const { message, cause, certainty } = toBackendError(this.where, 'accept the connection', error);
-      // whatever else is wrong may be put right while the service waits for it
+      // Other failures may resolve while startup retries.
       const isFinal = error instanceof BackendError ? certainty === 'denied' : isConfigurationError(error);
       const isUntrusted = this.settings.addresses.length === 1 && isCertificateError(message);
       throw new BackendError(message, isFinal || isUntrusted ? 'denied' : 'unknown', { cause });

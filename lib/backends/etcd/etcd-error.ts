@@ -1,7 +1,7 @@
+/** Turns etcd failures into `BackendError`s with a remedy. */
 import { BackendError } from '../../spi/backend-error.js';
 import { EtcdFailure, ServerError } from './client/etcd-failure.js';
 
-/** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(failure: EtcdFailure, folder: string): string {
   if (failure.matches(ServerError.noSpace))
     return ', so no new locks are granted: compact and defragment etcd, then run `etcdctl alarm disarm`. Held locks can still be renewed and released';
@@ -18,7 +18,7 @@ function remedyOf(failure: EtcdFailure, folder: string): string {
   return '';
 }
 
-/** Whether it stays so until somebody changes a setting. */
+/** Whether the error persists until the configuration changes. */
 export function isConfigurationError(error: unknown): boolean {
   const { noRight, noUser, wrongPassword, noAuth } = ServerError;
   return (
@@ -28,11 +28,9 @@ export function isConfigurationError(error: unknown): boolean {
 }
 
 /**
- * What became of a step, in a sentence.
- *
- * @param servers as in "etcd at etcd1:2379"
- * @param what was attempted, as in `claim "app:a"`
- * @param mayBeApplied something of the step may be on the servers all the same
+ * @param servers such as "etcd at etcd1:2379"
+ * @param what the operation, such as `acquire "app:a"`
+ * @param mayBeApplied an earlier request of the operation may have taken effect
  */
 export function toBackendError(
   { servers, folder }: { readonly servers: string; readonly folder: string },

@@ -1,3 +1,4 @@
+/** Assembles and shuts down the components of a running etcd backend. */
 import type { BackendContext, Claim, Grant, NodeHealth, Place } from '../../spi/lock-backend.js';
 import { EtcdClient } from './client/etcd-client.js';
 import { Watcher } from './client/watcher.js';
@@ -15,10 +16,8 @@ import { Reconciler } from './reconciler.js';
 import { EtcdClaimRegistry } from './etcd-claim-registry.js';
 import { checkServer } from './startup-checks.js';
 
-/** Of a service that sets nothing. */
 const DEFAULT_TTL_MS = 30_000;
 
-/** All that a backend has while it runs. */
 export class EtcdRuntime {
   private constructor(
     private readonly client: EtcdClient,
@@ -30,7 +29,7 @@ export class EtcdRuntime {
     readonly admin: LockAdmin,
   ) {}
 
-  /** Connects, and tries what a lock needs. */
+  /** Connects, and verifies the server and the user's privileges. */
   static async open(
     { addresses, tls, login, folder }: ResolvedEtcdSettings,
     context: BackendContext,

@@ -1,3 +1,4 @@
+/** Parses and validates the address and options of `etcd()`. */
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
@@ -41,7 +42,7 @@ interface Parts {
   readonly path: string;
 }
 
-/** @throws LockConfigurationError that says what is wrong, and how to write it */
+/** @throws LockConfigurationError if the address or an option is invalid */
 export function settingsOf(
   target: string | URL | readonly (string | URL)[] | undefined,
   options: EtcdOptions = {},

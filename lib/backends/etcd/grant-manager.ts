@@ -1,3 +1,4 @@
+/** Renews, releases and adopts locks held on etcd. */
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 import type { Operation } from './client/messages.js';
@@ -18,7 +19,7 @@ interface Held {
   readonly entry: Entry;
 }
 
-/** What is held, or was, here or by another process: who has the handle of a lock goes on with it by a lease of its own. */
+/** A grant from another process is adopted by moving its entry into a lease of this one. */
 export class GrantManager {
   constructor(
     private readonly queues: WaitQueues,
@@ -47,7 +48,7 @@ export class GrantManager {
     return outcomes;
   }
 
-  /** True when it was held. */
+  /** Returns whether the lock was held. */
   async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
     const claimState = this.registry.find(claim);
     if (claimState?.held && lingerMs === 0 && (await claimState.end())) return true;
@@ -97,7 +98,7 @@ export class GrantManager {
     }
   }
 
-  /** The leases that last as long as the locks in them are to; the others may, or not. */
+  /** Returns the leases that are confirmed to outlast their locks' TTLs. */
   private async extendLeases(held: readonly Held[]): Promise<ReadonlySet<unknown>> {
     const longest = new Map<ClaimState['lease'], number>();
     for (const { claimState, grant } of held)
@@ -112,8 +113,8 @@ export class GrantManager {
   }
 
   /**
-   * Asks for the locks themselves: a lease may be alive, and what was in it gone. The question also passes the leader, so it was
-   * not one that had been deposed who prolonged the lease.
+   * Checks the entries, because a live lease may have lost its keys. The read is linearizable, which also proves that
+   * the lease was not extended by a deposed leader.
    */
   private async confirm(
     held: readonly Held[],
@@ -138,11 +139,11 @@ export class GrantManager {
     }
   }
 
-  /** Takes a lock over into a lease of this process that is as long as it has to be. */
+  /** Moves a lock into a sufficiently long lease of this process. */
   private async adopt({ claim }: Grant): Promise<RenewOutcome> {
     const ending = this.registry.findEnding(claim);
     if (ending) {
-      // it has gone when the servers say so
+      // Reported as gone only after etcd confirms the deletion.
       await ending.end();
       return 'gone';
     }

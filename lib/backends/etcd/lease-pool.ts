@@ -1,25 +1,26 @@
+/** Grants, shares, keeps alive and revokes the etcd leases of a process. */
 import type { Clock, Timer } from '../../common/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { isRejection, ServerError } from './client/etcd-failure.js';
 import { Lease } from './lease.js';
 
-/** A lock that is to last longer has a lease of its own: what a dead process claimed for hours is not to last for longer. */
+/** Longer locks get a dedicated lease, so that keepalives do not extend them past their TTL. */
 const MAX_SHARED_TTL_MS = 60_000;
-/** So much longer than the locks in it, so that not each of them has to prolong it. */
+/** Added to each lease, so that not every acquisition needs a keepalive. */
 const SLACK_MS = 300;
-/** A lease that nobody needs any more is ended after that. */
+/** An unused lease is revoked after this long. */
 const IDLE_MS = 60_000;
 const MAINTENANCE_INTERVAL_MS = 250;
 const MAX_RETRIED_REVOCATIONS = 8;
 
 /**
- * The leases of one process. Locks of about the same ttl share one, and most applications have no other.
+ * Locks with similar TTLs share a lease; most applications need only one.
  *
- * A leader that was deposed may go on answering until it notices, while the new one counts from its election. So a lease is
- * longer than its locks by the time that an election takes.
+ * A deposed leader may keep responding while the new one counts TTLs from its election. So each lease exceeds its
+ * locks' TTL by the election timeout.
  */
 export class LeasePool {
-  /** Each with the length that was asked for: the servers may have made it longer. */
+  /** Each with its requested duration, which etcd may have raised. */
   private readonly shared = new Map<Lease, number>();
   private readonly opening = new Map<number, Promise<Lease>>();
   private readonly revocations = new Set<Promise<unknown>>();
@@ -32,13 +33,12 @@ export class LeasePool {
   constructor(
     private readonly client: EtcdClient,
     private readonly clock: Clock,
-    /** Whether a lock is in it. */
     private readonly isUsed: (lease: Lease) => boolean,
-    /** One is over, and with it what it held. */
+    /** Called when a shared lease has expired with its keys. */
     private readonly onLoss: () => void,
   ) {}
 
-  /** Learns from the shortest lease that the servers allow how long they wait for a leader: two thirds of it. */
+  /** Derives the election timeout, which is two thirds of etcd's minimum lease TTL. */
   async start(): Promise<void> {
     const { ID, TTL } = await this.client.call('Lease/LeaseGrant', { TTL: 1 });
     this.marginMs = Math.ceil((Number(TTL) * 2_000) / 3);
@@ -51,11 +51,11 @@ export class LeasePool {
     return [...this.shared.keys()];
   }
 
-  /** One in which a lock of that length is safe. */
+  /** Returns a lease that is safe for a lock with this TTL. */
   for(ttlMs: number): Promise<Lease> | Lease {
     if (ttlMs > MAX_SHARED_TTL_MS) return this.dedicated(ttlMs);
     const neededMs = this.neededMs(ttlMs);
-    // in a longer one it would outlive its process by the difference
+    // In a longer lease, the lock would outlive a crashed process by the difference.
     for (const [lease, askedMs] of this.shared) {
       if (lease.hasEnded || askedMs !== neededMs) continue;
       lease.usedAtMs = this.clock.now();
@@ -73,12 +73,12 @@ export class LeasePool {
     return lease;
   }
 
-  /** One that nobody else uses, and that is not kept alive unasked. */
+  /** Grants an unshared lease without background keepalives. */
   dedicated(ttlMs: number): Promise<Lease> {
     return this.grant(this.neededMs(ttlMs));
   }
 
-  /** The same for what nobody relies on, which need not last a moment longer. */
+  /** Grants a dedicated lease for an entry that no holder relies on. */
   withoutMargin(ms: number): Promise<Lease> {
     return this.grant(Math.ceil(ms / 1_000) * 1_000);
   }
@@ -101,9 +101,7 @@ export class LeasePool {
     if (lease && !lease.isShared) this.revoke(lease.id);
   }
 
-  /**
-   * @param held those that somebody may have a handle of: they last until the servers end them
-   */
+  /** @param held leases that are left to expire, because handles of their locks may be in use */
   async stop(held: ReadonlySet<Lease>): Promise<void> {
     this.stopKeepAlive();
     for (const lease of this.shared.keys())
@@ -113,13 +111,12 @@ export class LeasePool {
     this.shared.clear();
   }
 
-  /** Shows no life any more. */
   stopKeepAlive(): void {
     this.isClosed = true;
     this.timer?.clear();
   }
 
-  /** The servers count whole seconds. */
+  /** etcd counts whole seconds. */
   private neededMs(ttlMs: number): number {
     return Math.ceil((ttlMs + this.marginMs + SLACK_MS) / 1_000) * 1_000;
   }
@@ -131,7 +128,7 @@ export class LeasePool {
     return new Lease(ID, isShared, Number(TTL) * 1_000, this.marginMs, sentAtMs, client, clock);
   }
 
-  /** Shows life in time, also for those who only wait. */
+  /** Background keepalives also cover waiters, which never renew. */
   private scheduleMaintenance(): void {
     this.timer = this.clock.setTimer(
       () => {

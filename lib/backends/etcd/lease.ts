@@ -2,21 +2,20 @@ import type { Clock } from '../../common/clock.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure } from './client/etcd-failure.js';
 
-/** A lease of etcd: what is put there with it goes when the servers have not heard of it for so long. */
+/** An etcd lease, with a lower bound for its expiry. etcd deletes its keys when keepalives stop. */
 export class Lease {
-  /** When the request was sent that was answered last: the servers count from then, or from later. */
+  /** The send time of the last successful keepalive. The server's TTL started no earlier. */
   private aliveAtMs: number;
   private pendingKeepAlive: Promise<void> | undefined;
-  /** The servers say that there is no such lease. */
+  /** etcd has reported that the lease does not exist. */
   hasEnded = false;
   /** A lock was moved into it with an unknown outcome, so revoking it at shutdown could end a valid lock. */
   mayHoldUntrackedLock = false;
-  /** When it was needed last. */
   usedAtMs: number;
 
   constructor(
     readonly id: string,
-    /** By all locks of that length, for as long as the process lives. */
+    /** Used by all locks with a similar TTL, and kept alive in the background. */
     readonly isShared: boolean,
     readonly ms: number,
     private readonly marginMs: number,
@@ -28,19 +27,18 @@ export class Lease {
     this.usedAtMs = sentAtMs;
   }
 
-  /** Makes sure that it lasts for so long from now; undefined when it does, and nothing has to be asked. */
+  /** Ensures that the lease lasts another `ttlMs`. Returns undefined if that needs no request. */
   cover(ttlMs: number): Promise<void> | undefined {
     const untilMs = this.clock.now() + ttlMs;
     return this.lastsUntil(untilMs) ? undefined : this.extend(untilMs);
   }
 
-  /** The latest moment so far from which on it is known to last for so long; undefined when it is over. */
+  /** The latest time, up to now, from which the lease is known to last `ttlMs`; undefined if it has ended. */
   coveredFrom(ttlMs: number): number | undefined {
     if (this.hasEnded) return undefined;
     return Math.min(this.clock.now(), this.aliveAtMs + this.ms - this.marginMs - ttlMs);
   }
 
-  /** A sign of life, where the last one is so old. */
   async keepAliveIfDue(everyMs: number): Promise<void> {
     if (this.clock.now() - this.aliveAtMs >= everyMs) await this.keepAlive();
   }
@@ -50,7 +48,7 @@ export class Lease {
   }
 
   private async extend(untilMs: number): Promise<void> {
-    // one that is under way may have been sent too early
+    // The keepalive in flight may have been sent too early.
     await this.pendingKeepAlive;
     if (!this.lastsUntil(untilMs)) await this.keepAlive();
     if (!this.lastsUntil(untilMs)) throw new EtcdFailure('its lease expired', true, false);

@@ -1,3 +1,4 @@
+/** Inspects, lists and force-releases the etcd locks of any process. */
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { HolderGroup } from '../shared/holder-group.js';
 import { holdersOf } from '../shared/queue-order.js';
@@ -6,10 +7,9 @@ import { queueOf, type Entry } from './entry.js';
 import type { WaitQueues } from './wait-queues.js';
 import type { EtcdClaimRegistry } from './etcd-claim-registry.js';
 
-/** So many entries are read at a time. */
+/** Entries per request. */
 const PAGE = 500;
 
-/** Looks at locks from outside, whoever has them. */
 export class LockAdmin {
   constructor(
     private readonly queues: WaitQueues,
@@ -33,7 +33,7 @@ export class LockAdmin {
         else byKey.set(key, [one]);
       }
       const keys = [...byKey.keys()];
-      // the rest of the last line may be on the next page
+      // The last queue may continue on the next page.
       const cut = more ? keys.pop() : undefined;
       for (const key of keys) {
         const waitQueue = queueOf(byKey.get(key) ?? []);
@@ -42,7 +42,7 @@ export class LockAdmin {
       if (cut === undefined) return;
       from = names.rangeOf(cut).key;
       if (keys.length > 0) continue;
-      // longer than a page
+      // This queue is longer than a page.
       yield (await this.inspect(cut)) ?? undefined;
       from = names.rangeOf(cut).rangeEnd;
     }

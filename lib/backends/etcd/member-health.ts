@@ -1,3 +1,4 @@
+/** Reports the role, version and alarms of an etcd member. */
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
 import { within } from '../../common/timeouts.js';
@@ -37,12 +38,12 @@ export async function healthOf(
         ...status,
         latencyMs: clock.now() - sentAtMs,
       })),
-      // not everybody may know
+      // The user may lack the privilege.
       client.callAt(member, 'Maintenance/Alarm', { action: 'GET' }).catch(() => ({ alarms: [] })),
     ]);
     const [{ memberId, ...status }, { alarms }] = await within(clock, limitMs, responses);
     const health = { node, ...status, ...(status.role === 'learner' && { spare: true }) };
-    // one that is full keeps all of them from writing
+    // One full member blocks writes on all of them.
     const alarm = alarms.find((one) => one.alarm === 'NOSPACE' || one.memberId === memberId);
     const error = alarm && (ALARMS[alarm.alarm] ?? `it has raised the alarm ${alarm.alarm}`);
     return error === undefined ? { ...health, state: 'up' } : { ...health, state: 'down', error };

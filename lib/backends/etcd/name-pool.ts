@@ -1,23 +1,24 @@
+/** Reuses the names of queue entries. */
 import { randomBytes } from 'node:crypto';
 
-/** Of so many keys the free names are known; then all are forgotten. */
+/** The pool is cleared when it reaches this many keys. */
 const MAX_KEYS = 10_000;
 
 /**
- * What the entries of this process are called in their lines. Until it compacts, etcd goes through every name that a line has
- * ever had whenever that is read: with a new one for each claim, a key would get slower each time it is locked.
+ * Until compaction, a range read visits every name that the range ever had. With a new name per claim, a key would get
+ * slower each time it is locked.
  */
 export class NamePool {
   private readonly nonce = randomBytes(12).toString('hex');
   private readonly free = new Map<string, string[]>();
   private created = 0;
 
-  /** One that nobody has in the line of that key. */
+  /** Returns a name that is unused in the key's queue. */
   take(key: string): string {
     return this.free.get(key)?.pop() ?? `${this.nonce}-${++this.created}`;
   }
 
-  /** Only one of which nothing is on the servers, or on its way there. */
+  /** Requires that no entry or in-flight request has this name. */
   recycle(key: string, name: string): void {
     const names = this.free.get(key);
     if (names) return void names.push(name);

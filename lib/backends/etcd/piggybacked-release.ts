@@ -1,20 +1,19 @@
+/** Combines a release with the next local acquisition in one etcd transaction. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { PendingRelease } from '../shared/pending-releases.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { Lease } from './lease.js';
 
-/** What somebody has on the servers. */
+/** The part of `ClaimState` that a release needs. */
 interface ReleasedClaim {
-  /** Undefined when it is not a lock. */
   readonly held: Entry | undefined;
   readonly lease: Lease | undefined;
   readonly writer: { readonly isSettled: boolean; recycleName(removed: Entry): void };
-  /** Nothing of it is there any more. */
   detach(): void;
 }
 
-/** A lock that is given back in the step by which the next claim of this process joins the line. */
+/** The first call of `done`, `markUnknown` or `end` settles the release. */
 export class PiggybackedRelease {
   private resolveOutcome!: (outcome: 'released') => void;
   private rejectOutcome!: (error: unknown) => void;
@@ -24,13 +23,13 @@ export class PiggybackedRelease {
     readonly entry: Entry,
   ) {}
 
-  /** Undefined when the release has to go alone. */
+  /** Returns undefined if the release must be sent separately. */
   static of(
     release: PendingRelease | undefined,
     registry: { find(claim: Claim): ReleasedClaim | undefined } | undefined,
   ): PiggybackedRelease | undefined {
     const claimState = release && registry?.find(release.claim);
-    // a lease of its own has to be ended too
+    // A dedicated lease must also be revoked.
     if (!release || !claimState?.held || !claimState.lease?.isShared || !claimState.writer.isSettled)
       return undefined;
     const piggyback = new PiggybackedRelease(claimState, claimState.held);
@@ -49,12 +48,11 @@ export class PiggybackedRelease {
     this.resolveOutcome('released');
   }
 
-  /** It may have been carried out, or not. */
   markUnknown(error: unknown): void {
     this.rejectOutcome(error);
   }
 
-  /** Nothing of it was carried out: it is sent alone then. After one of the others it means nothing. */
+  /** Reports an unsettled release as not applied, so that it is sent separately. */
   end(): void {
     this.rejectOutcome(
       new BackendError(

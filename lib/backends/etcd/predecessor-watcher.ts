@@ -1,3 +1,4 @@
+/** Watches the etcd entries that block a waiter. */
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { blockerOf } from '../shared/queue-order.js';
@@ -6,7 +7,7 @@ import type { Entry, EntryNames } from './entry.js';
 import { QueueWatch } from './queue-watch.js';
 import { SHORT_QUEUE, type QueueView } from './wait-queues.js';
 
-/** What those who wait in this process look out for. */
+/** The open queue watches of this process, by key. */
 export class QueueWatches {
   private readonly queues = new Map<string, QueueWatch>();
 
@@ -33,17 +34,18 @@ export class QueueWatches {
   }
 }
 
-/** Who is told. */
 export interface PredecessorListener {
-  /** All who were before it have gone, and it has not. */
+  /** All predecessors are gone, and the waiter's entry still exists. */
   onUnblocked(): void;
-  /** Something happened, and only a look tells what it means. */
+  /** The queue must be read again. */
   onChange(): void;
 }
 
-/** What one who waits looks out for. */
+/**
+ * An exclusive waiter near the head tracks all deletions, and so acquires without a read. Others watch their blocker.
+ */
 export class PredecessorWatcher {
-  /** What is in the way; undefined when all of the line is watched. */
+  /** Undefined if the whole queue is watched. */
   blocker: Entry | undefined;
   private unwatch: (() => void) | undefined;
 
@@ -52,15 +54,15 @@ export class PredecessorWatcher {
     private readonly listener: PredecessorListener,
   ) {}
 
-  /** @param at its place in the line */
+  /** @param at the waiter's position */
   watch(claim: Claim, view: QueueView, at: number): void {
     const { waitQueue, isComplete } = view;
     const { node } = blockerOf(waitQueue, at);
-    // in a longer one every departure would be told to very many
+    // In a long queue, each deletion would be sent to too many waiters.
     const tracksDeletions = claim.mode === 'exclusive' && isComplete && at < SHORT_QUEUE;
     const isWatched = this.unwatch !== undefined && node?.name === this.blocker?.name;
     this.blocker = node;
-    // a new watch may come with news, and with another look
+    // Restarting the watch could trigger another read.
     if (isWatched && !tracksDeletions) return;
     this.stop();
     if (tracksDeletions) this.follow(claim, view, at);
@@ -72,7 +74,7 @@ export class PredecessorWatcher {
     this.unwatch = undefined;
   }
 
-  /** Whoever is not alone with others goes by who has gone: nobody comes in before it. */
+  /** Deletions are enough to decide, because no entry can be inserted ahead. */
   private follow({ key }: Claim, { waitQueue, revision }: QueueView, at: number): void {
     const own = waitQueue[at]?.name ?? '';
     let ahead = waitQueue.slice(0, at);

@@ -1,16 +1,16 @@
+/** Fences off a process's delayed acquire requests. */
 import type { EtcdClient } from './client/etcd-client.js';
 import { isRejection, ServerError } from './client/etcd-failure.js';
 import type { Compare, KeyValue } from './client/messages.js';
 import type { Lease } from './lease.js';
 import type { LeasePool } from './lease-pool.js';
 
-/** Of a gate that is not there. */
+/** The revision of a missing key. */
 const CLOSED = '0';
 
 /**
- * A request without an answer may still be carried out, long after whoever sent it gave up: then a key would be held by nobody.
- * So each claim of a process goes through its gate, a key of which it names the revision. Whoever gives up changes the gate, and
- * nothing that was sent before comes through any more.
+ * An unanswered request can be applied long after its caller gave up, leaving a lock without a holder. So every claim
+ * is conditional on the revision of this per-process key, and advancing it invalidates all requests sent before.
  */
 export class ProcessEpochKey {
   private lease: Lease | undefined;
@@ -33,7 +33,6 @@ export class ProcessEpochKey {
     return this.revision !== CLOSED;
   }
 
-  /** What a claim depends on. */
   get condition(): Compare {
     return { key: this.name, target: 'MOD', modRevision: this.revision };
   }
@@ -58,7 +57,7 @@ export class ProcessEpochKey {
     return this.opening;
   }
 
-  /** From now on nothing counts that was sent before. */
+  /** Invalidates all claims in flight. */
   async advance(): Promise<void> {
     const { name: key, revision } = this;
     const advance = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
@@ -83,7 +82,7 @@ export class ProcessEpochKey {
       this.revision = header.revision;
     } catch (error) {
       if (!isRejection(error, ServerError.noLease)) throw error;
-      // the next one is another
+      // The next attempt gets a new lease.
       lease.hasEnded = true;
     }
   }

@@ -7,21 +7,20 @@ import type { PiggybackedRelease } from './piggybacked-release.js';
 import type { ClaimHost } from './claim-host.js';
 
 /**
- * The entry of one claim: how it is made and removed, also when answers are lost.
+ * Creates and deletes the queue entry of one claim, safely even if responses are lost.
  *
- * Names are used again, and a request may arrive late. So an entry is removed by one of its revisions, or else its name is
- * never given to anybody again.
+ * Names are reused and requests can arrive late. So a deletion is conditional on a revision, or else the name is never
+ * reused.
  */
 export class QueueEntryWriter {
-  /** Undefined while there is none that we know of. It may be one that another client made. */
+  /** Undefined if none is known. Another client may have created it. */
   entry: Entry | undefined;
-  /** What it joins by, without the path of the line. */
+  /** The last segment of the entry's key. */
   private name: string | undefined;
-  /** Something was sent by that name of which the end is not known. */
+  /** A request that used the name has an unknown outcome. */
   private hasUnknownOutcome = false;
-  /** How many claims are on their way. */
   private inFlight = 0;
-  /** The revision of the gate by which a claim went whose answer was lost. */
+  /** The epoch of the latest request whose response was lost. */
   private lostAtEpoch: string | undefined;
 
   constructor(
@@ -29,17 +28,16 @@ export class QueueEntryWriter {
     private readonly host: ClaimHost,
   ) {}
 
-  /** Something of it may be on the servers. */
   get mayExist(): boolean {
     return this.entry !== undefined || !this.isSettled;
   }
 
-  /** All that was sent for it has been answered. */
+  /** Every request has a known outcome. */
   get isSettled(): boolean {
     return this.inFlight === 0 && !this.hasUnknownOutcome;
   }
 
-  /** Undefined when it has to be tried again. */
+  /** Returns undefined if the caller must retry. */
   async join(
     claim: Claim,
     lease: Lease,
@@ -52,7 +50,7 @@ export class QueueEntryWriter {
     this.inFlight++;
     try {
       const view = await queues.join(claim, name, lease, onlyIfEmpty, piggyback?.entry);
-      // another try may know better than one in vain
+      // Leaves `entry` alone, which a concurrent attempt may have set.
       if (!view) return undefined;
       if (view.isNew) piggyback?.done();
       if (view.waitQueue.some((entry) => entry.name === name && entry.owner !== claim.owner)) {
@@ -63,7 +61,7 @@ export class QueueEntryWriter {
       const [first, duplicate] = view.waitQueue.filter(({ owner }) => owner === claim.owner);
       this.entry = first;
       if (duplicate?.name !== name) return view;
-      // the owner was there already, by another client
+      // The owner already has an entry through another client.
       this.hasUnknownOutcome = true;
       await queues.remove(duplicate);
       return undefined;
@@ -79,13 +77,13 @@ export class QueueEntryWriter {
     }
   }
 
-  /** True when something was there. */
+  /** Returns whether an entry was deleted. */
   async remove(): Promise<boolean> {
     const { entry, name } = this;
     const { epochKey, queues } = this.host;
     if (!this.isSettled && name !== undefined) {
       this.hasUnknownOutcome = true;
-      // else a claim that was sent may still be carried out
+      // Prevents a request already sent from being applied later.
       if (this.inFlight > 0 || this.lostAtEpoch === epochKey.revision) await epochKey.advance();
       const own = { name: queues.names.of(this.key, name) };
       if (!entry || entry.name === own.name) return queues.remove(own, entry?.lease);
@@ -96,7 +94,7 @@ export class QueueEntryWriter {
     return true;
   }
 
-  /** @param removed what the servers say has gone; without it, it never joined */
+  /** @param removed the entry whose deletion etcd confirmed; omitted if none was created */
   recycleName(removed?: Entry): void {
     const { name } = this;
     if (name === undefined || !this.isSettled || this.entry?.created !== removed?.created) return;

@@ -1,19 +1,19 @@
+/** Shares one etcd watch among the local waiters for a key. */
 import type { Clock, Timer } from '../../common/clock.js';
 import type { Event } from './client/messages.js';
 import type { WatchListener, WatchTarget, Watcher } from './client/watcher.js';
 
-/** So many who went of late are remembered, for whoever joined just before and has not come to listen yet. */
+/** Recent deletions are replayed to waiters that subscribe shortly after joining. */
 const MAX_HISTORY = 64;
-/** The next one of this process mostly comes at once, and would have to begin anew. */
+/** Keeps an unused watch open, because the next local waiter usually follows at once. */
 const IDLE_MS = 100;
 
-/** One who waits in the line. */
 export interface DeletionListener {
-  /** By which it knows the line. */
+  /** The revision at which the waiter read the queue. */
   readonly revision: bigint;
-  /** These have gone, in one step, after that revision. */
+  /** Receives the entries deleted by one transaction after that revision. */
   onGone(names: ReadonlySet<string>): void;
-  /** Somebody may have gone unnoticed. */
+  /** A deletion may have been missed. */
   onGap(): void;
 }
 
@@ -22,11 +22,11 @@ interface Deletion {
   readonly names: ReadonlySet<string>;
 }
 
-/** Tells those of this process who wait in the line of a key of all who leave it, in the order in which they do. */
+/** Delivers every deletion in revision order, or else reports a gap. */
 export class QueueWatch implements WatchListener {
   private readonly listeners = new Set<DeletionListener>();
   private readonly history: Deletion[] = [];
-  /** Nothing that came after this revision has been missed; undefined until it is known. */
+  /** The history is complete after this revision. Undefined until the watch has started. */
   private since: bigint | undefined;
   private wasBroken = false;
   private readonly unwatch: () => void;
@@ -41,7 +41,7 @@ export class QueueWatch implements WatchListener {
     this.unwatch = watcher.watch({ ...waitQueue, filters: ['NOPUT'] }, this);
   }
 
-  /** @returns what ends it */
+  /** @returns a function that unsubscribes */
   subscribe(listener: DeletionListener): () => void {
     this.listeners.add(listener);
     if (this.since !== undefined && this.since > listener.revision) listener.onGap();
@@ -65,7 +65,7 @@ export class QueueWatch implements WatchListener {
   }
 
   onEvents(events: readonly Event[]): void {
-    // what happened in one step comes in one message
+    // All events of a revision arrive in one message.
     for (const [revision, names] of byRevision(events)) {
       const deletion = { revision: BigInt(revision), names };
       this.history.push(deletion);

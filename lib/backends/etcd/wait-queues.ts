@@ -1,3 +1,4 @@
+/** The etcd transactions that join, read and leave wait queues. */
 import type { Claim } from '../../spi/lock-backend.js';
 import type { EtcdClient } from './client/etcd-client.js';
 import { EtcdFailure } from './client/etcd-failure.js';
@@ -7,24 +8,23 @@ import { EntryNames, queueOf, unchanged, valueOf, type Entry, type Timed } from 
 import type { ProcessEpochKey } from './process-epoch-key.js';
 import type { Lease } from './lease.js';
 
-/** A line as it was at one revision: whoever is of interest, first come first. */
+/** The relevant entries of a queue at one revision, in FIFO order. */
 export interface QueueView {
   readonly waitQueue: readonly Entry[];
   readonly revision: bigint;
-  /** Nobody is left out who is before whoever looks. */
+  /** Includes all predecessors of the reader. */
   readonly isComplete: boolean;
-  /** The claim joined it in this step. */
+  /** This request created the claim's entry. */
   readonly isNew: boolean;
-  /** How many are in it, where all were counted. */
+  /** The length of the whole queue, if known. */
   readonly count?: number | undefined;
 }
 
-/** The lines of all keys, and single steps on them. */
 export class WaitQueues {
   readonly batcher = new TxnBatcher();
-  /** How many claims in a row, of whichever keys, met nobody. */
+  /** Consecutive claims, on any key, that found an empty queue. */
   private foundEmpty = 0;
-  /** Whether the latest line that was read was a short one. */
+  /** Whether the last queue read was short. */
   private wasShort = true;
 
   constructor(
@@ -34,12 +34,12 @@ export class WaitQueues {
   ) {}
 
   /**
-   * Joins the line of a key, and looks at it, in one step. Where nobody is in it there is nothing to look at: a process that
-   * has found it so many times in a row expects it, and joins on that condition.
+   * Joins and reads a queue in one transaction. After several uncontended claims it skips the read, and joins on the
+   * condition that the queue is empty.
    *
-   * @param onlyIfEmpty else it only looks, and the line is without this claim
-   * @param leaving goes in the same step, where it can
-   * @returns undefined when the gate had changed, or `leaving`, or the line was not as expected; now it would do
+   * @param onlyIfEmpty only reads a queue that has entries
+   * @param leaving an entry to delete in the same transaction
+   * @returns undefined if the caller must retry, because the epoch, `leaving` or the queue was not as expected
    */
   async join(
     claim: Claim,
@@ -50,14 +50,14 @@ export class WaitQueues {
   ): Promise<QueueView | undefined> {
     const expectsEmpty = !leaving && this.foundEmpty >= EMPTY_IN_A_ROW;
     const needsEmpty = onlyIfEmpty || expectsEmpty;
-    // those two seldom fail, and then the next try asks
+    // These two cases rarely fail, and the retry then reads the cause.
     const readsOnFailure = !expectsEmpty && !leaving;
     const { key, rangeEnd } = this.names.rangeOf(claim.key);
     const timed: Timed | undefined = lease.isShared ? undefined : 'lasting';
     const epoch = this.epochKey.revision;
     const compare: Compare[] = [
       this.epochKey.condition,
-      // of all in the line: there is none, or none but the one that leaves
+      // A range comparison: the queue has no entry other than `leaving`.
       needsEmpty
         ? { key, rangeEnd, target: 'CREATE', createRevision: leaving?.created.toString() ?? ABSENT }
         : { key: name, target: 'CREATE', createRevision: ABSENT },
@@ -91,18 +91,17 @@ export class WaitQueues {
     const [epochKey, own] = responses.map((one) => one.responseRange?.kvs[0]);
     const isChanged = epochKey?.modRevision !== this.epochKey.revision;
     this.epochKey.observe(epochKey, epoch);
-    // one that is there already is of an answer that was lost on the way
+    // An existing entry comes from a request whose response was lost.
     if (!own && (isChanged || !onlyIfEmpty)) return undefined;
     return this.viewOf(claim.key, revision, responses.slice(2), false);
   }
 
-  /** The line up to one who is in it already. */
+  /** Reads the queue up to an existing entry. */
   async view(claim: Claim, own: Pick<Entry, 'created'>): Promise<QueueView> {
     const response = await this.client.txn({ success: this.readOperations(claim, String(own.created)) });
     return this.viewOf(claim.key, response.header.revision, response.responses, false);
   }
 
-  /** All of it. */
   async all(key: string): Promise<Entry[]> {
     return queueOf((await this.client.call('KV/Range', this.names.rangeOf(key))).kvs);
   }
@@ -112,9 +111,9 @@ export class WaitQueues {
   }
 
   /**
-   * True when it was there.
+   * Returns whether the entry was deleted.
    *
-   * @param lease only if it is in this one still: whoever has the handle of a lock may have taken it to another process
+   * @param lease requires the entry to be in this lease, because another process may have adopted the lock
    */
   async remove(entry: EntryRef, lease?: string): Promise<boolean> {
     const { responses } = await this.client.txn({
@@ -124,7 +123,7 @@ export class WaitQueues {
     return responses[0]?.responseDeleteRange?.deleted === '1';
   }
 
-  /** The same for an entry in its lease. Mostly it is as it was, and each condition is one more read for the server. */
+  /** Deletes an entry that is still in its lease. Tries one comparison first, because each costs the server a read. */
   async removeOwn(entry: Entry): Promise<boolean> {
     return (await this.removeIfUnchanged(entry)) || this.remove(entry, entry.lease);
   }
@@ -137,16 +136,14 @@ export class WaitQueues {
     return succeeded;
   }
 
-  /** Changes nothing, and tells those who watch it; with the revision of that, unless it has gone. */
+  /** Triggers the entry's watchers. Returns the new revision, or undefined if the entry is gone. */
   async touch(entry: Entry): Promise<string | undefined> {
     const requestPut = { key: entry.name, ignoreValue: true, ignoreLease: true };
     const { succeeded, header } = await this.client.txn({ compare: same(entry), success: [{ requestPut }] });
     return succeeded ? header.revision : undefined;
   }
 
-  /**
-   * Moves an entry to another lease, where it keeps its place and its fence; undefined when it has changed meanwhile.
-   */
+  /** Moves an entry to another lease, keeping its position and fencing token. Undefined if it has changed. */
   async move(entry: Entry, lease: Lease, ttlMs: number, timed?: Timed): Promise<Entry | undefined> {
     const { name } = entry;
     const value = valueOf(entry, ttlMs, timed);
@@ -157,17 +154,17 @@ export class WaitQueues {
     return succeeded ? { ...entry, ttlMs, timed, lease: lease.id, modified: header.revision } : undefined;
   }
 
-  /** Why a claim did not join: the gate, its own entry, the line. */
+  /** Reads the possible causes of a failed join: the epoch key, the claim's entry and the queue. */
   private diagnosticReads(key: string, name: string): Operation[] {
     const ranges = [{ key: this.epochKey.name }, { key: name }, this.names.rangeOf(key)];
     return ranges.map((requestRange) => ({ requestRange }));
   }
 
   /**
-   * Whoever is alone or waits for it goes by the first and by those before, and not by all of a long line.
+   * An exclusive claim needs only the head and its nearest predecessors.
    *
-   * @param until the creation revision of whoever looks; default: the latest
-   * @param isShort probably, so that the first is among those before
+   * @param until the reader's creation revision; default: the latest
+   * @param isShort the predecessors probably include the head
    */
   private readOperations(claim: Claim, until?: string, isShort = false): Operation[] {
     const { key, rangeEnd } = this.names.rangeOf(claim.key);
@@ -191,7 +188,7 @@ export class WaitQueues {
     const waitQueue = queueOf([...kvs.values()]);
     const isComplete = ranges[0]?.more === false;
     this.wasShort = isComplete && kvs.size <= SHORT_QUEUE;
-    // the first was not asked for, or what is no lock hides who stands before it
+    // The head was not requested, or keys without a lease displaced predecessors from the result.
     if (!isComplete && (ranges.length === 1 || waitQueue.length < kvs.size)) {
       const response = await this.client.txn({ success: [{ requestRange: this.names.rangeOf(key) }] });
       return { ...(await this.viewOf(key, response.header.revision, response.responses, false)), isNew };
@@ -201,23 +198,23 @@ export class WaitQueues {
   }
 }
 
-/** So many of a line are read by whoever wants the key for itself; it is mostly shorter. */
+/** The number of entries that an exclusive claim reads. Most queues are shorter. */
 export const SHORT_QUEUE = 8;
-/** To expect an empty line in vain costs a call, which is what three or four save where it is right. */
+/** Wrongly expecting an empty queue costs a request, which is what three or four correct guesses save. */
 const EMPTY_IN_A_ROW = 8;
-/** The creation revision of what is not there. */
+/** The creation revision of a missing key. */
 const ABSENT = '0';
 
-/** Whatever kept it from reading the line, the claim is in it. */
+/** The entry exists although the read failed, so the claim must not count as denied. */
 function rethrowAsUnknown(error: unknown): never {
   const { message, shouldFailOver } = EtcdFailure.of(error);
   throw new EtcdFailure(message, false, shouldFailOver);
 }
 
-/** An entry; without its creation revision, whichever has that name. */
+/** Without `created`, matches any entry of that name. */
 type EntryRef = Pick<Entry, 'name'> & Partial<Pick<Entry, 'created'>>;
 
-/** Whether it is not a later one of the same name, and still in that lease. */
+/** The conditions that the entry has not been recreated or moved to another lease. */
 function same({ name: key, created }: EntryRef, lease?: string): Compare[] {
   const all: Compare[] = [];
   if (created !== undefined) all.push({ key, target: 'CREATE', createRevision: String(created) });

@@ -1,3 +1,4 @@
+/** Creates the in-process backend. */
 import type { Clock } from '../../common/clock.js';
 import type { Duration } from '../../common/duration.js';
 import type { LockBackend } from '../../spi/lock-backend.js';

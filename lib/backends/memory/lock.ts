@@ -1,19 +1,20 @@
+/** The holders and wait queue of one key in the memory server. */
 import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { HolderGroup } from '../shared/holder-group.js';
 import type { Waker } from '../shared/waker.js';
 
-/** How often a waiting place is retried without a hint. */
+/** How often a waiter polls without a notification. */
 export const POLL_MS = 300;
-/** A place that was silent for that long is dropped from the line: three polls, and a little. */
+/** A waiter without heartbeats is dropped after slightly more than three polls. */
 const WAITER_TIMEOUT_MS = 1_000;
 
 export interface Holder {
   readonly claim: Claim;
   readonly fence: bigint;
   expiresAtMs: number;
-  /** How long it keeps its share of the key closed when its lease runs out. */
+  /** How long its share stays unavailable after the lease expires. */
   readonly delayMs: number;
-  /** Released, and only kept busy for its `lingerMs`: nobody can renew or release it any more. */
+  /** Released but still blocking the key for `lingerMs`; can no longer be renewed or released. */
   lingering: boolean;
 }
 
@@ -24,20 +25,16 @@ export interface Waiter {
 }
 
 /**
- * One key: who holds it and who stands in its line. Two rules:
- *
- * - A claim enters when the holders, everybody who stands before it in the line, and itself could all hold the
- *   key together. So nobody is overtaken who would have to wait longer for it, readers at the head come in
- *   together, and a writer or a large request for permits at the head is not starved.
- * - Whoever comes next is told as soon as that may have become true for them.
+ * A claim is granted when it is compatible with the holders and all earlier waiters. So readers at the head acquire
+ * together, and neither writers nor large permit requests starve. A waiter is notified as soon as it may qualify.
  */
 export class Lock {
   /** By owner, in the order of their grants. */
   readonly holders = new Map<string, Holder>();
-  /** By owner, first come first. */
+  /** By owner, in FIFO order. */
   readonly queue = new Map<string, Waiter>();
   private group = new HolderGroup();
-  /** Nothing expires and nobody falls silent before that; a lower bound. */
+  /** A lower bound for the next expiry of a holder or waiter. */
   private dueAtMs = Infinity;
 
   constructor(readonly key: string) {}
@@ -46,7 +43,7 @@ export class Lock {
     return this.holders.size === 0 && this.queue.size === 0;
   }
 
-  /** The lease of that owner, unless it is over. */
+  /** The owner's lease, unless it has expired or been released. */
   heldBy(owner: string, nowMs: number): Holder | undefined {
     const holder = this.holders.get(owner);
     return holder && !holder.lingering && nowMs < holder.expiresAtMs ? holder : undefined;
@@ -77,7 +74,7 @@ export class Lock {
     this.dueAtMs = Math.min(this.dueAtMs, freeAtMs(holder));
   }
 
-  /** Takes a place at the end of the line, or shows a sign of life in the one that it has. */
+  /** Appends a waiter, or refreshes its existing entry. */
   enqueue(claim: Claim, waker: Waker, nowMs: number): Waiter {
     const known = this.queue.get(claim.owner);
     if (known) {
@@ -92,7 +89,7 @@ export class Lock {
     return waiter;
   }
 
-  /** A sign of life of a waiter; true when it is not in the line, or could hold the key beside its holders. */
+  /** Returns true if the waiter should retry: it is not queued, or is compatible with the holders. */
   heartbeat(claim: Claim, nowMs: number): boolean {
     const waiter = this.queue.get(claim.owner);
     if (!waiter) return true;
@@ -113,9 +110,9 @@ export class Lock {
     this.wakeNext();
   }
 
-  /** Drops the leases that have run out and the places that show no sign of life. */
+  /** Removes expired holders and waiters. */
   purge(nowMs: number): void {
-    // Exactly at its end a lease is over: the holder's own margin lies before it.
+    // A lease expires exactly at its TTL; the holder applies its own safety margin.
     if (nowMs < this.dueAtMs) return;
     let dropped = false;
     this.dueAtMs = Infinity;
@@ -131,7 +128,7 @@ export class Lock {
     if (dropped) this.changed();
   }
 
-  /** What stands in the way of a claim that was not admitted. */
+  /** Describes what blocks a claim. */
   busy(claim: Claim, nowMs: number): Busy {
     const ahead = this.ahead(claim.owner);
     const own = this.holders.get(claim.owner);
@@ -139,7 +136,7 @@ export class Lock {
     if (this.group.admits(claim)) return { expiresInMs: this.headSkippedInMs(nowMs), ahead };
     const first = [...this.holders.values()].find((holder) => holder.lingering || nowMs < holder.expiresAtMs);
     const ends = [...this.holders.values()].map(freeAtMs);
-    // Permits may be enough when the first comes back; anything else waits for the last.
+    // The first returned permit may be enough. Other claims wait for the last holder.
     const endMs = this.group.mode === claim.mode ? Math.min(...ends) : Math.max(...ends);
     return { ...(first && { holder: first.claim.owner }), expiresInMs: endMs - nowMs, ahead };
   }

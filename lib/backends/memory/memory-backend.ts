@@ -19,8 +19,8 @@ import { POLL_MS } from './lock.js';
 import type { MemoryServer } from './memory-server.js';
 
 /**
- * The client of a {@link MemoryServer}. One instance may be handed to several services: each start is one user,
- * and it works until the last of them has stopped it.
+ * The `LockBackend` for a {@link MemoryServer}. Several services may share an instance, which runs until the last one
+ * stops it.
  */
 export class MemoryBackend implements LockBackend {
   readonly traits: BackendTraits;
@@ -123,7 +123,7 @@ export class MemoryBackend implements LockBackend {
     return this.server.link();
   }
 
-  /** What is held stays held until its ttl has passed, as on any other server. */
+  /** Held locks remain until their TTL expires, as on a real server. */
   async stop(): Promise<void> {
     if (this.users.remove()) this.server.disconnect(this);
   }

@@ -1,3 +1,4 @@
+/** The in-process server that holds the state of memory backends. */
 import type { Clock } from '../../common/clock.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
@@ -8,7 +9,7 @@ import { Lock, type Holder, type Waiter } from './lock.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
 import type { MemoryLink } from '../../spi/server-link.js';
 
-/** How many other keys each claim looks at, so that what expired unseen does not stay for ever. */
+/** Each claim also checks other keys, so that expired locks do not accumulate. */
 const KEYS_SWEPT_PER_CLAIM = 2;
 
 /** Receives notifications from a server. */
@@ -77,7 +78,7 @@ export class MemoryServer {
       lock.keepUntil(held, nowMs + claim.ttlMs);
       return held;
     }
-    // a lease of its own that ran out: the lockDelay is for it as well
+    // `lockDelay` also applies to the owner whose lease expired.
     if (!lock.holders.has(claim.owner) && lock.admits(claim)) {
       this.locks.set(claim.key, lock);
       return lock.grant(claim, ++this.lastFence, delayMs, nowMs);

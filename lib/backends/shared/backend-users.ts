@@ -1,32 +1,29 @@
+/** Reference-counts the services that share a backend. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 
-/** Clocks that read further apart than that are taken for different ones. */
+/** Clocks that differ by more count as different clocks. */
 const CLOCK_TOLERANCE_MS = 1;
 
-/**
- * The services that work with one backend. Two applications made from one module class share it; they have the
- * connection in common, and it closes with the last of them.
- */
+/** Two applications created from one module class share a backend. Its connection closes with the last of them. */
 export class BackendUsers {
   private readonly contexts: BackendContext[] = [];
   private count = 0;
 
   /**
-   * @param backend the name of the function that makes such a backend
-   * @param advice to who gave it to services whose clocks differ
+   * @param backend the name of the backend's factory function
+   * @param advice the remedy for services with different clocks
    */
   constructor(
     private readonly backend: string,
     private readonly advice = `call ${backend}() once per service`,
   ) {}
 
-  /** Whoever came first of those who are here; undefined without any. */
   get first(): BackendContext | undefined {
     return this.contexts[0];
   }
 
-  /** What the connection sees of them all. */
+  /** Returns a context that forwards events to all services. */
   combinedContext(first: BackendContext): BackendContext {
     return {
       clock: first.clock,
@@ -48,7 +45,7 @@ export class BackendUsers {
     for (const context of this.contexts) context.report(error);
   }
 
-  /** @throws BackendError when its time is another than that of those who are here already */
+  /** @throws BackendError if the service's clock differs from that of the others */
   add(context: BackendContext): void {
     const first = this.first?.clock;
     if (
@@ -65,7 +62,7 @@ export class BackendUsers {
     this.count++;
   }
 
-  /** One of them leaves; true when it was the last. */
+  /** Returns true if no service remains. */
   remove(): boolean {
     if (this.count > 0) this.count--;
     if (this.count > 0) return false;

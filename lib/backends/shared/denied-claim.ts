@@ -1,7 +1,7 @@
+/** Errors for claims that every backend rejects. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { Claim } from '../../spi/lock-backend.js';
 
-/** Why a claim is denied that came after its own abandonment. */
 export function abandoned({ key, owner }: Claim): BackendError {
   return new BackendError(
     `The request from ${owner} for "${key}" arrived after it had been abandoned.`,
@@ -9,7 +9,7 @@ export function abandoned({ key, owner }: Claim): BackendError {
   );
 }
 
-/** @throws BackendError when more permits are wanted than there are */
+/** @throws BackendError if the claim requests more permits than exist */
 export function assertPossible({ key, mode, take, of }: Claim): void {
   if (mode !== 'permits' || take <= of) return;
   throw new BackendError(

@@ -1,21 +1,21 @@
+/** Enforces TTLs on the client, for servers that only expire whole sessions or leases. */
 import type { Clock, Timer } from '../../common/clock.js';
 
-/** What could not be removed is tried again after that. */
 export const REMOVAL_RETRY_MS = 250;
-/** A timer that is later than that says that this process stood still, and with it whoever was to show life. */
+/** A timer that fires later than this indicates a process pause. */
 const LATE_MS = 50;
 
-/** Something on the servers that this process removes at its time. */
+/** A server-side object that this process deletes when it expires. */
 export interface Expiring {
   expiresAtMs: number;
-  /** Undefined while it lasts by signs of life, of which there are none while this process stands still. */
+  /** Undefined for a waiter, which depends on heartbeats. */
   readonly held: unknown;
-  /** Whether a step of it is under way. */
+  /** Whether a request is in flight. */
   readonly isBusy: boolean;
   end(): Promise<unknown>;
 }
 
-/** Ends each thing at its time, by one timer for all, and tries again for as long as it is there. */
+/** Uses one timer for all items, and calls `end` repeatedly until an expired item is no longer listed. */
 export class ExpiryScheduler {
   private timer: Timer | undefined;
   private timerAtMs = Infinity;
@@ -26,7 +26,7 @@ export class ExpiryScheduler {
     private readonly items: () => Iterable<Expiring>,
   ) {}
 
-  /** Something is due then. */
+  /** Ensures a check no later than `atMs`. */
   add(atMs: number): void {
     if (this.isClosed || atMs >= this.timerAtMs) return;
     this.timer?.clear();
@@ -45,12 +45,12 @@ export class ExpiryScheduler {
     this.timerAtMs = Infinity;
     let nextMs = Infinity;
     for (const item of this.items()) {
-      // those who wait had no chance to show life
+      // Waiters could not send heartbeats during the pause.
       if (isLate && item.held === undefined)
         item.expiresAtMs = Math.max(item.expiresAtMs, nowMs + REMOVAL_RETRY_MS);
       if (item.expiresAtMs <= nowMs) {
         item.expiresAtMs = nowMs + REMOVAL_RETRY_MS;
-        // what fails is tried again
+        // The next check retries a failure.
         if (!item.isBusy) item.end().catch(() => undefined);
       }
       nextMs = Math.min(nextMs, item.expiresAtMs);

@@ -1,16 +1,17 @@
+/** The rules for direct handoff, in which a release grants the lock to the next waiter by notification. */
 import type { Claim, Grant } from '../../spi/lock-backend.js';
 
 /**
- * Whether the one before may hand the lock over by a message. The lease is counted from the last sign of life, so a short
- * one, and one that nobody renews, had better be asked for; and a lockDelay is for those who knew of their lease.
+ * The lease counts from the waiter's last heartbeat, so short or unrenewed leases must be requested instead.
+ * `lockDelay` rules it out too, because that must apply only to holders that knew of their lease.
  */
 export function acceptsHandoff({ mode, firm = false, ttlMs }: Claim, lockDelayMs: number): boolean {
   return mode === 'exclusive' && !firm && ttlMs >= 1_000 && lockDelayMs === 0;
 }
 
 /**
- * The lock that came so. The server counts its ttl from the release, which came behind the sign of life that was sent at
- * `stoodAtMs`. Undefined when too little of it may be left: then the server is asked.
+ * Returns undefined if too little of the TTL may remain. The server counts it from the release, which happened after
+ * the heartbeat was sent.
  */
 export function handoffGrant(
   claim: Claim,

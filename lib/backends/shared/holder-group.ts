@@ -1,12 +1,12 @@
+/** The compatibility rules of exclusive, shared and semaphore claims. */
 import type { Claim, LockMode } from '../../spi/lock-backend.js';
 
-/** What of a claim decides whom it can hold a key with. */
 export type Share = Pick<Claim, 'mode' | 'take' | 'of'>;
 
-/** What the claims that hold one key together amount to, and the rule of who may join them. */
+/** Summarizes the claims that hold a key together. */
 export class HolderGroup {
   mode: LockMode | undefined;
-  /** Permits that exist, by the smallest claim; 1 when exclusive, 0 when shared. */
+  /** The smallest permit limit among the claims; 1 if exclusive, 0 if shared. */
   of = 0;
   private taken = 0;
 
@@ -38,7 +38,7 @@ export class HolderGroup {
     this.taken += claim.take;
   }
 
-  /** Adds the claim if it is admitted; says whether. */
+  /** Adds the claim if it is compatible. */
   tryAdd(claim: Share): boolean {
     if (!this.admits(claim)) return false;
     this.add(claim);

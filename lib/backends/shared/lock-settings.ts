@@ -1,13 +1,14 @@
+/** Option parsing that several backends share. */
 import { durationMs, type Duration } from '../../common/duration.js';
 
 const DELAY = { minMs: 0, maxMs: 3_600_000 };
 
-/** @throws LockConfigurationError when it is no duration of up to an hour */
+/** @throws LockConfigurationError unless it is a duration of at most one hour */
 export function lockDelayMsOf({ lockDelay = 0 }: { readonly lockDelay?: Duration }): number {
   return durationMs('lockDelay', lockDelay, DELAY);
 }
 
-/** The given options without those of these names: what is left for the client. */
+/** Omits the named options, leaving those for the driver. */
 export function without(names: ReadonlySet<string>, given: object = {}): Record<string, unknown> {
   return Object.fromEntries(Object.entries(given).filter(([name]) => !names.has(name)));
 }

@@ -1,40 +1,39 @@
+/** Routes server notifications to local waiters, holders and feature subscriptions. */
 import type { BackendContext } from '../../spi/lock-backend.js';
 import type { ChannelSubscription, MessageListener } from '../../spi/server-link.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
 
-/** Hints for owners that nobody listens for yet; beyond this many the oldest is dropped, and polling covers for it. */
+/** Beyond this limit the oldest is dropped, and polling covers the loss. */
 const MAX_EARLY_WAKEUPS = 1024;
 
-/** A request that the server answered with a place in its line. */
+/** A request that created or refreshed a queue entry. */
 export interface Heartbeat {
   readonly sentAtMs: number;
-  /** Until when the place counts as alive by it, by the server's clock and in its unit. */
+  /** The entry's resulting expiry, in the server's clock and unit. */
   readonly aliveUntil: number;
 }
 
-/** A lock that came with a hint. */
+/** A lock granted by direct handoff. */
 export interface Handoff {
   readonly fence: bigint;
   /**
-   * The end of its first lease, and of the place before it: that of the {@link Heartbeat} which was the last one then.
-   * Absent when nobody has told of the lock, and it was read where it is kept.
+   * The expiry of the initial lease, equal to that of the entry's last {@link Heartbeat}. Absent if the grant was found
+   * by a read instead of a notification.
    */
   readonly aliveUntil?: number;
 }
 
-/** Who waits for hints. */
 export interface WakeupListener {
-  /** @param handoff when the lock came with the hint */
   notify(handoff?: Handoff): void;
   recordHeartbeat(heartbeat: Heartbeat): void;
 }
 
-/** What a server tells this process: whose turn it may be, and whose lock was taken away. */
+/** Delivery is best effort; receivers also poll. */
 export class NotificationRouter {
   private readonly listeners = new Map<string, WakeupListener>();
-  /** A hint may overtake the reply that it belongs to, when that comes over another connection. */
+  /** Owners that were notified before they listened. A notification can overtake a response on another connection. */
   private readonly early = new Set<string>();
-  /** Of features beside the locks, by what stands before their messages. */
+  /** Feature subscriptions by message prefix. */
   private readonly subscribers = new Map<string, MessageListener>();
   private subscriptionCount = 0;
 
@@ -47,7 +46,7 @@ export class NotificationRouter {
     return { channel, mark, close: () => void this.subscribers.delete(mark) };
   }
 
-  /** Passes every hint to this owner on, until it is forgotten. */
+  /** Forwards the owner's wake-ups until {@link forget} is called. */
   listen(owner: string, listener: WakeupListener): void {
     this.listeners.set(owner, listener);
     if (this.early.delete(owner)) queueMicrotask(() => listener.notify());
@@ -61,18 +60,17 @@ export class NotificationRouter {
     this.listeners.clear();
   }
 
-  /** Of an owner that waits. */
   recordHeartbeat(owner: string, heartbeat: Heartbeat): void {
     this.listeners.get(owner)?.recordHeartbeat(heartbeat);
   }
 
   /**
-   * @param payload an owner whose turn it may be; `=fence|aliveUntil|owner` when that owner holds the lock from now on; or
-   *   `!` and one whose lock was taken away. What comes behind a `#` means nothing here
+   * @param payload `owner` (wake-up), `=fence|aliveUntil|owner` (handoff) or `!owner` (eviction), each with an ignored
+   *   `#` suffix; or a feature's message after its prefix
    */
   receive(payload: string): void {
     if (payload.startsWith('@')) return this.deliver(payload);
-    // by hand, not by patterns: it comes after a silence, when each piece of code costs several times as much
+    // Avoids regular expressions: this runs after an idle period, when cold code is several times slower.
     const end = payload.indexOf('#');
     const message = end < 0 ? payload : payload.slice(0, end);
     if (message.startsWith('!')) return this.context.doubt(message.slice(1));
@@ -82,7 +80,7 @@ export class NotificationRouter {
     const fence = Number(message.slice(1, fenceEnd));
     const aliveUntil = Number(message.slice(fenceEnd + 1, expiryEnd));
     const owner = message.slice(expiryEnd + 1);
-    // anybody may have sent it, and anything
+    // Any client can publish arbitrary text on the channel.
     if (!Number.isSafeInteger(fence)) return this.notify(owner);
     this.notify(owner, { fence: BigInt(fence), aliveUntil });
   }
@@ -98,7 +96,6 @@ export class NotificationRouter {
     for (const subscriber of this.subscribers.values()) subscriber.missed();
   }
 
-  /** To a feature. */
   private deliver(payload: string): void {
     const end = payload.indexOf(':') + 1;
     this.subscribers.get(payload.slice(0, end))?.receive(payload.slice(end));

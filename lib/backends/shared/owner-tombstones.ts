@@ -1,12 +1,12 @@
+/** Remembers recently abandoned and released claims, to recognize late or repeated requests. */
 import type { Claim } from '../../spi/lock-backend.js';
 import { ExpiringSet } from '../../common/expiring-set.js';
 
-/** A claim that took longer than that on its way cannot be in flight any more. */
+/** No request stays in flight for longer. */
 const TOMBSTONE_TTL_MS = 60_000;
 const MAX_ABANDONED = 50_000;
 const MAX_RELEASED = 1_000;
 
-/** The owners who gave up or gave back a key of late: what to answer, should something of theirs arrive once more. */
 export class OwnerTombstones {
   private readonly abandoned = new ExpiringSet(TOMBSTONE_TTL_MS, MAX_ABANDONED);
   private readonly released = new ExpiringSet(TOMBSTONE_TTL_MS, MAX_RELEASED);
@@ -32,7 +32,7 @@ export class OwnerTombstones {
   }
 }
 
-/** An owner may have claims on several keys; neither keys nor owners have spaces. */
+/** Unambiguous, because neither keys nor owners contain spaces. */
 function claimId({ key, owner }: Claim): string {
   return `${key} ${owner}`;
 }

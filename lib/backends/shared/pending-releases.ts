@@ -1,15 +1,13 @@
+/** Combines a release and the next local acquisition of its key into one request. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { Claim } from '../../spi/lock-backend.js';
 
-/** What a release comes to. */
 type Outcome = 'released' | 'gone';
 
-/** Whoever awaits it goes on when all that is being done now has been done. */
 const NEXT_MICROTASK = Promise.resolve();
 
-/** An exclusive lock that is about to be given back. */
+/** A deferred release of an exclusive lock. */
 export class PendingRelease {
-  /** True when it was handed on to a claim, in one step with the release. */
   isCombined = false;
   private outcome: Promise<Outcome> | undefined;
 
@@ -22,12 +20,11 @@ export class PendingRelease {
     return this.claim.owner;
   }
 
-  /** Whether one step can do for both. */
   canCombineWith({ key, mode }: Claim): boolean {
     return !this.outcome && key === this.claim.key && mode === 'exclusive';
   }
 
-  /** @param outcome of the release as a part of that step */
+  /** @param outcome the result of the release within the combined request */
   combine(outcome: Promise<Outcome>): void {
     this.isCombined = true;
     this.outcome = outcome;
@@ -39,15 +36,10 @@ export class PendingRelease {
   }
 }
 
-/**
- * The releases of one backend that are held back until the end of the turn, so that the next caller of this process,
- * whose claim comes in the same turn, can have both done in one step. One at a time: the next one, and every other
- * step, sends it first.
- */
+/** Defers at most one release, for one microtask. Any other operation sends it first, which preserves order. */
 export class PendingReleases {
   private pending: PendingRelease | undefined;
 
-  /** Gives the lock back at the end of the turn, or in one step with the claim that follows. */
   defer(claim: Claim, send: () => Promise<Outcome>): Promise<Outcome> {
     this.flush();
     const release = new PendingRelease(claim, send);
@@ -58,13 +50,13 @@ export class PendingReleases {
   private sendNow(release: PendingRelease): Promise<Outcome> {
     if (this.pending === release) this.pending = undefined;
     return release.send().catch((error: unknown) => {
-      // of both together; a release alone needs less
+      // The release alone may succeed where the combined request was rejected.
       if (!release.isCombined || !isDenied(error)) throw error;
       return release.sendAlone();
     });
   }
 
-  /** The release that this claim can be made one step with; any other is sent now, ahead of it. */
+  /** Returns a release that can be combined with the claim. Any other release is sent now. */
   takeFor(claim: Claim): PendingRelease | undefined {
     const release = this.pending;
     if (!release?.canCombineWith(claim)) {
@@ -75,7 +67,7 @@ export class PendingReleases {
     return release;
   }
 
-  /** Sends what is held back now. What comes of it, its own caller hears. */
+  /** Sends the deferred release. Its own caller receives the outcome. */
   flush(): void {
     this.pending?.send().catch(() => undefined);
   }

@@ -1,28 +1,28 @@
+/** The `Place` of backends that wake waiters by notification. */
 import type { Handoff, WakeupListener, Heartbeat } from './notification-router.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 
-/** What a place asks of its backend. */
 export interface QueueEntryHost {
-  /** One step; `place` is what the claim had so far. */
+  /** Sends one acquire request; `place` is the claim's existing entry. */
   ask(claim: Claim, place?: QueueEntry): Promise<Grant | Place>;
   listen(claim: Claim, listener: QueueEntry): void;
-  /** Ends that; nothing is sent. */
+  /** Stops listening, without a request. */
   forget?(claim: Claim): void;
   /**
-   * The grant that came with a hint; undefined when the server has to be asked for it.
+   * Returns the grant of a handoff, or undefined if it must be requested.
    *
-   * @param heartbeatAtMs when the sign of life was sent that its lease is counted from
+   * @param heartbeatAtMs the send time of the heartbeat from which the lease counts
    */
   takeOver?(claim: Claim, fence: bigint, heartbeatAtMs: number): Grant | undefined;
 }
 
-/** A place in the server's line: the same object for as long as it has to wait. */
+/** Represents a server-side queue entry across all retries of its claim. */
 export class QueueEntry implements Place, WakeupListener {
   private wake: (() => void) | undefined;
   private handoff: Handoff | undefined;
   private hasRetried = false;
 
-  /** @param lastHeartbeat the request that the server answered with this place, where it may hand a lock over */
+  /** @param lastHeartbeat the request that created the entry, if the server supports handoff */
   constructor(
     private readonly backend: QueueEntryHost,
     private readonly claim: Claim,
@@ -45,7 +45,7 @@ export class QueueEntry implements Place, WakeupListener {
       this.lastHeartbeat = heartbeat;
   }
 
-  /** The server was asked, and it has to wait still. */
+  /** Records a retry that found the lock still busy. */
   update(busy: Busy, heartbeat?: Heartbeat): void {
     this.busy = busy;
     if (heartbeat) this.recordHeartbeat(heartbeat);
@@ -64,9 +64,11 @@ export class QueueEntry implements Place, WakeupListener {
   }
 
   /**
-   * What came with the last hint. A message may be late: it counts only by a sign of life of which we know when it was
-   * sent. A later one may be that of another place, taken after the lease of this message was over. What was read names none,
-   * and counts only while there was no second request: it may be older than that, or its work, which is not durable yet.
+   * Accepts the latest handoff only if it matches the last heartbeat, whose send time is known. Notifications can be
+   * late, and a newer heartbeat may belong to an entry created after that lease expired.
+   *
+   * A handoff found by a read names no heartbeat, and is valid only before the first retry: it could predate the retry,
+   * or be its result and not yet durable.
    */
   takeOver(): Grant | undefined {
     const { claim, handoff, lastHeartbeat } = this;

@@ -1,35 +1,32 @@
+/** Derives holders and blockers from the order of a wait queue. */
 import { HolderGroup, type Share } from './holder-group.js';
 
-/**
- * Who of a line holds its key: those at its head who can hold it together. So nobody has to write down that something is
- * granted, a reader comes in beside readers, and nobody is overtaken.
- */
+/** Returns the longest prefix of compatible entries. So grants need no write, and no waiter is overtaken. */
 export function holdersOf<Node extends Share>(queue: readonly Node[]): readonly Node[] {
   const group = new HolderGroup();
   const firstWaiting = queue.findIndex((node) => !group.tryAdd(node));
   return firstWaiting < 0 ? queue : queue.slice(0, firstWaiting);
 }
 
-/** What has to happen before a waiting node can hold the key. */
 export interface Blocker<Node> {
-  /** This node changes or goes; undefined: any of the line comes or goes. */
+  /** The entry that must change or disappear; undefined if any change to the queue matters. */
   readonly node: Node | undefined;
 }
 
 /**
- * One thing to watch for each who waits, so that a hand-off wakes who comes next and nobody else.
+ * Chooses one watch target per waiter, which avoids a thundering herd.
  *
- * @param at the place of a node that does not hold the key
+ * @param at the waiter's position
  */
 export function blockerOf<Node extends Share>(queue: readonly Node[], at: number): Blocker<Node> {
   const before = queue.slice(0, at);
   const last = before.at(-1);
   const mode = queue[at]?.mode;
-  // nobody comes in beside a writer, and readers do beside readers
+  // Any predecessor blocks a writer, but readers do not block readers.
   if (mode === 'exclusive') return { node: last };
   if (mode === 'shared') return { node: before.findLast((node) => node.mode !== 'shared') };
-  // whoever holds permits may make room for the first who waits; those behind go by the one before them, whose node
-  // changes when it has come in
+  // Any permit holder can make room for the first waiter. Later waiters watch their predecessor, which touches its
+  // entry when it acquires.
   const isFirst = holdersOf(queue).length === at;
   return { node: isFirst && last?.mode === 'permits' ? undefined : last };
 }

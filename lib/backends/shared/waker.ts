@@ -1,42 +1,41 @@
 import { queueMicrotask } from '../../common/native-scheduling.js';
 
 /**
- * Where the hints for one waiting claim arrive. It outlives a single place: a claim keeps its waker over retries, and
- * over being dropped from the line.
+ * Delivers coalesced wake-ups to one waiter. A claim keeps its waker across retries, even if its queue entry is
+ * dropped.
  */
 export class Waker {
   private wake: (() => void) | undefined;
-  /** A hint was given, and nothing was asked since. */
   private isNotified = false;
   private closed = false;
 
   constructor(private readonly report: (error: Error) => void) {}
 
-  /** A hint that came before anybody listened is not lost. */
+  /** Also delivers a wake-up that arrived earlier. */
   listen(wake: () => void): void {
     this.wake = wake;
     if (this.isNotified) this.deliverSoon();
   }
 
-  /** One hint for each time that the claim asked: more would only cost the server questions. */
+  /** Wakes at most once per attempt, because more would only cause extra requests. */
   notify(): void {
     if (this.isNotified || this.closed) return;
     this.isNotified = true;
     if (this.wake) this.deliverSoon();
   }
 
-  /** The claim has just asked, so whatever was hinted before is known. */
+  /** Discards earlier wake-ups at the start of an attempt. */
   reset(): void {
     this.isNotified = false;
   }
 
-  /** Nothing is heard after a grant or an abandonment. */
+  /** Stops delivery after a grant or an abandonment. */
   close(): void {
     this.closed = true;
     this.wake = undefined;
   }
 
-  /** Never inside somebody else's call: what `wake` does must not run in the middle of a step. */
+  /** Deferred, so that `wake` never runs in the middle of another operation. */
   private deliverSoon(): void {
     queueMicrotask(() => {
       if (!this.isNotified || this.closed) return;

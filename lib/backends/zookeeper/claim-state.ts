@@ -1,3 +1,4 @@
+/** The state machine of one claim on ZooKeeper. */
 import { asError } from '../../common/errors.js';
 import type { Clock } from '../../common/clock.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
@@ -13,46 +14,45 @@ import type { LockNode } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
 import { SerialExecutor } from './serial-executor.js';
 
-/** Whoever waits and is not asked about for so long is dropped from the line: three polls, and a little. */
+/** A waiter without heartbeats is dropped after slightly more than three polls. */
 const WAITER_TIMEOUT_MS = 1_000;
-/** Each look that comes to nothing is one at a line that changed under it. */
+/** Bounds the rereads of a queue that keeps changing. */
 const MAX_READS = 100;
 
-/** What a stake needs of its backend. */
+/** The backend services that a claim depends on. */
 export interface ClaimHost {
   readonly clock: Clock;
   readonly tree: LockTree;
-  /** One more step of that claim, whatever became of this stake. */
+  /** Retries through the backend, which creates a new state if this one has ended. */
   acquire(claim: Claim): Promise<Grant | Place>;
-  /** It has nothing on the servers any more. */
+  /** Stops tracking a claim that has nothing left on the server. */
   forget(claimState: ClaimState): void;
   /** Its node may have changed between ephemeral and persistent. */
   recount(claimState: ClaimState): void;
-  /** It is due earlier than before. */
   scheduleExpiry(atMs: number): void;
   report(error: Error): void;
 }
 
 /**
- * What one claim has on the servers: a node that holds the key, or waits for it. The servers keep it for as long as the
- * session lasts, which is that of the whole process; so it is ended from here when its own time is over.
+ * States: `waiting` → `holding` → `ended`; a waiter can also end directly. Operations run one at a time. The server
+ * keeps the node as long as the shared session, so this process must delete it when its own TTL expires.
  */
 export class ClaimState {
   private readonly node: ClaimedNode;
   private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly executor = new SerialExecutor();
   private readonly waker: Waker;
-  /** The lock, when it came with an event. */
+  /** A grant that resulted from a watch event and has not been collected. */
   private offered: Grant | undefined;
-  /** Something happened to whoever is in the way. */
+  /** The blocker has changed since the last read. */
   private isStale = false;
   private hasWaited = false;
-  /** Its lease is to last longer than a session can. */
+  /** The TTL exceeds the longest session. */
   private outlivesSession = false;
   private readonly watcher: PredecessorWatcher;
   private readonly holderLookup: HolderLookup;
   expiresAtMs = Infinity;
-  /** As its node says. */
+  /** The TTL stored in the node. */
   ttlMs: number;
 
   constructor(
@@ -69,12 +69,12 @@ export class ClaimState {
     });
   }
 
-  /** Its node, while it has the key; undefined also when that may have another one in its place by now. */
+  /** The node's name while the lock is held, unless a replacement has an unknown outcome. */
   get held(): string | undefined {
     return this.state === 'holding' && !this.node.isUncertain ? this.node.name : undefined;
   }
 
-  /** Something of it may be on the servers. */
+  /** Whether a node may exist. */
   get hasNode(): boolean {
     return this.node.mayExist;
   }
@@ -92,17 +92,17 @@ export class ClaimState {
     return this.state === 'ended';
   }
 
-  /** Its node goes at its time, and not with the session. */
+  /** The node expires by time instead of with the session. */
   get isLasting(): boolean {
     return this.node.isTimed;
   }
 
-  /** Whether a step of it is under way. */
+  /** Whether an operation is in flight. */
   get isBusy(): boolean {
     return this.executor.isBusy;
   }
 
-  /** Its lease, or the patience with its silence, counts anew. */
+  /** Marks the lock as held and restarts its TTL. */
   hold(ttlMs: number): void {
     if (this.state === 'ended') return;
     this.state = 'holding';
@@ -112,7 +112,7 @@ export class ClaimState {
     this.expireIn(ttlMs);
   }
 
-  /** A sign of life; true when it should ask. */
+  /** Returns true if the waiter should retry. */
   heartbeat(): boolean {
     if (this.state !== 'waiting') return true;
     this.expireIn(WAITER_TIMEOUT_MS);
@@ -123,9 +123,9 @@ export class ClaimState {
   }
 
   /**
-   * Joins the line, or looks how it stands there.
+   * Joins the queue or checks the claim's position.
    *
-   * @param isLasting when the lease is to last longer than a session can
+   * @param isLasting whether the TTL exceeds the longest session
    */
   acquire(isLasting = false): Promise<Grant | Place> {
     this.outlivesSession = isLasting;
@@ -143,12 +143,12 @@ export class ClaimState {
     });
   }
 
-  /** Removes all that it has; true when it had something. To be repeated when that fails. */
+  /** Deletes the node and returns whether there was one. Must be retried on failure. */
   end(): Promise<boolean> {
     this.state = 'ended';
     this.waker.close();
     return this.executor.run(async () => {
-      // a step that was under way may have begun to watch
+      // The preceding operation may have set a watch.
       this.watcher.stop();
       const wasThere = await this.node.remove();
       this.host.forget(this);
@@ -156,7 +156,7 @@ export class ClaimState {
     });
   }
 
-  /** Leaves a node in its place that keeps the key busy for so long; undefined when it had none. */
+  /** Replaces the node with one that keeps the key busy. Returns undefined if the lock was not held. */
   linger(lingerMs: number): Promise<string | undefined> {
     return this.executor.run(async () => {
       if (this.state !== 'holding') return undefined;
@@ -168,11 +168,11 @@ export class ClaimState {
   }
 
   /**
-   * Goes on with a lease by another node: one that another process or session began, that is to last longer than a session,
-   * or of which an answer was lost. False when it has gone.
+   * Continues a lease with a new node, because it began in another session, must outlive this one, or had a response
+   * lost. Returns false if the lease is gone.
    */
   adopt({ claim: { ttlMs }, fence }: Grant, isLasting: boolean): Promise<boolean> {
-    // should it be there, and nobody ask again
+    // The node must expire even if this response is lost and never retried.
     this.expireIn(ttlMs);
     return this.executor.run(async () => {
       if (this.state === 'ended') return false;
@@ -187,7 +187,6 @@ export class ClaimState {
     });
   }
 
-  /** The session is over, and everything of it. */
   onSessionExpired(): void {
     this.state = 'ended';
     this.waker.notify();
@@ -199,8 +198,8 @@ export class ClaimState {
   }
 
   /**
-   * What was granted is kept beyond the session: a tick that was begun stays begun after a crash. Also when it is kept so
-   * already: its time counts from the last node.
+   * Makes the grant outlive the session, so that a claimed job tick survives a crash. An already timed node is
+   * rewritten, which restarts its TTL.
    */
   private async persist(): Promise<Grant> {
     const { claim, host, node } = this;
@@ -215,11 +214,11 @@ export class ClaimState {
     const nowMs = this.host.clock.now();
     this.offered = undefined;
     if (!offered || this.state !== 'waiting') return undefined;
-    // the servers count from the look that found it
+    // The lease counts from the request that proved the session alive.
     const isFresh = nowMs < offered.sentAtMs + claim.ttlMs / 2;
     if (claim.firm || this.outlivesSession || !isFresh) return undefined;
     this.hold(claim.ttlMs);
-    // that can wait until whoever gets the lock has had his turn
+    // Deferred, so that the new holder runs first.
     nextTick(() => this.watcher.stop());
     return { ...offered, cameAtMs: nowMs };
   }
@@ -236,9 +235,9 @@ export class ClaimState {
   }
 
   /**
-   * Undefined when the line changed meanwhile.
+   * Returns undefined if the queue must be read again.
    *
-   * @param sinceMs a lease counts from then, or from later
+   * @param sinceMs the earliest acceptable start of the lease
    */
   private async evaluate(waitQueue: LockNode[], sinceMs: number): Promise<Grant | Place | undefined> {
     const { claim, node } = this;
@@ -276,16 +275,16 @@ export class ClaimState {
     };
   }
 
-  /** Who wants permits goes by the one before, and cannot see that it has come in. */
+  /** A semaphore waiter watches its predecessor, whose grant would otherwise cause no event. */
   private notifySuccessor(waitQueue: readonly LockNode[], at: number): void {
     const { claim, host } = this;
     if (claim.mode !== 'permits' || !this.hasWaited || at === waitQueue.length - 1) return;
     this.hasWaited = false;
-    // whoever misses it asks again by itself
+    // Polling covers a failure.
     host.tree.write(claim.key, waitQueue[at]?.name ?? '', claim).catch(() => undefined);
   }
 
-  /** The way is clear, by the word of the servers, so it holds the key; unless they may have ended its session meanwhile. */
+  /** Offers the lock without a read, if the session was recently proved alive. */
   private onUnblocked(): void {
     const { claim, host, node } = this;
     const { committedAtMs } = host.tree.session;
@@ -296,9 +295,9 @@ export class ClaimState {
     this.waker.notify();
   }
 
-  /** Something happened to whoever is in the way: only a look tells what it means. */
+  /** Reads the queue in the background, and notifies the waiter if it should retry. */
   private refresh(): void {
-    // its own node may have gone, right behind the one before it
+    // The claim's node may have been deleted right after its predecessor.
     this.offered = undefined;
     if (this.state !== 'waiting' || this.isStale) return;
     this.isStale = true;
@@ -312,13 +311,13 @@ export class ClaimState {
         this.waker.notify();
       })
       .catch((error: unknown) => {
-        // it asks by itself, and hears what is wrong
+        // The waiter's retry surfaces connection errors.
         if (!(asError(error) instanceof ZookeeperConnectionLoss)) this.host.report(asError(error));
         this.waker.notify();
       });
   }
 
-  /** Undefined when it has no place any more. */
+  /** Returns undefined if the claim is no longer queued. */
   private async reread(): Promise<Grant | Place | undefined> {
     for (let reads = 0; reads < MAX_READS && this.state === 'waiting' && this.node.name; reads++) {
       const waitQueue = await this.host.tree.localQueue(this.claim.key);

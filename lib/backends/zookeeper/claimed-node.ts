@@ -4,11 +4,10 @@ import { fenceOf, QueueReadError, type LockTree } from './lock-tree.js';
 import { isExhausted, ownerIdOf, parseNode, stemOf, type LockNode, type Timed } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
 
-/** The node of one claim, found again when the answer to its making was lost. */
+/** Creates, replaces and deletes the znode of one claim, and finds it again after a lost response. */
 export class ClaimedNode {
-  /** Undefined while there is none that we know of. */
   private node: { readonly name: string; readonly fence: bigint } | undefined;
-  /** One may be there that was never heard of. */
+  /** A node may exist whose creation was never confirmed. */
   isUncertain = false;
   /** The key's sequence counter is exhausted: the claim waits without a node until it can be reset. */
   private awaitsReset = false;
@@ -30,12 +29,12 @@ export class ClaimedNode {
     return this.node !== undefined || this.isUncertain;
   }
 
-  /** It goes at its time, and not with the session. */
+  /** The node expires by time instead of with the session. */
   get isTimed(): boolean {
     return parseNode(this.name ?? '')?.timed !== undefined;
   }
 
-  /** The line with this node in it, which is made if need be; undefined when somebody removed it. */
+  /** Creates the node if necessary and returns the queue, or undefined if the caller must retry. */
   async ensureQueued(): Promise<LockNode[] | undefined> {
     if (this.isUncertain) await this.find();
     const { key, owner } = this.claim;
@@ -55,7 +54,7 @@ export class ClaimedNode {
     return undefined;
   }
 
-  /** True when there was one. */
+  /** Returns whether a node was deleted. */
   async remove(): Promise<boolean> {
     const { tree, claim } = this;
     const names = this.isUncertain ? (await this.all()).map(({ name }) => name) : [this.name ?? []].flat();
@@ -67,12 +66,12 @@ export class ClaimedNode {
     return removed.includes(true);
   }
 
-  /** Puts one that goes at its time in its place; undefined when it has gone. */
+  /** Replaces the node with a timed one. Returns undefined if it is gone. */
   replace(timed: Timed, ttlMs: number): Promise<string | undefined> {
     return this.replaceNode(parseNode(this.name ?? ''), timed, ttlMs, this.fence);
   }
 
-  /** Puts one of this session in the place of whichever holds the key for this owner; undefined when none does. */
+  /** Replaces the owner's holding node with one of this session. Returns undefined if there is none. */
   async takeOver(timed: Timed | undefined, ttlMs: number, fence: bigint): Promise<string | undefined> {
     const { tree, claim } = this;
     const ownerId = ownerIdOf(claim.owner);
@@ -117,7 +116,7 @@ export class ClaimedNode {
     }
   }
 
-  /** Goes on with one that outlived the session in which its answer was lost. */
+  /** Continues with a timed node from an earlier session, whose response was lost. */
   private async resumeWith({ name }: LockNode): Promise<void> {
     const { tree, claim } = this;
     const found = await tree.read(claim.key, name);
@@ -134,11 +133,11 @@ export class ClaimedNode {
     this.isUncertain = false;
   }
 
-  /** Those of this claim and this session, also when the answer to the making of one was lost. */
+  /** Lists the claim's nodes in this session, including unconfirmed ones. */
   private async all(): Promise<LockNode[]> {
     const { tree, claim } = this;
     const stem = stemOf(claim, tree.sessionId);
-    // a leader that was deposed may not have heard of it
+    // Goes through the quorum first, because a deposed leader may not know the node.
     await tree.exists(claim.key, stem);
     const waitQueue = await tree.waitQueue(claim.key);
     return waitQueue.filter(

@@ -1,3 +1,4 @@
+/** Renews, releases and adopts locks held on ZooKeeper. */
 import type { Claim, Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { check, multi, setData, type Request } from './client/requests.js';
 import { textOf, type LockTree } from './lock-tree.js';
@@ -17,14 +18,14 @@ interface Held {
   readonly name: string;
 }
 
-/** What is held, or was, here or by another process: who has the handle of a lease goes on with it in a session of its own. */
+/** A grant from another process or session is adopted by replacing its node with one of this session. */
 export class GrantManager {
   constructor(
     private readonly tree: LockTree,
     private readonly registry: SessionClaimRegistry,
   ) {}
 
-  /** @param isLasting whether a lease is to last longer than a session can */
+  /** @param isLasting whether a TTL exceeds the longest session */
   async renew(grants: readonly Grant[], isLasting: (grant: Grant) => boolean): Promise<RenewOutcome[]> {
     const outcomes = grants.map((): RenewOutcome => 'unknown');
     const held: Held[] = [];
@@ -45,7 +46,7 @@ export class GrantManager {
     return outcomes;
   }
 
-  /** Gives back what another process has begun, or what was tried already. */
+  /** Releases an untracked lock: one acquired elsewhere, or one whose release is being retried. */
   async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
     const { key, owner } = claim;
     const nodes = await this.nodesOf(claim);
@@ -61,15 +62,15 @@ export class GrantManager {
     return name !== undefined;
   }
 
-  /** Removes whatever that owner has, by whichever client it came. */
+  /** Deletes the owner's nodes, whichever client created them. */
   async remove(claim: Claim): Promise<void> {
     const own = (await this.nodesOf(claim)).filter(({ timed }) => timed !== 'lingering');
     await Promise.all(own.map(({ name }) => this.tree.remove(claim.key, name)));
   }
 
   /**
-   * A transaction that changes nothing but what a lease lasts: it passes the majority, so it proves that the session is
-   * alive there, which the answer of a follower that is cut off from the others would not.
+   * Renews with a transaction. It needs a quorum and so proves that the session is alive, unlike a read from a
+   * partitioned follower.
    */
   private async confirm(held: readonly Held[], outcomes: RenewOutcome[]): Promise<void> {
     let left = held;
@@ -99,7 +100,7 @@ export class GrantManager {
   private async adopt(grant: Grant, isLasting: boolean): Promise<RenewOutcome> {
     const ending = this.registry.findEnding(grant.claim);
     if (ending) {
-      // it has gone when the servers say so
+      // Reported as gone only after the server confirms the deletion.
       await ending.end();
       return 'gone';
     }

@@ -3,7 +3,7 @@ import type { LockTree } from './lock-tree.js';
 import type { LockNode } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
 
-/** Finds out for one who waits who is in the way. A holder that stays the same is not read again. */
+/** Looks up the holder that blocks a waiter, and caches it while it stays the same. */
 export class HolderLookup {
   private latest: { readonly name: string; readonly busy: Busy } | undefined;
 
@@ -12,7 +12,7 @@ export class HolderLookup {
     private readonly key: string,
   ) {}
 
-  /** Who it is, and until when at most; undefined when somebody has gone, and the line has to be read again. */
+  /** Returns the holder and an upper bound for its TTL, or undefined if the queue must be read again. */
   async busy(waitQueue: readonly LockNode[], at: number): Promise<Busy | undefined> {
     const { tree, key } = this;
     const holders = holdersOf(waitQueue);
@@ -29,7 +29,7 @@ export class HolderLookup {
       if (!one) return undefined;
       const leftMs = tree.leftMs(one);
       if (leftMs <= 0) {
-        // whoever left it there may be gone
+        // The process that should delete it may have died.
         await tree.removeIfExpired(key, name, one);
         return undefined;
       }

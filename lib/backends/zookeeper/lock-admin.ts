@@ -1,3 +1,4 @@
+/** Inspects, lists, sweeps and force-releases the ZooKeeper locks of any process. */
 import type { HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { HolderGroup } from '../shared/holder-group.js';
 import { getChildren } from './client/requests.js';
@@ -6,10 +7,9 @@ import { fenceOf, type LockTree } from './lock-tree.js';
 import { keyOfName, type LockNode } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
 
-/** Holders that were gone when they were to be read make room for others; it looks again so many times. */
+/** Bounds the rereads when holders change during an inspection. */
 const MAX_READS = 10;
 
-/** Looks at locks from outside, whoever has them. */
 export class LockAdmin {
   constructor(private readonly tree: LockTree) {}
 
@@ -39,7 +39,7 @@ export class LockAdmin {
     }
   }
 
-  /** Removes what its process was to remove at its time, and did not live to: of so many keys, whichever they are. */
+  /** Deletes expired nodes left by dead processes, in a random range of keys. */
   async sweep(maxKeys: number): Promise<void> {
     const { session, folder } = this.tree;
     const names = await session.call(getChildren(folder));
@@ -51,7 +51,7 @@ export class LockAdmin {
     }
   }
 
-  /** The owners whom the key was taken from. */
+  /** Returns the evicted owners. */
   async evict(key: string): Promise<string[]> {
     const nodes = holdersOf(await this.tree.waitQueue(key));
     const owners = nodes.map(async ({ name }) => {

@@ -1,3 +1,4 @@
+/** The znode operations of the sequential lock recipe. */
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import { ExpiringSet } from '../../common/expiring-set.js';
@@ -28,26 +29,26 @@ import {
   type Timed,
 } from './node-name.js';
 
-/** An empty container is removed by the servers after a minute; until then the node of a key is taken to be there. */
+/** A key's node is assumed to exist for this long. The server deletes empty containers after a minute. */
 const KEY_CACHE_MS = 20_000;
 const MAX_KEYS = 10_000;
-/** One break may be anything; two in a row are the answer of a server that has no containers. */
+/** One disconnection can have any cause; two in a row indicate a server without containers. */
 const MAX_DISCONNECTS = 2;
 /** Upper bound for the name of a lock node, with the separator and the length prefix of its path. */
 const MAX_NAME_BYTES = 80;
 
-/** What is written into a node: for people, and for those who ask who is in the way. */
+/** The data of a lock node, read by waiters and operators. */
 export interface LockData {
   readonly owner: string;
-  /** Of the lease; how long it lingers, when it does. */
+  /** The lease TTL, or the duration of a lingering node. */
   readonly ttlMs: number;
-  /** Where the node is not the one that was granted, but took its place. */
+  /** The original fencing token, if this node replaced the granted one. */
   readonly fence?: string;
 }
 
-/** What was learnt of the servers, in whichever session. */
+/** Facts about the ensemble that all sessions share. */
 export interface KnownServers {
-  /** How far their clock is ahead of ours, by the one that told the time last. */
+  /** The server's clock minus the local clock, as last observed. */
   aheadMs: number;
   hasContainers: boolean;
 }
@@ -61,12 +62,12 @@ export interface NodeState {
 }
 
 export interface Joined {
-  /** Undefined when one has to wait without a node, behind all who are in the line. */
+  /** Undefined if the claim must wait without a node, behind the whole queue. */
   readonly created: Created | undefined;
   readonly waitQueue: LockNode[];
 }
 
-/** The nodes of the locks, as one session works on them: `<folder>/<key>/<who holds or waits>`. */
+/** Accesses the nodes `<folder>/<key>/<holder or waiter>` through one session. */
 export class LockTree {
   readonly sessionId: string;
   private readonly keys = new ExpiringSet(KEY_CACHE_MS, MAX_KEYS);
@@ -82,7 +83,7 @@ export class LockTree {
     this.sessionId = sessionIdOf(session.id);
   }
 
-  /** Whether the servers end a watch when they are asked to: those that know containers do. */
+  /** Servers with containers also support `removeWatches`. */
   get canRemoveWatches(): boolean {
     return this.servers.hasContainers;
   }
@@ -98,9 +99,9 @@ export class LockTree {
   }
 
   /**
-   * Tries what a lock needs.
+   * Verifies privileges and detects server features.
    *
-   * @param mayCreate the folder as well, where it is missing
+   * @param mayCreate creates a missing folder
    */
   async prepare(mayCreate: boolean): Promise<void> {
     await this.session.call(getData(this.folder)).catch((error: unknown) => {
@@ -131,9 +132,7 @@ export class LockTree {
     return false;
   }
 
-  /**
-   * Joins the line of a key, and reads it. Both leave together, and the answer to the second is no older than the first.
-   */
+  /** Joins and reads a queue. The requests are pipelined, so the read sees the new node. */
   async join(key: string, stem: string, data: LockData): Promise<Joined> {
     for (let isNew = !this.keys.has(key, this.clock.now()); ; isNew = true) {
       const parent = isNew ? this.createKey(key) : undefined;
@@ -141,9 +140,9 @@ export class LockTree {
       const waitQueue = this.session.call(getChildren(this.pathOf(key)));
       const [creation, seen, named] = await Promise.allSettled([created, waitQueue, parent]);
       if (creation.status === 'rejected') {
-        // the node of the key was removed meanwhile; it is made anew
+        // The key's node was deleted concurrently; the retry recreates it.
         if (isRejection(creation.reason, Code.noNode) && !(isNew && named.status === 'rejected')) continue;
-        // only then the one is the reason for the other; else it may be there
+        // Only then is the parent's failure the cause. Otherwise the lock node may exist.
         const isWithoutKey = isRejection(creation.reason, Code.noNode) && named.status === 'rejected';
         throw isWithoutKey ? named.reason : creation.reason;
       }
@@ -159,7 +158,7 @@ export class LockTree {
     );
   }
 
-  /** The line of a key, by the leader's word: a follower may lag behind. Empty where there is none. */
+  /** Reads the queue after a `sync`, because a follower may lag. Empty if the key has no node. */
   async waitQueue(key: string): Promise<LockNode[]> {
     const [, waitQueue] = await Promise.all([
       this.session.call(sync(this.pathOf(key))),
@@ -168,17 +167,17 @@ export class LockTree {
     return waitQueue;
   }
 
-  /** The same by the word of the server that we are connected to: it knows of all that it has told us. */
+  /** Reads without a `sync`. The result reflects all events that the connected server has sent. */
   async localQueue(key: string): Promise<LockNode[]> {
     return queueOf(await this.session.call(getChildren(this.pathOf(key))).catch(emptyIfMissing));
   }
 
-  /** Whether a node is there, by the word of a majority. */
+  /** Checks through the quorum. */
   async exists(key: string, name: string): Promise<boolean> {
     return (await this.session.call(multi([check(this.pathOf(key, name))]))) === undefined;
   }
 
-  /** Has a majority hear of the session, unless it has of late. */
+  /** Commits an empty transaction, unless the session has committed one recently. */
   heartbeat(everyMs: number): void {
     if (this.isHeartbeatInFlight || this.clock.now() - this.session.committedAtMs < everyMs) return;
     this.isHeartbeatInFlight = true;
@@ -186,7 +185,7 @@ export class LockTree {
     this.session.call(multi([check(this.folder)])).then(settle, settle);
   }
 
-  /** Undefined when it has gone. */
+  /** Returns undefined if the node does not exist. */
   async read(key: string, name: string, watch?: WatchListener): Promise<NodeState | undefined> {
     const sentAtMs = this.clock.now();
     const path = this.pathOf(key, name);
@@ -201,7 +200,7 @@ export class LockTree {
     }
   }
 
-  /** Tells of the next child of a key that comes or goes. */
+  /** Reads the queue and watches for the next added or deleted child. */
   async watchQueue(key: string, listener: WatchListener): Promise<LockNode[]> {
     const path = this.pathOf(key);
     this.session.watch(path, listener);
@@ -216,7 +215,7 @@ export class LockTree {
   /** Returns false if the node does not exist, or has another version than the given one. */
   async remove(key: string, name: string, version?: number): Promise<boolean> {
     const removed = this.session.call(remove(this.pathOf(key, name), version));
-    // where nobody else cleans up; refused while there are others
+    // Without containers, clients clean up. This is rejected while other children exist.
     if (!this.servers.hasContainers) this.removeKey(key).catch(() => undefined);
     return removed.then(
       () => true,
@@ -258,14 +257,14 @@ export class LockTree {
     return waitQueue.some(({ sequence }) => sequence < 0 || sequence > 2 ** 30) ? waitQueue : [];
   }
 
-  /** Changes what is written in a node, by which those who watch it are told. */
+  /** Sets a node's data, which triggers its watchers. */
   write(key: string, name: string, data: LockData): Promise<void> {
     return this.session.call(setData(this.pathOf(key, name), textOf(data)));
   }
 
   /**
-   * Puts another node in the place of one: of this session, or one that goes at its time. Undefined when it has gone. The old
-   * one is written first, so that whoever watches it hears of a change, and not that the way is clear.
+   * Atomically replaces a node with an ephemeral or timed one. Returns undefined if it is gone. The old node is written
+   * first, so that watchers see a change and do not mistake the deletion for a release.
    */
   async replace(
     key: string,
@@ -286,7 +285,7 @@ export class LockTree {
     throw rejected.refusal;
   }
 
-  /** How long a node that goes at its time has left, by the servers' clock. */
+  /** The remaining TTL of a timed node, by the server's clock. */
   leftMs({ node, data }: NodeState, atMs = this.clock.now()): number {
     return node.stat.writtenAtMs + data.ttlMs - (atMs + this.servers.aheadMs);
   }
@@ -296,7 +295,6 @@ export class LockTree {
     return this.leftMs(state, state.sentAtMs) <= 0;
   }
 
-  /** Each node that is made tells the time. */
   private async recordClockOffset(creation: Promise<Created>): Promise<Created> {
     const created = await creation;
     this.servers.aheadMs = created.stat.createdAtMs - this.clock.now();
@@ -311,7 +309,7 @@ export class LockTree {
       await this.session.call(create(path, kind, this.access));
     } catch (error) {
       if (isRejection(error, Code.nodeExists)) return;
-      // somebody removed everything
+      // The folder was deleted.
       if (isRejection(error, Code.noNode)) return this.createFolder(this.folder);
       if (kind !== 'container' || !isUnimplemented(error)) throw error;
       servers.hasContainers = false;
@@ -319,7 +317,7 @@ export class LockTree {
     }
   }
 
-  /** With all that it is in. */
+  /** Also creates missing ancestors. */
   private async createFolder(path: string): Promise<void> {
     const make = (): Promise<unknown> => this.session.call(create(path, 'persistent', this.access));
     try {
@@ -335,7 +333,7 @@ export class LockTree {
   }
 }
 
-/** The node was made, and its line could not be read. */
+/** The node was created, but its queue could not be read. */
 export class QueueReadError extends Error {
   constructor(
     readonly created: Created,
@@ -345,7 +343,7 @@ export class QueueReadError extends Error {
   }
 }
 
-/** Of the node that was granted, whichever has its place now. */
+/** The fencing token of the original grant, even if its node was replaced. */
 export function fenceOf({ node, data }: NodeState): bigint {
   return data.fence === undefined ? node.stat.czxid : BigInt(data.fence);
 }
@@ -359,7 +357,7 @@ export function textOf({ owner, ttlMs, fence }: LockData): string {
   return [owner, ttlMs, ...(fence === undefined ? [] : [fence])].join(' ');
 }
 
-/** Anybody may write anything there. */
+/** Tolerates arbitrary data from other clients. */
 function dataOf(bytes: Buffer): LockData {
   const [owner = '', ttl, fence] = bytes.toString().split(' ');
   const ttlMs = Number(ttl);

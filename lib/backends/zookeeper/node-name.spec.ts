@@ -3,14 +3,14 @@ import { keyOfName, queueOf, nameOfKey, parseNode, stemOf, successorOf } from '.
 
 const claim = { key: 'app:k', owner: 'o', mode: 'permits', take: 2, of: 5, ttlMs: 1, queue: true } as const;
 
-it('keeps the order of the line when the numbers of the server overflow', () => {
+it('keeps the queue order when sequence numbers overflow', () => {
   const stem = stemOf(claim, 'a1');
   const numbers = ['2147483646', '2147483647', '-2147483648', '-2147483647', '-999999999', '-000000005'];
   const names = numbers.map((number) => stem + number);
   expect(queueOf([...names].reverse()).map(({ name }) => name)).toEqual(names);
 });
 
-it('says the share in the name, and keeps it when another node takes the place', () => {
+it('encodes the mode and permits in the name, and keeps them in a replacement', () => {
   const node = parseNode(`${stemOf(claim, 'a1')}0000000007`);
   expect(node).toMatchObject({
     mode: 'permits',
@@ -25,11 +25,11 @@ it('says the share in the name, and keeps it when another node takes the place',
 });
 
 it.each(['lock-0000000001', '_c_8e5c-lock-0000000001', 'x-short-a1-0000000001', '', 'x'])(
-  'takes %j for somebody else’s',
+  'treats %j as a foreign node',
   (name) => expect(parseNode(name)).toBeUndefined(),
 );
 
-it('gives keys with slashes a name of one node, and finds them again', () => {
+it('round-trips keys with slashes through a single node name', () => {
   for (const key of ['app:a/b', 'a/b:c//', 'app:..']) {
     expect(nameOfKey(key)).not.toContain('/');
     expect(keyOfName(nameOfKey(key))).toBe(key);

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import type { Claim, LockMode } from '../../spi/lock-backend.js';
 
 /**
- * A node below that of its key, which holds it, waits for it, or keeps it busy for a while. Its name says all that others
- * have to know: `x-q3…9A-1000a2b3c4d0000-0000000042`, by mode, owner, session and number.
+ * The stored format of a holder or waiter. The node's name encodes mode, owner, session and sequence number, as in
+ * `x-q3…9A-1000a2b3c4d0000-0000000042`, so listing a key's children yields its queue.
  */
 export interface LockNode {
   readonly name: string;
@@ -11,12 +11,12 @@ export interface LockNode {
   readonly take: number;
   readonly of: number;
   /**
-   * Undefined while it ends with its session. The others go at their time, by the servers' clock: `lasting` belongs to its
-   * owner until then, `lingering` to nobody.
+   * Undefined for an ephemeral node. Timed nodes expire by the server's clock: `lasting` is still held, and `lingering`
+   * is released but keeps the key busy.
    */
   readonly timed: Timed | undefined;
   readonly ownerId: string;
-  /** By which it was made, and with which it ends. */
+  /** The session that created the node. */
   readonly sessionId: string;
   /** A signed 32-bit integer; see {@link isExhausted}. */
   readonly sequence: number;
@@ -24,7 +24,7 @@ export interface LockNode {
 
 export type Timed = 'lasting' | 'lingering';
 
-/** Of any process; what does not look like that is somebody else's, and left alone. The server counts the sign as a digit. */
+/** Other names are foreign and ignored. The server's padding counts a minus sign as a digit. */
 const NAME = /^([tl]?)(?:([xs])|p(\d+)\.(\d+))-([\w-]{16})-([0-9a-f]{1,16})-(\d{10}|-\d{9,10})$/;
 
 /** The child of a key that the claims of the simple recipe compete for. */
@@ -48,10 +48,10 @@ export function parseNode(name: string): LockNode | undefined {
   };
 }
 
-/** The nodes among these children, first come first. */
+/** Returns the lock nodes in FIFO order. */
 export function queueOf(children: readonly string[]): LockNode[] {
   const nodes = children.flatMap((name) => parseNode(name) ?? []);
-  // the difference of 32 bits keeps the order over the overflow
+  // A 32-bit difference preserves the order across an overflow.
   return nodes.sort((a, b) => (a.sequence - b.sequence) | 0);
 }
 
@@ -63,13 +63,13 @@ export function isExhausted({ sequence }: LockNode): boolean {
   return sequence === 2 ** 31 - 1 || sequence < 0;
 }
 
-/** What a name begins with, up to the number that the server puts behind it. */
+/** The name without the sequence number, which the server appends. */
 export function stemOf({ mode, take, of, owner }: Claim, sessionId: string): string {
   const share = mode === 'permits' ? `p${take}.${of}` : LETTERS[mode];
   return `${share}-${ownerIdOf(owner)}-${sessionId}-`;
 }
 
-/** The name of a node that takes the place of another one, in the same transaction. */
+/** The name of a replacement node with the same queue position. */
 export function successorOf(node: LockNode, sessionId: string, timed: Timed | undefined): string {
   const { mode, take, of, ownerId, sequence } = node;
   const share = mode === 'permits' ? `p${take}.${of}` : LETTERS[mode];
@@ -78,22 +78,22 @@ export function successorOf(node: LockNode, sessionId: string, timed: Timed | un
   return `${time}${share}-${ownerId}-${sessionId}-${number}`;
 }
 
-/** 96 bits of an owner, so that names are short however long owners are. */
+/** A 96-bit hash, which keeps names short. */
 export function ownerIdOf(owner: string): string {
   return createHash('sha256').update(owner).digest('base64url').slice(0, 16);
 }
 
-/** Sessions have 64 bits, of which the highest may be set. */
+/** Formats the ID as unsigned, because its highest bit may be set. */
 export function sessionIdOf(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
-/** A key as the name of one node. */
+/** Escapes a key as one path segment. */
 export function nameOfKey(key: string): string {
   return key.replaceAll('/', '%2F');
 }
 
-/** Undefined for what is no key: all keys have a colon, behind their prefix. */
+/** Undefined for a foreign node. Every lock key has a colon after its prefix. */
 export function keyOfName(name: string): string | undefined {
   return name.includes(':') ? name.replaceAll('%2F', '/') : undefined;
 }

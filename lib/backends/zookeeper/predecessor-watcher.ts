@@ -1,3 +1,4 @@
+/** Watches the znodes that block a waiter. */
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
 import { holdersOf, blockerOf } from '../shared/queue-order.js';
@@ -6,24 +7,23 @@ import { Code, isRejection } from './client/zookeeper-failure.js';
 import type { LockTree } from './lock-tree.js';
 import type { LockNode } from './node-name.js';
 
-/** An event may be lost where something stands between us and the servers: whoever waits looks by itself after that. */
+/** Waiters also poll, because a proxy can lose events. */
 const RECHECK_MS = 500;
 
-/** Who is told. */
 export interface PredecessorListener {
-  /** The one who was before it has gone, its own node has not, and nobody else is in the way. */
+  /** The only predecessor is gone, and the waiter's node still exists. */
   onUnblocked(): void;
-  /** Something happened, and only a look tells what it means. */
+  /** The queue must be read again. */
   onChange(): void;
 }
 
-/** What one who waits looks out for: the node in its way, and its own one while it comes next. */
+/** The first exclusive waiter also watches its own node, so that it can acquire without a read. */
 export class PredecessorWatcher {
   private watched: string | undefined;
   private watchedAtMs = Infinity;
-  /** The node whose end is not to go unnoticed when the way is clear. */
+  /** The path of the waiter's own node, while it is watched. */
   private own: string | undefined;
-  /** The servers have said that they tell of that. */
+  /** The server has confirmed the watch on `own`. */
   private isNext = false;
 
   constructor(
@@ -33,9 +33,9 @@ export class PredecessorWatcher {
   ) {}
 
   /**
-   * @param at its place in the line
+   * @param at the waiter's position
    * @param own the name of its node
-   * @returns false when there is nothing in the way any more
+   * @returns false if the blocker is already gone
    */
   async watch(
     { key, mode }: Claim,
@@ -52,7 +52,7 @@ export class PredecessorWatcher {
     if (node) {
       if (at === 1 && mode === 'exclusive' && own !== undefined) this.watchOwn(tree.pathOf(key, own));
       const found = await tree.read(key, node.name, this.onEvent);
-      // it has come in, and told so before anybody listened
+      // The predecessor acquired and touched its node before this watch was set.
       const hasNotified = mode === 'permits' && node.mode === 'permits' && found?.node.stat.version !== 0;
       return found !== undefined && !hasNotified;
     }
@@ -60,13 +60,13 @@ export class PredecessorWatcher {
     return holdersOf(now).every(({ name }) => name !== own);
   }
 
-  /** Whether what it watches is there still: one small question, where a whole look would be several. */
+  /** Checks that the blocker still exists, which takes one request instead of several. */
   recheck({ mode }: Claim): void {
     const { tree, clock, watched } = this;
     if (clock.now() - this.watchedAtMs <= RECHECK_MS) return;
     this.watchedAtMs = clock.now();
     if (mode === 'permits' || watched === undefined) return this.listener.onChange();
-    // without an answer there is no connection, and when there is one again it looks anyway
+    // Connection errors are ignored, because a disconnection triggers a read anyway.
     tree.session.call(getData(watched)).catch((error: unknown) => {
       if (isRejection(error, Code.noNode)) this.listener.onChange();
     });
@@ -105,13 +105,13 @@ export class PredecessorWatcher {
     );
   }
 
-  /** Before it is removed: else the servers would tell us of that. */
+  /** Call before deleting the node, to avoid a needless event. */
   private unwatchOwn(): void {
     const { own, tree } = this;
     this.own = undefined;
     this.isNext = false;
     if (own === undefined) return;
-    // the servers have one watch for all of a session
+    // The server keeps one watch per path and session.
     if (tree.session.unwatch(own, this.onOwnEvent))
       tree.session.call(removeWatch(own)).catch(() => undefined);
   }

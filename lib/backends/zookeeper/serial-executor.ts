@@ -1,4 +1,7 @@
-/** Steps that must not overlap. One that finds nobody before it begins at once, so that what it sends leaves in this turn. */
+/**
+ * Runs asynchronous tasks one at a time. When idle it starts a task synchronously, so its requests are sent in the same
+ * tick.
+ */
 export class SerialExecutor {
   private last: Promise<unknown> | undefined;
   private unsettled = 0;
@@ -7,7 +10,7 @@ export class SerialExecutor {
     return this.last !== undefined;
   }
 
-  /** Whether another step waits behind the running one. */
+  /** Whether a task is waiting for the running one. */
   get hasQueued(): boolean {
     return this.unsettled > 1;
   }

@@ -1,3 +1,4 @@
+/** Opens and shares ZooKeeper sessions whose timeouts match the lock TTLs. */
 import type { Timer } from '../../common/clock.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import type { Host } from './client/connection.js';
@@ -11,48 +12,44 @@ import { SimpleTree } from './simple-tree.js';
 import { SessionClaimRegistry } from './session-claim-registry.js';
 import type { ResolvedZookeeperSettings } from './zookeeper-settings.js';
 
-/** Of a service that sets nothing; its session begins with the backend. */
+/** The session for this TTL is opened at startup. */
 const DEFAULT_TTL_MS = 30_000;
-/**
- * Longer leases go by the servers' clock: for a claim of minutes, as on the tick of a job, a process that is dead should
- * not need a session.
- */
+/** Longer leases use timed nodes, so that a claim of minutes, such as a job tick, needs no session after a crash. */
 const MAX_SESSION_MS = 60_000;
 const MIN_PING_MS = 50;
-/** A session is good enough for a lease that needs one a little shorter. */
+/** A lease may use a session that is longer than necessary by this factor. */
 const MAX_TIMEOUT_RATIO = 1.5;
 /** Beyond this many sessions, timeouts are rounded up, so that computed TTLs do not each open a connection. */
 const MAX_EXACT_SESSIONS = 8;
 const TIMEOUT_STEP = 1.25;
-/** A session that nobody needs any more is ended after that. */
+/** An unused session is closed after this long. */
 const IDLE_MS = 60_000;
 
-/** How often it looks for what the dead have left, and at how many keys. */
+/** The interval and size of sweeps for nodes left by dead processes. */
 const SWEEP_MINUTES = 10;
 const SWEPT_KEYS = 1_000;
 
 const ROLLBACK =
   'ZooKeeper has lost transactions, so it was wiped or restored from a backup. Locks may be lost, and fencing tokens went backwards; reset the tokens that your resources have stored.';
 
-/** All that belongs to one session. */
+/** A session and the components bound to it. */
 export interface PooledSession {
   readonly session: Session;
   readonly registry: SessionClaimRegistry;
   readonly grantManager: GrantManager;
   readonly admin: LockAdmin;
   readonly orphans: OrphanCleaner;
-  /** When it was needed last. */
   usedAtMs: number;
 }
 
 /**
- * The sessions of one process. The servers end a session as a whole, after a silence that was agreed on at its beginning; so
- * leases of one length share one, and most applications have no other.
+ * A session expires as a whole, and its timeout is fixed when it opens. So leases with similar TTLs share one; most
+ * applications need no other.
  */
 export class SessionPool {
   private readonly open = new Set<PooledSession>();
   private readonly opening = new Map<number, Promise<PooledSession | undefined>>();
-  /** What the servers count silence in; known from the shortest session that they allow, which is two of them. */
+  /** The server's `tickTime`, inferred from the minimum session timeout of two ticks. */
   private tickMs = 0;
   private maxTimeoutMs = Infinity;
   private readonly servers: KnownServers = { aheadMs: 0, hasContainers: true };
@@ -66,12 +63,12 @@ export class SessionPool {
     private readonly acquire: (claim: Claim) => Promise<Grant | Place>,
   ) {}
 
-  /** The server that one of them is connected to. */
+  /** The connected servers. */
   get hosts(): readonly Host[] {
     return [...this.open].flatMap(({ session }) => session.host ?? []);
   }
 
-  /** Begins the usual one. */
+  /** Measures the tick and opens the default session. */
   async start(): Promise<void> {
     const shortest = await this.begin(1);
     this.tickMs = shortest.timeoutMs / 2;
@@ -81,19 +78,18 @@ export class SessionPool {
     this.watchIdle();
   }
 
-  /** Where that claim has something. */
+  /** The session that tracks the claim. */
   of(claim: Claim): PooledSession | undefined {
     for (const pooled of this.open) if (pooled.registry.find(claim)) return pooled;
     return undefined;
   }
 
-  /** Any of them will do. */
   anySession(): Promise<PooledSession> {
     const [first] = this.open;
     return first ? Promise.resolve(first) : this.for(DEFAULT_TTL_MS);
   }
 
-  /** One that ends soon after such a lease, and not before, if the servers allow one of that length. */
+  /** Returns a session that expires soon after such a lease and never before, if the server allows that timeout. */
   for(leaseMs: number): Promise<PooledSession> {
     const ttlMs = Math.min(leaseMs, this.isTooLong(leaseMs) ? DEFAULT_TTL_MS : Infinity, this.maxTtlMs);
     for (const pooled of this.open) {
@@ -111,12 +107,12 @@ export class SessionPool {
     return opening.then((pooled) => (pooled && this.allows(pooled, ttlMs) ? pooled : this.for(ttlMs)));
   }
 
-  /** Whether a lease of that length is as well there as anywhere. */
+  /** Whether the session is safe for this TTL. */
   allows({ session }: PooledSession, ttlMs: number): boolean {
     return this.isTooLong(ttlMs) || ttlMs + this.marginMs <= session.timeoutMs;
   }
 
-  /** Whether a lease has to last longer than any session can. */
+  /** Whether the TTL exceeds the longest session. */
   isTooLong(ttlMs: number): boolean {
     return ttlMs > Math.min(this.maxTtlMs, MAX_SESSION_MS);
   }
@@ -128,7 +124,7 @@ export class SessionPool {
     await Promise.all(
       [...this.open].map(async ({ registry, session, orphans }) => {
         orphans.stop();
-        // a lease whose handle is under way lasts until the servers end the session
+        // Handles of held locks may be in use, so their session is left to expire.
         if (await registry.shutdown()) session.disconnect();
         else await session.close();
       }),
@@ -137,8 +133,8 @@ export class SessionPool {
   }
 
   /**
-   * The leader hears of us by a follower, every half a tick. One that fails may not have told of our last request, and then
-   * the session counts from the one before.
+   * Followers report client activity to the leader every half tick. If one fails before reporting the last request, the
+   * timeout counts from the previous one.
    */
   private get marginMs(): number {
     return this.tickMs / 2 + this.pingMs;
@@ -153,7 +149,7 @@ export class SessionPool {
   }
 
   private suits(pooled: PooledSession, ttlMs: number): boolean {
-    // the servers allow none that are shorter than two ticks
+    // The minimum session timeout is two ticks.
     const maxTimeoutMs = Math.max(MAX_TIMEOUT_RATIO * (ttlMs + this.marginMs), 2 * this.tickMs);
     return this.allows(pooled, ttlMs) && pooled.session.timeoutMs <= maxTimeoutMs;
   }

@@ -4,9 +4,10 @@ import { LockTree, textOf, type Joined, type LockData } from './lock-tree.js';
 import { MUTEX_NODE, queueOf } from './node-name.js';
 
 /**
- * The simple recipe: whoever makes the node `lock` of a key has it, and the others try again when that one has gone, all at
- * once. It only keeps them out of the line, in which the owner stands as ever. So both recipes exclude each other, and a
- * `lock` that was removed too early lets somebody wait there, and not in.
+ * The simple lock recipe: claims compete to create a key's `lock` node, and all losers retry on each release.
+ *
+ * That node only guards entry to the ordinary queue. So the two recipes exclude each other, and deleting `lock` too
+ * early admits a waiter, never a second holder.
  */
 export class SimpleTree extends LockTree {
   override async join(key: string, stem: string, data: LockData): Promise<Joined> {
@@ -15,7 +16,8 @@ export class SimpleTree extends LockTree {
     } catch (error) {
       if (!(error instanceof AlreadyHeld)) throw error;
       const waitQueue = queueOf(error.names);
-      // its owner was evicted by somebody who knows of the line alone; one that came after this look has an owner
+      // A client of the sequential recipe evicted the holder. A `lock` created after this read has an owner and must
+      // stay.
       if (waitQueue.length === 0 && error.names.includes(MUTEX_NODE)) await this.deleteMutexNode(key);
       return { created: undefined, waitQueue };
     }
@@ -52,7 +54,7 @@ export class SimpleTree extends LockTree {
     if (rejected) throw rejected.refusal;
     const name = names.find((one) => one.startsWith(stem));
     if (name !== undefined) {
-      // both came with one transaction, and have its number; but anybody who leaves removes the gate that he finds
+      // Both nodes share one transaction ID, but any releasing client may have deleted `lock` since.
       const own = made?.stat.ephemeralOwner === session.id ? made : (await this.read(key, name))?.node;
       if (own) return { path: this.pathOf(key, name), stat: own.stat };
     }
@@ -66,7 +68,6 @@ export class SimpleTree extends LockTree {
   }
 }
 
-/** Somebody else has the key. */
 class AlreadyHeld extends Error {
   /** @param names the children of the key, a moment later */
   constructor(readonly names: readonly string[]) {

@@ -7,7 +7,7 @@ import { healthOf } from './srvr-health.js';
 it.each([
   { isConnected: true, role: 'connected' },
   { isConnected: false, role: 'unknown' },
-])('a server that does not allow its words is up, and its role is $role', async ({ isConnected, role }) => {
+])('reports a server that disallows srvr as up, with the role $role', async ({ isConnected, role }) => {
   const server = createServer((socket) => {
     socket.once('data', () => socket.end('srvr is not executed because it is not in the whitelist.\n'));
   });

@@ -1,3 +1,4 @@
+/** Checks a ZooKeeper server's health with the `srvr` command. */
 import type { Clock } from '../../common/clock.js';
 import type { NodeHealth } from '../../spi/lock-backend.js';
 import { within } from '../../common/timeouts.js';
@@ -7,18 +8,17 @@ import { messageOf } from './client/zookeeper-failure.js';
 
 const MAX_RESPONSE_LENGTH = 65_536;
 
-/** What `srvr` tells, which servers answer unless they are told not to. */
 interface SrvrStatus {
   readonly mode: string;
   readonly version: string | undefined;
-  /** Without the one that it told so. */
+  /** Excludes the connection of this check. */
   readonly connections: number;
 }
 
 /**
- * How a server is, by its own words. One that does not allow them is up when we are connected to it.
+ * A server that disallows `srvr` counts as up.
  *
- * @param isConnected whether a session of ours is
+ * @param isConnected whether this process has a session on the server
  */
 export async function healthOf(
   host: Host,
@@ -40,18 +40,18 @@ export async function healthOf(
       connections,
       ...(version !== undefined && { version }),
     } as const;
-    // it has no vote
+    // Observers do not vote.
     return mode === 'observer' ? { ...health, spare: true } : health;
   } catch (error) {
     if (error instanceof NotAllowed && isConnected)
       return { node, role: 'connected', state: 'up', latencyMs: clock.now() - sentAtMs };
-    // nobody can tell more of it, and the session says enough
+    // It responded, and no details are available.
     if (error instanceof NotAllowed) return { node, role: 'unknown', state: 'up' };
     return { node, role: 'unknown', state: 'down', error: messageOf(error) };
   }
 }
 
-/** The server answers, and does not say how it is. */
+/** `srvr` is not on the server's allowlist. */
 class NotAllowed extends Error {}
 
 async function sendSrvr(

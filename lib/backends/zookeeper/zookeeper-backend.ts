@@ -1,3 +1,4 @@
+/** The `LockBackend` for ZooKeeper. */
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
@@ -42,12 +43,12 @@ const SIMPLE: BackendTraits = {
 };
 
 /**
- * The owners who gave up of late. An owner comes from one process, and within a session nothing overtakes anything; what is
- * left are claims by another session of this process.
+ * Process-wide. An owner belongs to one process and a session preserves order, so a late claim can only come through
+ * another local session.
  */
 const tombstones = new OwnerTombstones();
 
-/** Locks on ZooKeeper: a node for each that holds or waits, and sessions that end with the process. */
+/** Stores one node per holder or waiter, in sessions that expire when the process dies. */
 export class ZookeeperBackend implements LockBackend {
   readonly traits: BackendTraits;
   private readonly users = new BackendUsers('zookeeper');
@@ -174,7 +175,7 @@ export class ZookeeperBackend implements LockBackend {
     await pool?.stop();
   }
 
-  /** One step of a claim, by whatever session there is for it now. */
+  /** Makes one attempt in the claim's current session, or in a suitable new one. */
   private acquire(claim: Claim): Promise<Grant | Place> {
     const what = `acquire ${quote(claim.key)}`;
     return this.execute(what, async (pool) => {
@@ -213,7 +214,7 @@ export class ZookeeperBackend implements LockBackend {
     } catch (error) {
       void pool.stop();
       const { message, cause } = toBackendError(this.where, 'open a session', error);
-      // whatever else is wrong may be put right while the service waits for it
+      // Other failures may resolve while startup retries.
       const isConfigurationError = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
         isRejection(error, code),
       );
@@ -226,11 +227,11 @@ export class ZookeeperBackend implements LockBackend {
 interface Renewal {
   readonly index: number;
   readonly grant: Grant;
-  /** When it has moved to another session. */
+  /** Removes the claim from its previous session after a move. */
   readonly leave: (() => void) | undefined;
 }
 
-/** Each lease stays where it is, unless it is to last longer than its session. */
+/** A lease stays in its session unless its new TTL needs a longer one. */
 async function groupBySession(
   pool: SessionPool,
   grants: readonly Grant[],

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { Code, ZookeeperRejection } from './client/zookeeper-failure.js';
 import { toBackendError } from './zookeeper-error.js';
 
-it('a step in a session that has expired says why it did, and what went with it', () => {
+it('explains the cause and the consequence of a session expiry', () => {
   const where = { servers: 'ZooKeeper at zk1:2181', folder: '/app' };
   expect(toBackendError(where, 'acquire "app:a"', new ZookeeperRejection(Code.sessionExpired))).toMatchObject(
     {

@@ -1,3 +1,4 @@
+/** Turns ZooKeeper failures into `BackendError`s with a remedy. */
 import { BackendError } from '../../spi/backend-error.js';
 import {
   Code,
@@ -7,7 +8,6 @@ import {
   ZookeeperConnectionLoss,
 } from './client/zookeeper-failure.js';
 
-/** What to do about a refusal, where the words of the server do not say it. */
 function remedyOf(error: unknown, folder: string): string {
   if (isRejection(error, Code.noAuth))
     return `: pass zookeeper() the username and password that created ${folder}, or grant this user access to it`;
@@ -20,11 +20,9 @@ function remedyOf(error: unknown, folder: string): string {
 }
 
 /**
- * What became of a step, in a sentence.
- *
- * @param servers as in "ZooKeeper at zk1:2181"
- * @param what was attempted, as in `claim "app:a"`
- * @param mayBeApplied something of the step may be on the servers all the same
+ * @param servers such as "ZooKeeper at zk1:2181"
+ * @param what the operation, such as `acquire "app:a"`
+ * @param mayBeApplied an earlier request of the operation may have taken effect
  */
 export function toBackendError(
   { servers, folder }: { readonly servers: string; readonly folder: string },

@@ -1,3 +1,4 @@
+/** Parses and validates the address and options of `zookeeper()`. */
 import type { ConnectionOptions } from 'node:tls';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
@@ -26,7 +27,7 @@ type Recipe = 'sequential' | 'simple';
 
 export interface ResolvedZookeeperSettings {
   readonly hosts: readonly Host[];
-  /** Where the locks are. */
+  /** The root node of the locks. */
   readonly folder: string;
   readonly login: Login | undefined;
   readonly tls: ConnectionOptions | undefined;
@@ -37,13 +38,13 @@ export interface ResolvedZookeeperSettings {
 
 const OPTIONS: ReadonlySet<string> = new Set(['username', 'password', 'tls', 'recipe', 'create']);
 const DEFAULT_PORT = 2181;
-/** Of the first format of the nodes; another one would have another folder. */
+/** A new node format would need a different folder. */
 const FOLDER = '/interlock';
 export const EXAMPLE = 'zk1:2181,zk2:2181,zk3:2181/app';
 const ADDRESS = /^(?:(?:zookeeper|zk):\/\/(?:([^/]*)@)?)?([^/@]+)(\/.*)?$/;
 const HOST = /^(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+))(?::(\d{1,5}))?$/;
 
-/** @throws LockConfigurationError that says what is wrong, and how to write it */
+/** @throws LockConfigurationError if the address or an option is invalid */
 export function settingsOf(
   target: string | URL | undefined,
   options: ZookeeperOptions = {},
@@ -91,7 +92,7 @@ function hostsOf(text: string, address: string): Host[] {
   return [...hosts.values()];
 }
 
-/** What no name of a node may have. */
+/** Characters that ZooKeeper rejects in paths. */
 const FORBIDDEN = /[\p{Cc}\p{Cs}\p{Co}\ufff0-\uffff]/u;
 
 function folderOf(chroot: string, address: string): string {

@@ -1,19 +1,19 @@
 /**
- * The latest version of the row of a key, as SQL.
+ * SQL that finds a row's latest version quickly despite MVCC bloat.
  *
- * While anybody keeps a snapshot open, the server can forget none of the versions that a row has had since, and a look-up
- * by `key = …` goes through all of them, the oldest first. So the latest is looked for from the other end of an index of the
- * key and something that rises now and then. Without that index it is found all the same, only later.
+ * While a snapshot is open, PostgreSQL keeps all later row versions, and `key = …` visits them oldest first. These
+ * fragments scan backwards over an index on the key and an increasing column. Without that index they are slower but
+ * still correct.
  */
 
-/** What rises in the row of a lock: any time in the past will do there, and {@link anchor} sees to it. */
+/** The increasing column of a lock row. Any past time is valid there, and {@link anchor} advances it. */
 const RISING = 'marked_until';
 const LOCK_ORDER = ['key', RISING] as const;
 
-/** The column that is the key, and one that rises, where there is any. */
+/** The key column and an optional increasing column. */
 type Order = readonly [column: string, rising?: string];
 
-/** Behind the FROM of a SELECT that has no other condition; it may lock the row, and wait for it. */
+/** Follows the FROM of a SELECT without other conditions. A locking clause may follow. */
 export function latest(alias: string, key: string, order: Order = LOCK_ORDER): string {
   const own = `${alias}.${order[0]}`;
   const down = order.map((column) => `${alias}.${column} DESC`).join(', ');
@@ -21,16 +21,16 @@ export function latest(alias: string, key: string, order: Order = LOCK_ORDER): s
 }
 
 /**
- * A condition for any statement, beside others. It fails as well when the row is changed by somebody else at this moment.
- * So where that must not be taken for "there is none", lock the row first.
+ * A condition for any statement. It is also false during a concurrent update, so lock the row first if that must not
+ * look like a missing row.
  */
 export function isLatest(table: string, alias: string, key: string, order: Order = LOCK_ORDER): string {
   return `${alias}.ctid = (SELECT n.ctid FROM ${table} AS n ${latest('n', key, order)}) AND ${alias}.${order[0]} = ${key}`;
 }
 
 /**
- * Puts the row before all versions that it has had. Among those that are equal there, the one that lies last in the table is
- * found first, and that is the latest until the server uses places again that were given free further ahead.
+ * Moves the row ahead of all its old versions in the index. Ties are found in reverse heap order, which yields the
+ * latest version only until the server reuses free space.
  */
 export function anchor(table: string, key: string): string {
   return `UPDATE ${table} AS l SET ${RISING} = greatest(l.${RISING} + interval '1 microsecond', now() - interval '1 second')

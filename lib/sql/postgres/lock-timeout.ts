@@ -1,31 +1,29 @@
+/** SQL that bounds how long PostgreSQL waits for row locks. */
 import { SET_BY_INDEX } from './planner-settings.js';
 
-/**
- * Waiting for a row that somebody has locked ends before the caller gives up, and then it is certain that nothing was
- * done. A limit of the user's own is left as it is.
- */
+/** Shorter than the caller's timeout, so that a blocked request has a known outcome. */
 const LIMIT_MS = 800;
 
-/** In a function. */
+/** For a function body. Keeps a user-defined timeout. */
 export const LOCK_TIMEOUT = `
   IF current_setting('lock_timeout') = '0' THEN
     PERFORM set_config('lock_timeout', '${LIMIT_MS}', true);
   END IF;`;
 
 /**
- * In a function that has rows of many keys locked: whoever wants one of them waits as well, and no longer than that,
- * whatever limit the user has. With the usual one a single guarded transaction cost a process all leases of a second.
+ * For a function that locks the rows of many keys and so blocks their users. Overrides a user-defined timeout. With the
+ * default, one guarded transaction could cost a process all its one-second leases.
  */
 export const SHORT_LOCK_TIMEOUT = `
   PERFORM set_config('lock_timeout', '50', true);`;
 
-/** Behind a SELECT of one row: before that row is made. For connections that were not set up for the locks. */
+/** A FROM clause that applies the settings before a single-row SELECT is evaluated, on unconfigured connections. */
 export const WITH_LOCK_TIMEOUT = `FROM (
   SELECT CASE WHEN current_setting('lock_timeout') = '0' THEN set_config('lock_timeout', '${LIMIT_MS}', true) END, ${SET_BY_INDEX}
 ) AS limited`;
 
-/** For the rest of a transaction, whatever limit the user has. */
+/** For the rest of a transaction. Overrides a user-defined timeout. */
 export const SET_LOCAL_LOCK_TIMEOUT = `SET LOCAL lock_timeout = '${LIMIT_MS}ms'`;
 
-/** For all that a connection will do. */
+/** For a whole session. */
 export const SET_LOCK_TIMEOUT = `SET lock_timeout = '${LIMIT_MS}ms'`;

@@ -1,4 +1,4 @@
-/** The advisory lock that a process has for as long as it listens to a channel. */
+/** The key of the advisory lock that a process holds while it listens on a channel. */
 export function presence(channel: string): string {
   return `hashtextextended(${channel}, 0)`;
 }

@@ -1,9 +1,14 @@
+/** PostgreSQL expressions for timestamps in µs. */
+
 const micros = (time: string): string => `(extract(epoch FROM ${time}) * 1000000)::bigint`;
 
-/** Fences are the server's time in µs, or one more than the last: they rise when the clock is set back as well. */
+/**
+ * The current time. A fencing token is at least this and above its predecessor, so it increases even if the clock goes
+ * back.
+ */
 export const MICROS = micros('clock_timestamp()');
 
-/** By which a process knows a sign of life again, where it can take a lock over. */
+/** The expiry of a queue entry, by which a waiter matches a handoff to its heartbeat. */
 export function aliveUntil(seenAt: string): string {
   return micros(`${seenAt} + interval '1 second'`);
 }

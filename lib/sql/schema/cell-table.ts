@@ -1,8 +1,8 @@
 import type { FeatureTable } from './feature-table.js';
 
 /**
- * Format 1: one row for each latch, barrier, counter and source of ids. `state` is JSON, by the rules in `cells/`; what an older
- * release does not know in it, it leaves there. `expires` is in ms since 1970: behind it the row may be deleted.
+ * The table with one row per latch, barrier, counter or ID generator (format 1). `state` is JSON, in which older
+ * releases preserve unknown fields. The row may be deleted after `expires`, in Unix ms.
  */
 export const CELLS: FeatureTable = {
   part: 'cell_v1',

@@ -1,3 +1,4 @@
+/** Creates the missing tables and routines of a feature and verifies access to them. */
 import { BackendError } from '../../spi/backend-error.js';
 import type { SqlLink } from '../../spi/server-link.js';
 
@@ -10,37 +11,33 @@ export interface RecoveringLink extends SqlLink {
   maintain?(name: string, check: SchemaCheck): Promise<void>;
 }
 
-/** A table of a feature beside the locks. */
 export interface FeatureTable {
-  /** What its name ends with. */
+  /** The suffix of the table's name. */
   readonly part: string;
-  /**
-   * What stands in the parentheses of `CREATE TABLE`. Releases share it: none of it is ever changed, and a new one of its
-   * kind gets another name.
-   */
+  /** The body of `CREATE TABLE`. Releases share the table, so a change needs a new name. */
   readonly columns: Readonly<Record<SqlLink['kind'], string>>;
 }
 
-/** What makes it, and does no harm where it is. */
+/** The idempotent `CREATE TABLE` statement. */
 export function tableText(name: string, { columns }: FeatureTable, kind: SqlLink['kind']): string {
   return `CREATE TABLE IF NOT EXISTS ${name} (${columns[kind]})`;
 }
 
-/** Something that a feature needs in the database. */
+/** A table or routine that a feature needs. */
 export interface RequiredObject {
-  /** For people, as in `the table "public"."interlock_cell_v1"`. */
+  /** For error messages, such as `the table "public"."interlock_cell_v1"`. */
   readonly what: string;
-  /** Makes it, and does no harm where it is. */
+  /** An idempotent statement that creates the object. */
   readonly definition: string;
-  /** Fails when it is missing. */
+  /** Rejects if the object is missing. */
   probe(): Promise<unknown>;
 }
 
 /**
- * Makes a table that is missing, where that is allowed, and tries whether the user may work with it.
+ * Creates the table if it is missing and that is allowed, then checks the user's privileges.
  *
- * @returns its full and quoted name
- * @throws BackendError that says what to do
+ * @returns the qualified and quoted name
+ * @throws BackendError with a remedy
  */
 export async function provideTable(link: SqlLink, table: FeatureTable): Promise<string> {
   const name = link.nameOf(table.part);
@@ -78,7 +75,7 @@ async function createIfMissing(link: SqlLink, { what, definition, probe }: Requi
         cause: error,
         code: error.code,
       });
-    // of several who make it at the same time only one may succeed
+    // Creation can fail because another process won the race, so the second probe decides.
     const failure = await link.ask({ what: `create ${what}`, text: definition, values: [] }).then(
       () => error,
       (reason: unknown) => reason,

@@ -2,7 +2,7 @@ import type { FeatureTable } from './feature-table.js';
 
 const UTF8 = 'CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL';
 
-/** A row for each log. */
+/** The table of job records, with one row per log. */
 export const JOBS: FeatureTable = {
   part: 'jobs',
   columns: {

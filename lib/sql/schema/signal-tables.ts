@@ -1,3 +1,4 @@
+/** The tables of SQL signals and the meaning of their columns. */
 import { provideTable, type FeatureTable } from './feature-table.js';
 import type { SqlLink } from '../../spi/server-link.js';
 
@@ -8,17 +9,17 @@ export interface SignalTables {
   readonly mail: string;
 }
 
-/** All texts are ASCII: those of names and data are written in it. */
+/** Names and payloads are encoded as ASCII. */
 const ASCII = 'CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
 
 /**
- * Format 1. An ear is one service in one process from when it begins to wait until it leaves or is forgotten; its id begins
- * with the prefix. Times are in ms since 1970, by the server's clock.
+ * Format 1. An `ear` is a subscriber: one service in one process, until it leaves or expires. Its ID starts with the
+ * prefix. Times are in Unix ms, by the server's clock.
  *
- * - `signal_ear_v1`: a row for each ear; `address` is `channel|mark`, or `|` for one that nobody can tell anything.
- * - `signal_wait_v1`: a row for each name or pattern that an ear waits for, as `prefix:name`.
- * - `signal_mail_v1`: texts by box and id. In the box of an ear are letters by the ids of their signals, in that of a sender
- *   answers; in `prefix:kept` the last remembered letter of each name, in `prefix:one` who has taken a signal for one.
+ * - `signal_ear_v1`: subscribers. `address` is `channel|mark`, or `|` without notifications.
+ * - `signal_wait_v1`: subscribed names and patterns, as `prefix:name`.
+ * - `signal_mail_v1`: mailboxes. A subscriber's `box` holds signals by ID, a publisher's holds acknowledgements,
+ *   `prefix:kept` the retained signal of each name, and `prefix:one` the claimant of each unicast signal.
  */
 export const SIGNAL_TABLES = {
   ears: {

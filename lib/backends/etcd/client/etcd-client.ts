@@ -1,3 +1,4 @@
+/** The etcd client: authentication, failover between members and rollback detection. */
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock } from '../../../common/clock.js';
 import { EtcdFailure, isRejection, ServerError } from './etcd-failure.js';
@@ -33,7 +34,7 @@ export interface TransportOptions {
   readonly clock: Clock;
 }
 
-/** Calls to one of several members: the same one, while it does its part. */
+/** Sends all requests to one member until that member fails. */
 export class EtcdClient {
   readonly members: readonly Member[];
   /** Called when the cluster may have been wiped or restored, so that cached state needs revalidation. */
@@ -64,7 +65,7 @@ export class EtcdClient {
           this.interrupt(),
         ),
     );
-    // so replicas are spread over the members
+    // Spreads application instances over the members.
     this.memberIndex = Math.floor(Math.random() * addresses.length);
   }
 
@@ -72,7 +73,7 @@ export class EtcdClient {
     return new EtcdClient(await loadGrpc(), transport);
   }
 
-  /** The one that is asked now. */
+  /** The member that currently receives requests. */
   get member(): Member {
     return this.members[this.memberIndex % this.members.length]!;
   }
@@ -82,7 +83,8 @@ export class EtcdClient {
   }
 
   /**
-   * One step. It is sent again only where nothing of it was carried out: because nobody was there, or the login had ended.
+   * Sends a request. Retries only if it was certainly not applied: the member was unavailable or the auth token
+   * outdated.
    *
    * @throws EtcdFailure
    */
@@ -93,18 +95,18 @@ export class EtcdClient {
     return response;
   }
 
-  /** Of one member, whichever is asked otherwise. */
+  /** Sends a request to a specific member, without failover. */
   callAt<M extends Method>(member: Member, method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
     return this.withLogin((metadata) => member.send(method, request, metadata));
   }
 
-  /** It ends when the member has lost its leader. */
+  /** Opens a watch stream, which ends if the member loses its leader. */
   async watch(): Promise<ClientDuplexStream<WatchRequest, WatchResponse>> {
     const metadata = await this.getMetadata();
     return this.member.stream('Watch/Watch', metadata);
   }
 
-  /** The next ones go to another member. */
+  /** Moves to the next member, unless that has already happened. */
   failOver(member: Member): void {
     if (member === this.member) this.memberIndex++;
   }
@@ -169,7 +171,7 @@ export class EtcdClient {
     this.onInterruption?.();
   }
 
-  /** What goes with each call: that a member without a leader is to say so at once, and who we are. */
+  /** The metadata of every call: the auth token, and `hasleader`, which makes a leaderless member fail fast. */
   private getMetadata(): Promise<Metadata> {
     if (!this.metadata) {
       const metadata = this.createMetadata();

@@ -1,6 +1,7 @@
+/** Classifies etcd and gRPC errors by whether the request may have been applied and whether failover can help. */
 import { errorMessage } from '../../../common/errors.js';
 
-/** What servers refuse by, as they say it. */
+/** Substrings of etcd's error messages. */
 export const ServerError = {
   noLease: 'requested lease not found',
   noSpace: 'database space exceeded',
@@ -61,18 +62,18 @@ const REJECTED_BY_MEMBER = [
  * then reports the error. A member that knows of a new leader is healthy, and the next may be the old leader.
  */
 const UNKNOWN_ON_HEALTHY_MEMBER = [ServerError.noSpace, ServerError.newLeader];
-/** What the client says of requests that never left. */
+/** The gRPC client's messages for requests that were never sent. */
 const UNSENT = /^(\S+ )?(No connection established|Name resolution failed)/;
 /** Some releases pass errors of the auth store on untranslated. */
 const FROM_SERVER = /^(etcdserver|auth): /;
 
-/** A call that came to nothing, and what that means. */
+/** A failed request. */
 export class EtcdFailure extends Error {
   constructor(
     message: string,
-    /** Nothing of it was carried out, nor will be. */
+    /** The request was not applied and never will be. */
     readonly isDenied: boolean,
-    /** Another member may be able to do it. */
+    /** Another member may succeed. */
     readonly shouldFailOver: boolean,
     options?: ErrorOptions,
   ) {
@@ -87,7 +88,7 @@ export class EtcdFailure extends Error {
     return this.message.includes(text);
   }
 
-  /** Of what the gRPC client reports. */
+  /** Classifies an error of the gRPC client. */
   static of(error: unknown): EtcdFailure {
     if (error instanceof EtcdFailure) return error;
     const raw = (error as { readonly details?: unknown }).details;
@@ -104,7 +105,7 @@ export class EtcdFailure extends Error {
   }
 }
 
-/** Without what only helps to find faults in the client. */
+/** Strips gRPC's debugging details. */
 function simplify(details: string): string {
   const reason = /Last error: (?:Error: )?([^.]*(?:\.\d[^.]*)*)/.exec(details)?.[1];
   return reason === undefined || reason === 'null' ? details : `no connection: ${reason.trim()}`;

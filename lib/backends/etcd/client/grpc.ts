@@ -1,3 +1,4 @@
+/** Loads the optional gRPC packages and compiles etcd's schema. */
 import type * as Grpc from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/proto-loader';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -7,13 +8,12 @@ import { SCHEMA, type Methods } from './messages.js';
 
 export type Method = keyof Methods;
 
-/** The packages that speak gRPC, with what etcd's calls look like. */
 export interface GrpcDriver {
   readonly grpc: typeof Grpc;
   methodOf(method: Method): MethodDefinition<object, object>;
 }
 
-/** Only now: whoever has other locks needs neither package. */
+/** Imports lazily, because users of other backends have neither package. */
 export async function loadGrpc(): Promise<GrpcDriver> {
   try {
     const [grpc, loader] = await Promise.all([import('@grpc/grpc-js'), import('@grpc/proto-loader')]);

@@ -1,3 +1,4 @@
+/** The gRPC connection to one etcd member, with stall detection. */
 import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
 import { EtcdFailure } from './etcd-failure.js';
@@ -5,22 +6,22 @@ import type { Method, GrpcDriver } from './grpc.js';
 import type { AnyResponse, Methods } from './messages.js';
 import type { RaftTermTracker } from './raft-term-tracker.js';
 
-/** A member that is silent for so long is left; after a third of it, it was asked for a sign of life. */
+/** A member that is unresponsive for this long is disconnected. It is probed after a third of the time. */
 const STALL_TIMEOUT_MS = 1_000;
-/** The same where another one can be asked, and the connection has been made. */
+/** Applies instead if the connection is established and another member is configured. */
 const FAILOVER_TIMEOUT_MS = 600;
 const CHECK_INTERVAL_MS = 50;
 const LATE_MS = 100;
-/** A member that shows life may still not come to an end: the others take that long to replace a leader. */
+/** A responsive member may still never finish a request. This leaves time for a leader election. */
 const CALL_TIMEOUT_MS = 5_000;
 
-/** Servers hang up on whoever pings more often than every five seconds. This is for streams on which nobody speaks. */
+/** Keepalives detect dead idle streams. etcd disconnects clients that ping more often than every five seconds. */
 const CHANNEL = {
   'grpc.keepalive_time_ms': 6_000,
   'grpc.keepalive_timeout_ms': 2_000,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 1_000,
-  // what is tried again, and when, is for the locks to say
+  // The lock layer decides what is retried.
   'grpc.enable_retries': 0,
   'grpc.service_config_disable_resolution': 1,
   'grpc.use_local_subchannel_pool': 1,
@@ -35,7 +36,7 @@ interface Pending {
   fail(failure: EtcdFailure): void;
 }
 
-/** One server of the cluster, and our connection to it, which is made anew when the server falls silent. */
+/** Every request settles: by a response, a timeout, a leader change, or the closing of a stalled connection. */
 export class Member {
   private client: Client | undefined;
   private readonly pending = new Set<Pending>();
@@ -43,7 +44,7 @@ export class Member {
   private respondedAtMs = -Infinity;
   private timer: Timer | undefined;
   private isProbed = false;
-  /** Over this connection. */
+  /** Whether the current connection has delivered a response. */
   private hasResponded = false;
 
   /**
@@ -60,7 +61,7 @@ export class Member {
     private readonly onInterruption: () => void,
   ) {}
 
-  /** One call; rejects with an EtcdFailure. */
+  /** Rejects with an EtcdFailure. */
   send<M extends Method>(method: M, request: Methods[M][0], metadata: Metadata): Promise<Methods[M][1]> {
     return new Promise((resolve, reject) => {
       const { path, requestSerialize, responseDeserialize, requestStream } = this.driver.methodOf(method);
@@ -88,7 +89,7 @@ export class Member {
       const client = this.open();
       let call: { cancel(): void };
       if (requestStream) {
-        // one answer to one request: the only one of ours is a sign of life for a lease
+        // LeaseKeepAlive is a stream, used here for a single exchange.
         const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
         stream.on('data', (response: object) => settle(undefined, response));
         stream.on('error', settle);
@@ -147,7 +148,7 @@ export class Member {
     });
   }
 
-  /** While somebody waits for an answer, looks whether there is still anybody to give one. */
+  /** Checks liveness periodically while requests are pending. */
   private scheduleCheck(): void {
     if (this.timer) return;
     const dueAtMs = this.clock.now() + CHECK_INTERVAL_MS;
@@ -161,7 +162,7 @@ export class Member {
     const nowMs = this.clock.now();
     const silentMs = dueAtMs - Math.max(this.respondedAtMs, oldest.sentAtMs);
     const limitMs = this.hasOthers && this.hasResponded ? FAILOVER_TIMEOUT_MS : STALL_TIMEOUT_MS;
-    // whoever stood still has not read what was said meanwhile, so that time does not count
+    // A paused process has not read its socket, so the pause does not count against the server.
     if (nowMs - dueAtMs > LATE_MS) this.respondedAtMs = nowMs - Math.max(0, silentMs);
     else if (silentMs >= limitMs && this.isProbed) return this.close('the server is not responding');
     for (const call of this.pending)

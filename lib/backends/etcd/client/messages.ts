@@ -1,16 +1,15 @@
 /**
- * What we say to etcd and hear of it: the parts of its `rpc.proto` that locks need, by the numbers that they have there. What is
- * left out is skipped when it comes. Keys and values are bytes there, and text here.
+ * The subset of etcd's `rpc.proto` that locks need, with the original field numbers. Other fields are skipped when
+ * decoding. Keys and values are bytes in etcd and strings here.
  */
 
-/** A whole number of 64 bits. */
+/** A 64-bit integer. */
 type Long = string;
 
 export interface Header {
   readonly revision: Long;
 }
 
-/** What any answer may have. */
 export interface AnyResponse {
   readonly header?: { readonly raftTerm?: number; readonly revision?: Long } | null;
 }
@@ -20,13 +19,13 @@ export interface KeyValue {
   readonly createRevision: Long;
   readonly modRevision: Long;
   readonly value: string;
-  /** '0' without one. */
+  /** '0' if the key has no lease. */
   readonly lease: Long;
 }
 
 export interface RangeRequest {
   readonly key: string;
-  /** The first key behind those that are meant; without it, one key. */
+  /** The exclusive end of the range. Omit it to read one key. */
   readonly rangeEnd?: string;
   readonly limit?: number | undefined;
   readonly sortOrder?: 'ASCEND' | 'DESCEND' | undefined;
@@ -40,7 +39,7 @@ export interface RangeResponse {
   readonly header: Header | null;
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
-  /** Of all in the range, whatever the limit. */
+  /** The number of keys in the range, regardless of the limit. */
   readonly count: Long;
 }
 
@@ -48,7 +47,7 @@ export interface PutRequest {
   readonly key: string;
   readonly value?: string;
   readonly lease?: Long;
-  /** Keeps the one that it has; refused where there is no such key. */
+  /** Keeps the current lease. Rejected if the key does not exist. */
   readonly ignoreLease?: boolean;
   readonly ignoreValue?: boolean;
 }
@@ -64,7 +63,7 @@ export interface Outcome {
   readonly responseDeleteRange?: { readonly deleted: Long } | null;
 }
 
-/** 0 is the revision of what is not there. */
+/** A missing key has revision 0. */
 export type Compare = { readonly key: string; readonly rangeEnd?: string } & (
   | { readonly target: 'CREATE'; readonly createRevision: Long }
   | { readonly target: 'MOD'; readonly modRevision: Long }
@@ -93,15 +92,15 @@ export interface WatchRequest {
   readonly cancelRequest?: { readonly watchId: number };
 }
 
-/** Something was put or deleted. */
+/** A put or a deletion. */
 export interface Event {
-  /** Of what was deleted there is its key alone, and when that was. */
+  /** A deletion carries only the key and the revision. */
   readonly kv: KeyValue;
 }
 
 export interface WatchResponse {
   readonly header: Header;
-  /** '-1' when the server refused to begin. */
+  /** '-1' if the server rejected the watch. */
   readonly watchId: Long;
   readonly created: boolean;
   readonly canceled: boolean;
@@ -112,7 +111,7 @@ export interface WatchResponse {
 export interface StatusResponse {
   readonly header: { readonly memberId: Long };
   readonly version: string;
-  /** '0' while there is none. */
+  /** '0' if there is no leader. */
   readonly leader: Long;
   readonly isLearner: boolean;
 }
@@ -121,7 +120,7 @@ export interface AlarmResponse {
   readonly alarms: readonly { readonly memberId: Long; readonly alarm: string }[];
 }
 
-/** Each call by its path, with what is asked and answered. */
+/** Request and response types by method path. */
 export interface Methods {
   'KV/Txn': [TxnRequest, TxnResponse];
   'KV/Range': [RangeRequest, RangeResponse];
@@ -147,7 +146,7 @@ function message(described: Fields, oneof?: string): object {
   const fields: Record<string, object> = {};
   for (const [name, [type, id, rule]] of Object.entries(described))
     fields[name] = { type, id, ...(rule && { rule }) };
-  // of one that holds either this or that, the rest is not filled in when it comes
+  // The unset fields of a oneof get no defaults when decoded.
   return { fields, ...(oneof && { oneofs: { [oneof]: { oneof: Object.keys(fields) } } }) };
 }
 
@@ -165,11 +164,11 @@ function service(name: string, ...calls: readonly string[]): object {
   return { [name]: { methods } };
 }
 
-/** It has 64 bits there; the lower ones are enough to count elections, and are read as a plain number. */
+/** A uint64 in etcd. The low 32 bits are enough to detect elections, and decode as a plain number. */
 const raftTerm = ['uint32', 4] as const;
 const header = ['ResponseHeader', 1] as const;
 
-/** In the form in which protobufjs has a .proto. */
+/** The schema as a protobufjs JSON descriptor. */
 export const SCHEMA = {
   nested: {
     etcdserverpb: {
@@ -181,7 +180,7 @@ export const SCHEMA = {
         AlarmAction: numbered('GET', 'ACTIVATE', 'DEACTIVATE'),
         AlarmType: numbered('NONE', 'NOSPACE', 'CORRUPT'),
         ResponseHeader: message({ revision: ['int64', 3], raftTerm }),
-        // the same one, where it matters who answered
+        // ResponseHeader again, for calls that need the member ID.
         MemberHeader: message({ memberId: ['uint64', 2], raftTerm }),
         KeyValue: message({
           key: ['string', 1],

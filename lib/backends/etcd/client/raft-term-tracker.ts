@@ -1,9 +1,11 @@
-/** For the answer to a request that was just under way, and did reach the new leader. */
+/** Detects etcd leader changes from the Raft terms in responses. */
+
+/** Leaves time for the response to an in-flight request that did reach the new leader. */
 const GRACE_MS = 100;
 
 /**
- * When the cluster was last seen to have another leader. What a member passed on to the former one is mostly lost, and the member
- * says so only at its own time limit, seconds after the election.
+ * Lets requests fail early after an election. A request forwarded to the old leader is usually lost, and the member
+ * reports that only at its own timeout, seconds later.
  */
 export class RaftTermTracker {
   private latest: number | undefined;
@@ -19,7 +21,6 @@ export class RaftTermTracker {
     this.latest = term;
   }
 
-  /** @param term of Raft, as an answer names it */
   observe(term: number, nowMs: number): void {
     this.latest ??= term;
     if (term <= this.latest) return;
@@ -27,7 +28,7 @@ export class RaftTermTracker {
     this.changedAtMs = nowMs;
   }
 
-  /** Whether a request is not worth waiting for any more. It may have been carried out all the same. */
+  /** Whether to stop waiting for a request. Its outcome is then unknown. */
   predatesLeader(sentAtMs: number, nowMs: number): boolean {
     return sentAtMs < this.changedAtMs && nowMs - this.changedAtMs >= GRACE_MS;
   }

@@ -1,3 +1,4 @@
+/** Keeps etcd transactions within the server's operation limit. */
 import { isRejection, ServerError } from './etcd-failure.js';
 
 /** Below the default of `--max-txn-ops`, which is 128. */

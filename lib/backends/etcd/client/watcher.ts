@@ -1,3 +1,4 @@
+/** Multiplexes etcd watches over one reconnecting stream. */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
@@ -5,16 +6,15 @@ import type { EtcdClient } from './etcd-client.js';
 import type { Member } from './member.js';
 import type { Event, WatchRequest, WatchResponse } from './messages.js';
 
-/** What is to be told of. */
 export interface WatchTarget {
   readonly key: string;
   readonly rangeEnd?: string;
-  /** Only when something goes. */
+  /** Reports only deletions. */
   readonly filters?: readonly 'NOPUT'[];
 }
 
 export interface WatchListener {
-  /** It is told of all that comes after that revision; again when the connection broke, and something may be missing. */
+  /** All events after this revision follow. Called again after a reconnection, when events may have been missed. */
   onBegin(revision: bigint): void;
   onEvents(events: readonly Event[]): void;
   /** The stream broke. Later revisions may belong to a wiped or restored cluster. */
@@ -26,14 +26,12 @@ interface Watch {
   readonly listener: WatchListener;
 }
 
-/** The server's word for a watch that it never began. */
+/** The ID that etcd reports for a rejected watch. */
 const REFUSED = '-1';
 
 /**
- * Tells of events, over one stream for all.
- *
- * A watch begins now, and whoever may have missed something by then has to look. One that begins in the past would need no such
- * look, but etcd serves those every 100 ms only, and not at all once the past is compacted.
+ * Watches start at the current revision, so a listener that may have missed an event must read again. Starting in the
+ * past would avoid that read, but etcd serves such watches only every 100 ms, and not at all after compaction.
  */
 export class Watcher {
   private readonly watches = new Map<string, Watch>();
@@ -47,11 +45,10 @@ export class Watcher {
   constructor(
     private readonly client: EtcdClient,
     private readonly clock: Clock,
-    /** The stream is there again after it broke. */
     private readonly onReconnect: () => void,
   ) {}
 
-  /** @returns what ends it */
+  /** @returns a function that cancels the watch */
   watch(target: WatchTarget, listener: WatchListener): () => void {
     const id = String(++this.latest);
     this.watches.set(id, { target, listener });
@@ -83,7 +80,7 @@ export class Watcher {
         if (this.isClosed) return stream.on('error', () => undefined).cancel();
         this.stream = stream;
         stream.on('data', (response: WatchResponse) => this.onResponse(response));
-        // both may come, and the first one counts
+        // Both may fire; the first one counts.
         stream.on('error', () => this.onBreak(stream, member));
         stream.on('end', () => this.onBreak(stream, member));
         for (const [id, { target }] of this.watches) this.begin(id, target);
@@ -98,7 +95,7 @@ export class Watcher {
   private onResponse({ header, watchId, created, canceled, events }: WatchResponse): void {
     const watch = this.watches.get(watchId);
     if (canceled && (watch || watchId === REFUSED)) {
-      // it does not say which one; and a login that has ended is the usual reason
+      // etcd does not identify the rejected watch. The usual cause is an expired auth token.
       this.client.forgetLogin();
       return this.stream?.cancel();
     }

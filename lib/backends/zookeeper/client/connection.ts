@@ -1,3 +1,4 @@
+/** A socket to one ZooKeeper server: handshake, framing, response matching and pings. */
 import { isIP, Socket } from 'node:net';
 import { connect as connectSecurely, type ConnectionOptions } from 'node:tls';
 import type { Clock, Timer } from '../../../common/clock.js';
@@ -11,35 +12,33 @@ export interface Host {
   readonly port: number;
 }
 
-/** A user, as a server knows it: `digest` and `user:password`. */
+/** Credentials, such as `digest` and `user:password`. */
 export interface Login {
   readonly scheme: string;
   readonly secret: string;
 }
 
-/** How a server is reached, and who comes. */
 export interface TransportOptions {
   readonly clock: Clock;
   readonly tls: ConnectionOptions | undefined;
   readonly login: Login | undefined;
-  /** The server hears something of us at least that often; default: four times in the time-out. */
+  /** The longest interval between messages to the server. Default: a quarter of the session timeout. */
   readonly pingMs?: number;
 }
 
-/** What a server gave, and what it is asked to go on with; a new one has the id 0. */
+/** Identifies a session to resume. ID 0 requests a new one. */
 export interface SessionTicket {
   readonly id: bigint;
   readonly password: Buffer;
   readonly timeoutMs: number;
 }
 
-/** Who hears what nobody asked for. */
 export interface Listener {
-  /** Something happened to a node that is watched: it has gone, or anything else. */
+  /** A watched node was deleted or changed. */
   onEvent(path: string, isGone: boolean): void;
-  /** A majority of the servers has carried out what was sent then. */
+  /** A quorum has committed the request sent at this time. */
   onCommitted(sentAtMs: number): void;
-  /** There will be no further answer. */
+  /** The connection has closed. */
   onEnd(reason: Error): void;
 }
 
@@ -58,17 +57,17 @@ const OP_AUTH = 100;
 /** Enough for the largest response, a list of about a million keys. */
 const MAX_FRAME_BYTES = 2 ** 26;
 const PASSWORD_BYTES = 16;
-/** A timer that is later than that says that this process stood still; then the answers may be here already. */
+/** A later timer indicates a process pause, after which responses may be waiting unread. */
 const LATE_MS = 50;
 
-/** One connection to one server. It ends when the server is silent for a third of the session's time-out. */
+/** Closes, rejecting all pending requests, if the server is unresponsive for a third of the session timeout. */
 export class Connection {
   private readonly pending = new Map<number, Pending>();
-  /** What came of a message that is not whole yet. */
+  /** The chunks of an incomplete frame. */
   private chunks: Buffer[] = [];
   private receivedBytes = 0;
   private awaitedBytes = 4;
-  /** The last look at the silence came late. */
+  /** The previous liveness check ran late. */
   private wasLate = false;
   private xid = 0;
   private lastSentMs: number;
@@ -76,7 +75,7 @@ export class Connection {
   private timer: Timer | undefined;
   private isCorked = false;
   private end: Error | undefined;
-  /** Of the last transaction that the server has told of. */
+  /** The ID of the latest transaction that the server reported. */
   lastZxid: bigint;
 
   private constructor(
@@ -96,9 +95,9 @@ export class Connection {
   }
 
   /**
-   * @param session to go on with; the ticket of the connection has the id 0 when it has expired
-   * @param signal ends the attempt
-   * @throws Error when the server does not accept it within the limit
+   * @param session the session to resume; the resulting ticket has ID 0 if it has expired
+   * @param signal aborts the attempt
+   * @throws Error if the handshake fails or times out
    */
   static async open(
     host: Host,
@@ -112,7 +111,7 @@ export class Connection {
     const socket = dial(host, transport.tls);
     const giveUp = (): void => void socket.destroy();
     signal?.addEventListener('abort', giveUp);
-    // whoever waits hears of it by the end
+    // Pending requests fail on the close event.
     socket.on('error', () => undefined);
     try {
       const reply = await handshake(socket, transport, session, lastZxid, limitMs);
@@ -129,7 +128,7 @@ export class Connection {
     return this.end === undefined;
   }
 
-  /** Answers come in the order of the requests. */
+  /** Responses arrive in request order. */
   send<T>(request: Request<T>): Promise<T> {
     if (this.end) return Promise.reject(new ZookeeperConnectionLoss(this.end.message, false));
     return new Promise((resolve, reject) => {
@@ -147,7 +146,7 @@ export class Connection {
     });
   }
 
-  /** Drops it; the session stays. */
+  /** Closes the socket but not the session. */
   close(reason: Error): void {
     if (this.end) return;
     this.end = reason;
@@ -164,7 +163,7 @@ export class Connection {
     this.write(new JuteWriter().int(XID_AUTH).int(OP_AUTH).int(0).text(scheme).text(secret));
   }
 
-  /** What is sent in one turn leaves in one piece. */
+  /** Coalesces the writes of one event-loop tick. */
   private write(message: JuteWriter): void {
     this.lastSentMs = this.transport.clock.now();
     if (!this.isCorked) {
@@ -233,7 +232,7 @@ export class Connection {
     this.listener.onEvent(message.text(), type === NODE_DELETED);
   }
 
-  /** Pings when there was no request of ours for a while, whatever the server sends meanwhile. */
+  /** Pings when the client has been idle, regardless of incoming traffic. */
   private monitorLiveness(): void {
     const { timeoutMs } = this.ticket;
     const { clock, pingMs = timeoutMs / 4 } = this.transport;
@@ -244,7 +243,7 @@ export class Connection {
       const isLate = nowMs - dueAtMs > LATE_MS;
       const [oldest] = this.pending.values();
       const waitingSinceMs = Math.min(oldest?.sentAtMs ?? Infinity, this.pingedAtMs ?? Infinity);
-      // since a late look, what was here already has been read
+      // By the second late check, buffered responses have been read.
       if ((!isLate || this.wasLate) && nowMs - waitingSinceMs > timeoutMs / 3)
         return this.close(new Error(`it was unresponsive for ${Math.round(nowMs - waitingSinceMs)} ms`));
       this.wasLate = isLate;
@@ -265,10 +264,9 @@ export function dial({ host, port }: Host, tls: ConnectionOptions | undefined): 
   return new Socket().setNoDelay(true).connect({ host, port });
 }
 
-/** How it looks when a server closes as soon as it has accepted. */
+/** The error codes of a server that closes right after accepting. */
 const HUNG_UP: ReadonlySet<string | undefined> = new Set(['EPIPE', 'ECONNRESET']);
 
-/** The first message, and its answer. */
 function handshake(
   socket: Socket,
   { clock, tls }: TransportOptions,
@@ -301,7 +299,7 @@ function handshake(
       const length = received.length < 4 ? Infinity : received.readInt32BE(0);
       if (length !== Infinity && (length < 36 || length > 37))
         return fail(new Error('it does not use the ZooKeeper protocol, or requires TLS'));
-      // nothing else is sent before the next request
+      // The server sends nothing more before the next request.
       if (received.length < 4 + length) return;
       const reply = new JuteReader(received.subarray(4));
       reply.int();
@@ -319,13 +317,13 @@ function handshake(
       isConnected = true;
       const { id, password, timeoutMs } = session;
       const hello = new JuteWriter().int(0).long(lastZxid).int(timeoutMs).long(id).bytes(password);
-      // not by a server that has lost the majority, and only reads
+      // readOnly = false excludes servers that have lost their quorum.
       socket.write(hello.bool(false).frame());
     });
   });
 }
 
-/** A server that closes without a word has no quorum, or enough connections. */
+/** The server closed the connection without answering the handshake. */
 export class ConnectionRejected extends Error {
   constructor() {
     super('it rejects connections: it has no quorum, or has reached its connection limit (maxClientCnxns)');

@@ -1,4 +1,4 @@
-/** Writes what ZooKeeper's messages are made of: numbers with the highest byte first, and texts with their length ahead. */
+/** Encodes Jute, ZooKeeper's wire format: big-endian integers and length-prefixed strings. */
 export class JuteWriter {
   private buffer = Buffer.allocUnsafe(256);
   private length = 0;
@@ -31,7 +31,7 @@ export class JuteWriter {
     return this;
   }
 
-  /** As it is sent: with the length of the whole ahead. */
+  /** Returns the message with its length prefix. */
   frame(): Buffer {
     const frame = Buffer.allocUnsafe(4 + this.length);
     frame.writeInt32BE(this.length, 0);
@@ -39,7 +39,7 @@ export class JuteWriter {
     return frame;
   }
 
-  /** Room for so many bytes behind what is there. */
+  /** Grows the buffer to fit this many more bytes. */
   private reserve(bytes: number): Buffer {
     const needed = this.length + bytes;
     if (needed > this.buffer.length) {
@@ -51,7 +51,7 @@ export class JuteWriter {
   }
 }
 
-/** Reads the same. Throws a RangeError when a message is shorter than it should be. */
+/** Decodes Jute. Throws a RangeError if the message is truncated. */
 export class JuteReader {
   private at = 0;
 
@@ -76,7 +76,7 @@ export class JuteReader {
     return this.buffer.readUInt8(this.at - 1) !== 0;
   }
 
-  /** Empty also where there is none. */
+  /** A null buffer is returned as empty. */
   bytes(): Buffer {
     const length = Math.max(0, this.int());
     this.at += length;

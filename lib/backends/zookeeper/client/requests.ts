@@ -1,24 +1,24 @@
+/** Encoders and decoders for the ZooKeeper operations that locks need. */
 import { JuteReader, JuteWriter } from './jute.js';
 import { Code, ZookeeperRejection } from './zookeeper-failure.js';
 
-/** One operation: its number, what is sent, and how the answer is read. */
 export interface Request<T> {
   readonly type: number;
   write(to: JuteWriter): void;
   read(from: JuteReader): T;
 }
 
-/** What a server knows of a node beside its data. */
+/** Node metadata. */
 export interface Stat {
-  /** The transaction that made it: above those of all nodes that were made before. */
+  /** The ID of the creating transaction, which increases monotonically. */
   readonly czxid: bigint;
-  /** When it was made, by the server's clock. */
+  /** By the server's clock. */
   readonly createdAtMs: number;
-  /** When its data were written last, by the same. */
+  /** By the server's clock. */
   readonly writtenAtMs: number;
-  /** How often its data were changed. */
+  /** The number of data changes. */
   readonly version: number;
-  /** The session that it ends with; 0 when it stays. */
+  /** The owning session, or 0 for a persistent node. */
   readonly ephemeralOwner: bigint;
 }
 
@@ -32,20 +32,18 @@ export interface Node {
   readonly stat: Stat;
 }
 
-/** Who may do what with a node. */
 export interface Acl {
   readonly scheme: string;
   readonly id: string;
 }
 
-/** Everybody may do everything. */
 export const OPEN_ACL: Acl = { scheme: 'world', id: 'anyone' };
-/** Only who logs in like the one who makes it. */
+/** Admits only clients with the creator's credentials. */
 export const CREATOR_ACL: Acl = { scheme: 'auth', id: '' };
 
 const ALL_PERMISSIONS = 31;
 
-/** How long a node lasts. A `container` goes when its last child has gone. */
+/** The server deletes a `container` after its last child. */
 export type Kind = 'persistent' | 'ephemeral' | 'ephemeral-sequential' | 'container';
 
 const FLAGS: Readonly<Record<Kind, number>> = {
@@ -71,7 +69,7 @@ const Op = {
   closeSession: -11,
 } as const;
 
-/** The others are answered by one server, and `sync` by the leader alone. */
+/** A single server answers other operations, and the leader alone answers `sync`. */
 const BY_MAJORITY: ReadonlySet<number> = new Set([
   Op.create,
   Op.delete,
@@ -81,7 +79,7 @@ const BY_MAJORITY: ReadonlySet<number> = new Set([
   Op.createContainer,
 ]);
 
-/** Whether an answer says that a majority has carried it out. */
+/** Whether a response proves that a quorum committed the request. */
 export function needsMajority({ type }: Request<unknown>): boolean {
   return BY_MAJORITY.has(type);
 }
@@ -125,7 +123,7 @@ export function getData(path: string, watch = false): Request<Node> {
   return {
     type: Op.getData,
     write: (to) => void to.text(path).bool(watch),
-    // a copy: the rest of what came with it need not be kept
+    // Copied, so that the receive buffer is not retained.
     read: (from) => ({ data: Buffer.from(from.bytes()), stat: readStat(from) }),
   };
 }
@@ -156,12 +154,12 @@ export function removeWatch(path: string): Request<void> {
   return { type: Op.removeWatches, write: (to) => void to.text(path).int(ON_DATA), read: nothing };
 }
 
-/** What is read behind it is no older than the leader's state was when it came there. */
+/** Subsequent reads are at least as recent as the leader's state when it received this request. */
 export function sync(path: string): Request<void> {
   return { type: Op.sync, write: (to) => void to.text(path), read: nothing };
 }
 
-/** A part of a transaction: the node is there. */
+/** Asserts within a transaction that the node exists. */
 export function check(path: string): Request<void> {
   return { type: Op.check, write: (to) => void to.text(path).int(ANY_VERSION), read: nothing };
 }
@@ -171,9 +169,9 @@ export function closeSession(): Request<void> {
 }
 
 /**
- * All of them in one transaction, or none.
+ * Applies the operations atomically.
  *
- * @returns the number of the first that was refused, and why; undefined when all were carried out
+ * @returns the index and error of the first rejected operation, or undefined on success
  */
 export function multi(
   parts: readonly Request<unknown>[],
@@ -194,16 +192,16 @@ export function multi(
         from.bool();
         from.int();
         if (type !== -1) {
-          // a delete and a check are answered by their heading alone
+          // The results of delete and check have only a header.
           if (type === Op.setData) readStat(from);
-          // some versions answer the newer kind of create like the older one
+          // Some versions answer create2 like create.
           else if (type === Op.create || type === Op.create2) from.text();
           if (type === Op.create2) readStat(from);
           continue;
         }
         hasFailed = true;
         const code = from.int();
-        // 0: it would have been carried out without a later one
+        // 0 means rolled back because of a later operation.
         if (code !== 0) return { index, refusal: new ZookeeperRejection(code) };
       }
       if (hasFailed) throw new RangeError('the transaction failed without an error code');
@@ -212,7 +210,6 @@ export function multi(
   };
 }
 
-/** Whether a server refused it, though it would have known a newer kind. */
 export function isUnimplemented(error: unknown): boolean {
   return error instanceof ZookeeperRejection && error.code === Code.unimplemented;
 }

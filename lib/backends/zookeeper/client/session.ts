@@ -1,3 +1,4 @@
+/** A ZooKeeper session that survives reconnections and failovers. */
 import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { within } from '../../../common/timeouts.js';
@@ -18,33 +19,31 @@ import {
   ZookeeperConnectionLoss,
 } from './zookeeper-failure.js';
 
-/** Where the servers are, and how long they are to keep a session of whom they hear nothing. */
 export interface SessionOptions extends TransportOptions {
   readonly hosts: readonly Host[];
   readonly timeoutMs: number;
 }
 
-/** Who is told what becomes of a session. */
 export interface SessionListener {
-  /** It goes on, by another connection. */
+  /** The session continues on a new connection. */
   onResumed(): void;
-  /** The servers have ended it, or do not let us go on with it; then its nodes are gone at its time-out. */
+  /** The session has expired, or cannot be resumed and loses its nodes at its timeout. */
   onExpired(): void;
   /** The ensemble has lost transactions that this session had seen. */
   onRollback?(): void;
 }
 
-/** @param isGone whether the node was removed; else anything may have happened */
+/** @param isGone true if the node was deleted; otherwise its state is unknown */
 export type WatchListener = (isGone: boolean) => void;
 
-/** A call waits that long for the connection to come back, so that a short interruption is none. */
+/** Calls wait this long for a reconnection, which hides short interruptions. */
 const RECONNECT_WAIT_MS = 500;
 const MIN_ATTEMPT_MS = 250;
 const MAX_ATTEMPT_MS = 2_000;
 const CLOSE_TIMEOUT_MS = 500;
-/** A connection that lasted no longer came to nothing. */
+/** A shorter-lived connection counts as a failed attempt. */
 const BRIEF_MS = 1_000;
-/** Of the pauses after such, which grow. */
+/** Caps the backoff after short-lived connections. */
 const MAX_BACKOFF_ROUND = 4;
 
 interface PendingCall {
@@ -53,24 +52,23 @@ interface PendingCall {
   readonly timer: Timer;
 }
 
-/** One session, over as many connections as it takes. Each call settles: at the latest when its connection ends. */
+/** States: connected ⇄ reconnecting, then ended. Every call settles, at the latest when its connection closes. */
 export class Session {
   private connection: Connection | undefined;
   private readonly waiting = new Set<PendingCall>();
   private readonly watchers = new Map<string, Set<WatchListener>>();
   private lastZxid = 0n;
   /**
-   * When the last request was sent that a majority has carried out: the servers keep the session for its time-out from there.
-   * Reads prove nothing, because a leader that was deposed answers them for a while, and `sync` as well.
+   * The send time of the last committed request. The session lasts at least its timeout from then. Reads and `sync`
+   * prove nothing, because a deposed leader answers them for a while.
    */
   committedAtMs = -Infinity;
   private usedAtMs = 0;
   private briefInARow = 0;
-  /** Ends the attempt that is under way. */
+  /** Aborts the connection attempt in flight. */
   private readonly ending = new AbortController();
   private end: Error | undefined;
   private wakeUp: (() => void) | undefined;
-  /** Why there is no connection. */
   private lastError: Error = new Error('there is no connection yet');
 
   private constructor(
@@ -80,9 +78,9 @@ export class Session {
   ) {}
 
   /**
-   * Begins one at the first server that accepts it.
+   * Opens a session on the first server that accepts it.
    *
-   * @throws ZookeeperSilence with what each of them said
+   * @throws ZookeeperConnectionLoss with the error of each server
    */
   static async begin(options: SessionOptions, listener: SessionListener): Promise<Session> {
     const session = new Session(
@@ -109,7 +107,7 @@ export class Session {
     return this.ticket.id;
   }
 
-  /** What the servers made of the time-out that was asked for. */
+  /** The negotiated timeout. */
   get timeoutMs(): number {
     return this.ticket.timeoutMs;
   }
@@ -125,8 +123,7 @@ export class Session {
   }
 
   /**
-   * Calls back once when something happens to the node, or nothing can be heard any more. To be asked for in the same turn
-   * as the request that sets the watch.
+   * Calls the listener once, on an event or a disconnection. Call in the same tick as the request that sets the watch.
    */
   watch(path: string, listener: WatchListener): void {
     const listeners = this.watchers.get(path);
@@ -134,17 +131,17 @@ export class Session {
     else this.watchers.set(path, new Set([listener]));
   }
 
-  /** @returns whether nobody is left who listens there */
+  /** @returns true if the path has no listeners left */
   unwatch(path: string, listener: WatchListener): boolean {
     const listeners = this.watchers.get(path);
     if (listeners?.delete(listener) && listeners.size === 0) this.watchers.delete(path);
     return !this.watchers.has(path);
   }
 
-  /** Ends it at the servers as well, with all its nodes. */
+  /** Ends the session on the server, which deletes its ephemeral nodes. */
   async close(): Promise<void> {
     const { connection } = this;
-    // whatever comes of it, the servers end it at its time-out
+    // If this fails, the session expires at its timeout.
     if (!this.end && connection)
       await within(this.options.clock, CLOSE_TIMEOUT_MS, connection.send(closeSession())).catch(
         () => undefined,
@@ -152,7 +149,7 @@ export class Session {
     this.disconnect();
   }
 
-  /** Lets the servers end it at its time-out; what it has there stays until then. */
+  /** Leaves the session and its nodes to expire. */
   disconnect(): void {
     this.finish(new ZookeeperConnectionLoss('the session was closed', false));
   }
@@ -189,11 +186,11 @@ export class Session {
     pending.reject(reason);
   }
 
-  /** @param round of all hosts: each gives them more time, for those that are far away */
+  /** @param round the number of passes over all hosts; each allows more time, for distant servers */
   private connect(host: Host, round: number): Promise<Connection> {
     const { options, ticket } = this;
     const shareMs = Math.max(MIN_ATTEMPT_MS, ticket.timeoutMs / 3 / options.hosts.length);
-    // without a session there is none to lose
+    // A new session cannot expire during a slow attempt.
     const limitMs = ticket.id === 0n ? MAX_ATTEMPT_MS : Math.min(MAX_ATTEMPT_MS, shareMs * 2 ** round);
     const listener = {
       onEvent: (path: string, isGone: boolean) => this.notify(path, isGone),
@@ -225,18 +222,18 @@ export class Session {
     this.lastError = new Error(`${nameOf(host)}: ${reason.message}`);
     const isAuthFailure = isRejection(reason, Code.authFailed);
     if (isAuthFailure) this.finish(reason);
-    // whoever watches has to look: what happens from here on is not told
+    // Watches are lost with the connection, so listeners must read again.
     for (const path of this.watchers.keys()) this.notify(path, false);
     if (isAuthFailure) this.listener.onExpired();
     else if (!this.end) void this.resume(host);
   }
 
-  /** Goes on at another server, until one says that it is too late. */
+  /** Tries the servers in rotation until one resumes the session or reports it expired. */
   private async resume(last: Host): Promise<void> {
     const { hosts } = this.options;
-    // the one that we come from is the last to be asked
+    // The server that just failed is tried last.
     const order = [...shuffled(hosts.filter((host) => host !== last)), last];
-    // a server that accepts us and hangs up again is no better than one that is away
+    // Also backs off from servers that accept and then disconnect.
     if (this.briefInARow > 1) await this.pause(Math.min(this.briefInARow - 1, MAX_BACKOFF_ROUND));
     for (let attempt = 0; !this.end; attempt++) {
       const round = Math.floor(attempt / order.length);

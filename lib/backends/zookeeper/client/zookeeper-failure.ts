@@ -1,4 +1,5 @@
-/** What a server answers instead of a result, by number. */
+/** ZooKeeper's error codes, and the errors of the client. */
+
 export const Code = {
   unimplemented: -6,
   noNode: -101,
@@ -33,7 +34,7 @@ const MESSAGES: ReadonlyMap<number, string> = new Map([
   [-127, 'it is overloaded'],
 ]);
 
-/** A server refused; nothing was changed. */
+/** The server rejected the request; nothing was changed. */
 export class ZookeeperRejection extends Error {
   override readonly name = 'ZookeeperRefusal';
 
@@ -42,11 +43,11 @@ export class ZookeeperRejection extends Error {
   }
 }
 
-/** There was no answer: no connection, or it broke. */
+/** The request got no usable response. */
 export class ZookeeperConnectionLoss extends Error {
   override readonly name = 'ZookeeperSilence';
 
-  /** @param wasSent whether a server may have carried it out */
+  /** @param wasSent whether the request may have been applied */
   constructor(
     message: string,
     readonly wasSent: boolean,
@@ -56,15 +57,14 @@ export class ZookeeperConnectionLoss extends Error {
   }
 }
 
-/** Whether a server refused for that reason. */
 export function isRejection(error: unknown, code: number): boolean {
   return error instanceof ZookeeperRejection && error.code === code;
 }
 
-/** What an error says. By its shape: one of another realm, as in Jest, is no instance of our `Error`. */
+/** Avoids `instanceof`, which fails for errors from another realm, as in Jest. */
 export function messageOf(error: unknown): string {
   const { message = '', errors = [] } = (error ?? {}) as { message?: unknown; errors?: readonly unknown[] };
   if (message !== '') return String(message);
-  // a host with several addresses, of which none answers
+  // An AggregateError from a host with several addresses.
   return errors.length > 0 ? messageOf(errors[0]) : 'it cannot be reached';
 }

@@ -1,3 +1,4 @@
+/** Stores job logs in PostgreSQL or MySQL. */
 import { tableText } from '../../../sql/schema/feature-table.js';
 import { JOBS } from '../../../sql/schema/job-table.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -35,12 +36,12 @@ const DIALECTS: Readonly<Record<SqlLink['kind'], Dialect>> = {
   },
 };
 
-/** The end of a line: written as it is, because not every server takes `\n` for one. */
+/** A literal newline, because not every server interprets `\n`. */
 const NEWLINE = `'\n'`;
-/** A row of it is one log; several processes may make it at once. */
+/** Concurrent creation of the table can fail. */
 const MAX_CREATE_ATTEMPTS = 3;
 
-/** Records in a table beside those of the locks. */
+/** Keeps one row per log and appends with an atomic upsert. Creates the table on first use. */
 export class SqlJobLogStore implements JobLogStore {
   private readonly dialect: Dialect;
   private readonly table: string;
@@ -71,7 +72,7 @@ export class SqlJobLogStore implements JobLogStore {
     }
   }
 
-  /** Whoever was refused may have no table yet. */
+  /** Runs after a rejection, which may mean that the table is missing. */
   private async createTable(refusal: BackendError): Promise<void> {
     const text = tableText(this.table, JOBS, this.link.kind);
     for (let attempt = 1; !this.isCreated; attempt++) {
@@ -80,7 +81,7 @@ export class SqlJobLogStore implements JobLogStore {
           await this.link.ask({ what: 'create the job records table', text, values: [] });
         this.isCreated = this.link.creates;
       } catch {
-        // somebody else may be making it
+        // Another process may be creating it.
       }
       if (this.isCreated || (this.link.creates && attempt < MAX_CREATE_ATTEMPTS)) continue;
       const why = refusal.said ?? refusal.message;
@@ -105,12 +106,12 @@ export class SqlJobLogStore implements JobLogStore {
       await this.query('record a job', this.appendStatement, values);
       return this.query('read the job records', read, values);
     }
-    // what was there when the statement began is read of the others, so the changed log comes from the change
+    // The SELECT sees the snapshot from before the insert, so the changed log comes from RETURNING.
     const text = `WITH added AS (${this.appendStatement} RETURNING name, nth, base, tail) ${read} AND name <> :name UNION ALL SELECT ${PAGE} FROM added`;
     return this.query('record a job', text, values);
   }
 
-  /** In the order in which MySQL carries out changes: by then `nth` has to be the old one. */
+  /** MySQL applies assignments in order, so `nth` changes after those that read it. */
   private get appendStatement(): string {
     const { now, upsert } = this.dialect;
     const own = this.dialect.returns ? 'own.' : '';
@@ -124,7 +125,7 @@ export class SqlJobLogStore implements JobLogStore {
         changed_at = CURRENT_TIMESTAMP`;
   }
 
-  /** Names in the place of values, of which each kind of server has its own form. */
+  /** Binds `:name` parameters. An array expands to the contents of an IN list. */
   private query(
     what: string,
     named: string,
@@ -169,7 +170,7 @@ function listsOf(marks: readonly LogPosition[]): Record<string, readonly string[
 }
 
 function valuesOf({ log, entry, position, base = '' }: LogAppend): Record<string, string | number> {
-  // texts begin with 1
+  // SQL string positions start at 1.
   return { name: log, entry, base, nth: position.generation, length: position.length + 1 };
 }
 

@@ -1,33 +1,34 @@
+/** Reads and conditionally writes the versioned JSON rows of latches, barriers and counters. */
 import { createHash } from 'node:crypto';
 import { provideTable } from '../../../sql/schema/feature-table.js';
 import { CELLS } from '../../../sql/schema/cell-table.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { Bind, LatchProjection } from './latch-projection.js';
 
-/** What is in a cell, by the server's time in ms. */
+/** A document and the server's time of the read. */
 export interface StoredDocument {
   readonly nowMs: number;
-  /** Undefined when there is no such cell. */
+  /** Undefined if the row does not exist. */
   readonly version: string | undefined;
   readonly state: object | undefined;
 }
 
-/** A cell that is to be written, if its version is still the one that was found. */
+/** A compare-and-set on the row's version. */
 export interface DocumentWrite {
   readonly name: string;
   readonly expectedVersion: string | undefined;
   readonly version: string;
-  /** Undefined: there is to be no such cell. */
+  /** Undefined deletes the row. */
   readonly state: object | undefined;
   readonly untilMs: number;
 }
 
-/** So long as nobody needs a row any more, it does no harm; and an index would cost each write. */
+/** Writes between sweeps. Expired rows are harmless, and an index on the expiry would slow every write. */
 const SWEEP_INTERVAL = 1_000;
 /** The text of a read depends on the batch size; only those of the smallest batches are prepared. */
 const MAX_PREPARED_VALUES = 8;
 
-/** The statements on the table, each a transaction of its own. */
+/** Each statement is its own transaction. */
 export class DocumentTable {
   private writes = 0;
   private readonly names = new Map<string, string>();
@@ -102,12 +103,12 @@ export class DocumentTable {
     return changed !== '0';
   }
 
-  /** Never rejects: the next one will do. */
+  /** Never rejects: the next sweep finds the same rows. */
   private async sweep(): Promise<void> {
     const { link, table } = this;
     const what = 'delete expired latches and barriers';
     const isExpired = `expires < ${this.now}`;
-    // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
+    // MySQL locks every row that a DELETE examines, so the rows are selected first.
     const text = `SELECT name FROM ${table} WHERE ${isExpired} LIMIT ${SWEEP_INTERVAL}`;
     const names = await link.ask({ what, text, values: [] }).catch(() => []);
     if (names.length === 0) return;

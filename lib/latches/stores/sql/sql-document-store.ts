@@ -1,3 +1,4 @@
+/** Updates latch, barrier and counter documents atomically in PostgreSQL or MySQL. */
 import { randomBytes } from 'node:crypto';
 import { pause } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -10,10 +11,10 @@ import type { ReserveResult } from '../../latch-store.js';
 import { DocumentTable } from './document-table.js';
 import { LatchProjection } from './latch-projection.js';
 
-/** With messages it is for those that are lost. */
+/** With notifications, polling only covers lost ones. */
 const POLL_MS = 1_000;
 const POLL_WITHOUT_MESSAGES_MS = 250;
-/** Each time somebody else was faster; so with many processes it may take some. */
+/** Each conflict means that another process succeeded, so contention can take many attempts. */
 const MAX_ATTEMPTS = 100;
 const MAX_JITTER_MS = 10;
 /** For a larger batch, reading the whole latch once is cheaper than a search per member. */
@@ -27,8 +28,8 @@ interface Pending {
 }
 
 /**
- * Cells as rows of a table: read, changed here, and written if nobody else has changed them meanwhile. All that this process
- * wants of a cell while it is at it goes into the next write.
+ * Uses optimistic concurrency: reads a row, changes it locally, and writes it if its version is unchanged. Local
+ * updates that arrive meanwhile share the next write.
  */
 export class SqlDocumentStore implements AtomicDocumentStore {
   readonly pollMs: number;
@@ -111,7 +112,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
       });
       if (!cell) return results;
       const version = `${this.nonce}${(++this.writes).toString(36)}`;
-      // a BIGINT has no end
+      // BIGINT cannot store Infinity.
       const untilMs = Math.ceil(Math.min(cell.untilMs, Number.MAX_SAFE_INTEGER));
       if (
         await this.table.write(
@@ -138,9 +139,9 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     return new LatchProjection(members, this.link.kind === 'postgres');
   }
 
-  /** Never rejects: who hears nothing asks. */
+  /** Never rejects: waiters also poll. */
   private async notify(subscribers: readonly string[], version: string): Promise<void> {
-    // whom the server cannot tell may at least be in this process
+    // A subscriber without a channel can still be notified if it is in this process.
     for (const subscriber of subscribers)
       if (subscriber.startsWith('|')) this.emitter.receive(`${subscriber.slice(1)} `);
     const others = subscribers.filter((subscriber) => !subscriber.startsWith('|'));

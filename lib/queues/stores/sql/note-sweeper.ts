@@ -1,3 +1,4 @@
+/** Deletes expired rows from the table of queue metadata ("notes"). */
 import type { SqlLink } from '../../../spi/server-link.js';
 import { ROUTINE_DIALECTS, placeholders } from '../../../sql/schema/queues/routine.js';
 

@@ -1,3 +1,4 @@
+/** Creates and calls the stored routines of queues. */
 import { createHash } from 'node:crypto';
 import { provide, provideTable } from '../../../sql/schema/feature-table.js';
 import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
@@ -17,10 +18,10 @@ import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tabl
 
 export type RoutineValue = string | number;
 
-/** Refusals that say nothing about the schema. */
+/** Rejections that say nothing about the schema. */
 const TRANSIENT = [TRANSIENT_REFUSALS.starting, TRANSIENT_REFUSALS.connections];
 
-/** The tables and routines of queues in one database. */
+/** Falls back to the version 1 routines if the current ones are missing and cannot be created. */
 export class QueueRoutines {
   private readonly isPostgres: boolean;
   /** The beginning of each call, and by what name a connection of PostgreSQL prepares it. */
@@ -52,9 +53,9 @@ export class QueueRoutines {
   }
 
   /**
-   * Makes what is missing, where that is allowed.
+   * Creates missing objects, if allowed.
    *
-   * @throws BackendError that says what to do
+   * @throws BackendError with a remedy
    */
   async open(): Promise<void> {
     const { link } = this;
@@ -65,7 +66,7 @@ export class QueueRoutines {
       if (!(error instanceof BackendError) || error.isFinal) throw error;
       const cause = error.cause instanceof BackendError ? error.cause : error;
       const { message, said } = cause;
-      // without a word of the server, or while it starts
+      // The server is unreachable or still starting.
       if (said === undefined || message.includes(TRANSIENT_REFUSALS.starting))
         throw new BackendError(message, 'unknown', { cause });
       if (link.creates) throw error;
@@ -74,7 +75,7 @@ export class QueueRoutines {
     }
   }
 
-  /** What a routine answers. */
+  /** Returns the routine's result rows. */
   call(
     verb: RoutineKind,
     what: string,
@@ -137,7 +138,7 @@ export class QueueRoutines {
     return placeholders(this.link.kind, count).join(', ');
   }
 
-  /** For the command line client, which on MySQL has to be told where a procedure ends. */
+  /** The schema for a command-line client. MySQL's needs a delimiter for procedures. */
   private get script(): string {
     const definitions = queueDefinitions(this.link);
     if (this.isPostgres) return `${definitions.join(';\n')};`;

@@ -1,3 +1,4 @@
+/** The `QueueStore` for PostgreSQL and MySQL. */
 import { createHash } from 'node:crypto';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
@@ -36,18 +37,18 @@ import { QueueRoutines, type RoutineValue } from './queue-routines.js';
 import { executorOf } from './user-transaction.js';
 
 const NO_REQUEST_ID: RequestId = { sender: '', number: 0 };
-/** Where nobody tells those who wait: how often a queue is asked for at first, and after a while. */
+/** Bounds of the poll interval when notifications are unavailable. */
 const MIN_POLL_MS = 10;
 const MAX_POLL_MS = 250;
-/** More than any number of messages, and longer than any time. */
+/** Exceeds any message count or duration. */
 const NO_LIMIT = 1e15;
 /** Limits of one statement. */
 const MAX_ROWS = 200;
 const MAX_INSERT_BYTES = 500_000;
-/** Anything else is no message's id, and MySQL would refuse it as a parameter. */
+/** Other strings cannot be message IDs, and MySQL would reject them as parameters. */
 const MESSAGE_ID = /^[\w-]{1,64}$/;
 
-/** A step on a queue, as its routine takes it. */
+/** The arguments of the step routine. */
 interface StepRequest {
   readonly rules?: QueueRules;
   readonly take?: number;
@@ -61,18 +62,18 @@ interface StepRequest {
 }
 
 interface StepResult extends ReceiveResponse {
-  /** How many were taken, removed or put back. */
+  /** The number of messages received, purged or redriven. */
   readonly count: number;
 }
 
-/** Queues in tables of a database; `tables.ts` has the format. */
+/** Each routine call is one transaction. `lib/sql/schema/queues/tables.ts` describes the format. */
 export class SqlQueueStore implements QueueStore {
   private readonly subscription: ChannelSubscription;
   private readonly routines: QueueRoutines;
   private readonly reader: QueueReader;
   private readonly sweeper: NoteSweeper;
   private readonly outboxInsert: string;
-  /** By queue, where nobody tells: when it is asked for again. */
+  /** The current poll interval of each queue. */
   private readonly pollsMs = new Map<string, number>();
 
   constructor(
@@ -86,7 +87,7 @@ export class SqlQueueStore implements QueueStore {
     this.sweeper = new NoteSweeper(link, names.notes);
     this.outboxInsert = outboxInsert(link.kind, names);
     this.subscription = link.listen({
-      // behind the name is what tells one message from the next
+      // The suffix after the queue name only makes the notification unique.
       receive: (message) => listener.wake(message.slice(0, message.indexOf('#'))),
       missed: () => listener.wakeAll(),
     });
@@ -305,14 +306,14 @@ export class SqlQueueStore implements QueueStore {
     return `${this.prefix}:${queue}`;
   }
 
-  /** Whom the server cannot tell may at least be in this process. */
+  /** Wakes this process's consumers when the server has no notifications. */
   private notifyLocal(queue: string): void {
     if (this.subscription.channel !== '') return;
     this.pollsMs.delete(queue);
     this.listener.wake(queue);
   }
 
-  /** More and more seldom, as long as nothing comes. */
+  /** Backs off while the queue stays empty. */
   private pollAfter(queue: string, { taken, nextMs }: ReceiveResponse, wanted: number): number {
     const pollMs = taken.length > 0 ? MIN_POLL_MS : (this.pollsMs.get(queue) ?? MIN_POLL_MS);
     if (taken.length < wanted) this.pollsMs.set(queue, Math.min(1.5 * pollMs, MAX_POLL_MS));
@@ -349,7 +350,7 @@ function fieldsOf(message: NewMessage): readonly RoutineValue[] {
   ];
 }
 
-/** Of the same length for all texts. */
+/** A fixed-length hash with a type prefix. */
 function hashOf(letter: string, text: string): string {
   return letter + createHash('sha256').update(text).digest('base64url').slice(0, 27);
 }

@@ -1,3 +1,4 @@
+/** Adapts a user-supplied database transaction for transactional pushes. */
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { QueueTransaction } from '../../queue-store.js';
 

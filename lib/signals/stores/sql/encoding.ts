@@ -1,14 +1,15 @@
-/** In signs that every database and each of its sessions takes as they are. */
+/** Encodes signals and their names as ASCII that is safe in every database encoding and SQL mode. */
+
 export function encodeContent(envelope: string): string {
   return Buffer.from(envelope).toString('base64');
 }
 
-/** What was {@link encodeContent}; answers are sent as they are. */
+/** Acknowledgements start with `=` and are not encoded. */
 export function decodeContent(text: string): string {
   return text.startsWith('=') ? text : Buffer.from(text, 'base64').toString();
 }
 
-/** What has another meaning to a database, or is no ASCII, is written as `~` and four digits. */
+/** Writes special and non-ASCII characters as `~` and four hex digits. */
 export function escapeName(name: string): string {
   return name.replace(
     /[^A-Za-z0-9.-]/g,

@@ -1,19 +1,18 @@
+/** Chooses how often a subscriber polls for signals. */
 import type { Clock } from '../../../common/clock.js';
 
 const MIN_MS = 25;
 const MAX_MS = 250;
-/** With messages it is for those that are lost. */
+/** With notifications, polling only covers lost ones. */
 const SAFETY_POLL_MS = 1_000;
-/** So long a listener asks for itself that was not told of a letter. */
+/** After a missed notification, the subscriber polls quickly for this long. */
 const FALLBACK_MS = 60_000;
 
-/** How often a listener asks whether there is something for it. */
 export class PollInterval {
   private pauseMs = MIN_MS;
   private wasNotified = true;
   private pollUntilMs: number;
 
-  /** @param lacksNotifications whether nobody can tell it anything */
   constructor(
     lacksNotifications: boolean,
     private readonly clock: Clock,
@@ -21,17 +20,16 @@ export class PollInterval {
     this.pollUntilMs = lacksNotifications ? Infinity : -Infinity;
   }
 
-  /** Whether it has to ask each time. */
+  /** Whether notifications are unavailable or unreliable. */
   get mustPoll(): boolean {
     return this.clock.now() < this.pollUntilMs;
   }
 
-  /** There was a message. */
   recordNotification(): void {
     this.wasNotified = true;
   }
 
-  /** How long after this visit the next one is due. */
+  /** Returns the delay until the next sync. */
   nextMs(hasNewSubscriptions: boolean, hasMessages: boolean): number {
     if (hasMessages && !this.wasNotified)
       this.pollUntilMs = Math.max(this.pollUntilMs, this.clock.now() + FALLBACK_MS);

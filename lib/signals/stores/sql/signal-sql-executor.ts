@@ -1,3 +1,4 @@
+/** Runs statements on the signal tables and sweeps their expired rows. */
 import type { SqlLink } from '../../../spi/server-link.js';
 import { provideTables, type SignalTables } from '../../../sql/schema/signal-tables.js';
 
@@ -8,12 +9,11 @@ export type BuildStatement = (bind: Bind) => string;
 
 /** A statement may have 65,535 values. */
 const MAX_ROWS = 5_000;
-/** So many visits and signals, and what nobody needs any more is looked for. */
+/** The number of syncs and publications between sweeps. */
 const SWEEP_INTERVAL = 500;
-/** An ear gets letters for so long after its lease: by then every step has ended that could have prolonged it. */
+/** A subscriber still receives signals for this long after its lease, until any renewal in flight has ended. */
 export const GRACE_MS = 10_000;
 
-/** The tables, and what databases say differently. */
 export class SignalSqlExecutor {
   readonly isPostgres: boolean;
   /** The server's time in ms. */
@@ -45,7 +45,7 @@ export class SignalSqlExecutor {
     return this.link.ask({ what, text, values });
   }
 
-  /** @returns whether there was something to change */
+  /** @returns whether a row was affected */
   async change(what: string, build: BuildStatement): Promise<boolean> {
     const changed = await this.query(
       what,
@@ -54,13 +54,12 @@ export class SignalSqlExecutor {
     return this.isPostgres ? changed.length > 0 : changed[0] !== '0';
   }
 
-  /** Adds rows, and leaves those alone that are there. */
   async insertIgnore(what: string, build: BuildStatement): Promise<void> {
     const [into, unless] = this.isPostgres ? ['INTO', ' ON CONFLICT DO NOTHING'] : ['IGNORE INTO', ''];
     await this.query(what, (bind) => `INSERT ${into} ${build(bind)}${unless}`);
   }
 
-  /** Everything of these ears. A sender who writes to one of them holds its row, so that is waited for. */
+  /** Also deletes their subscriptions and inboxes. Waits for publishers that have locked their rows. */
   async removeSubscribers(what: string, subscribers: readonly string[]): Promise<void> {
     const { tables } = this;
     await this.query(what, (bind) =>
@@ -72,7 +71,7 @@ export class SignalSqlExecutor {
         : `DELETE ears, waits, mail FROM ${tables.ears} AS ears LEFT JOIN ${tables.waits} AS waits ON waits.ear = ears.ear
             LEFT JOIN ${tables.mail} AS mail ON mail.box = ears.ear WHERE ears.ear IN ${listOf(subscribers, bind)}`,
     );
-    // a statement of PostgreSQL does not see what was written while it waited
+    // A PostgreSQL statement does not see rows that were written while it waited.
     if (this.isPostgres)
       await this.query(
         what,
@@ -80,12 +79,11 @@ export class SignalSqlExecutor {
       );
   }
 
-  /** Notes that a step was made. */
   recordOperation(): void {
     if (++this.operations % SWEEP_INTERVAL === 0) void this.sweep();
   }
 
-  /** Never rejects: the next one will do. */
+  /** Never rejects. */
   private async sweep(): Promise<void> {
     const { tables, now } = this;
     const what = 'delete expired signals';
@@ -93,7 +91,7 @@ export class SignalSqlExecutor {
       const dead = `SELECT ear FROM ${tables.ears} WHERE expires < ${now} - ${2 * GRACE_MS} LIMIT 1000`;
       const subscribers = await this.query(what, () => dead);
       if (subscribers.length > 0) await this.removeSubscribers(what, subscribers);
-      // MySQL would lock all rows that a DELETE looks at, and everybody would wait for them
+      // MySQL locks every row that a DELETE examines, so the rows are selected first.
       const over = `SELECT CONCAT(box, ' ', id) FROM ${tables.mail} WHERE expires < ${now} LIMIT 1000`;
       const mail = (await this.query(what, () => over)).map((row) => row.split(' ') as [string, string]);
       if (mail.length === 0) return;
@@ -102,7 +100,7 @@ export class SignalSqlExecutor {
         return `DELETE FROM ${tables.mail} WHERE (box, id) IN (${keys}) AND expires < ${now}`;
       });
     } catch {
-      // there is time
+      // The next sweep finds the same rows.
     }
   }
 }
@@ -112,7 +110,7 @@ export function listOf(values: readonly string[], bind: Bind): string {
   return `(${values.map((value) => bind(value)).join(', ')})`;
 }
 
-/** In parts that a statement can take. */
+/** Splits rows into chunks that fit one statement. */
 export function* slicesOf<T>(all: readonly T[]): Iterable<readonly T[]> {
   for (let from = 0; from < all.length; from += MAX_ROWS) yield all.slice(from, from + MAX_ROWS);
 }

@@ -1,3 +1,4 @@
+/** Writes signals to the subscribers' inboxes and collects their acknowledgements. */
 import type { Address } from '../../signal-envelope.js';
 import { MAX_UNACKED_BYTES, CLAIM_TTL_MS, type PublishRequest } from '../../signal-store.js';
 import { retainedBox, waitKey } from './sql-subscriber.js';
@@ -5,12 +6,11 @@ import { GRACE_MS, listOf, type Bind, type SignalSqlExecutor } from './signal-sq
 import { escapeName, encodeContent } from './encoding.js';
 import { UnicastClaimBatcher } from './unicast-claim-batcher.js';
 
-/** PostgreSQL carries messages of less than 8,000 bytes; for a longer letter it is told that there is one. */
+/** NOTIFY payloads must be under 8,000 bytes. A longer signal is announced by an empty notification. */
 const MAX_NOTIFY_LENGTH = 7_900;
-/** A listener has it in seconds, or is forgotten with all that is its own; this is for what nobody clears away. */
+/** Only matters for orphaned rows: a signal is normally acknowledged in seconds, or deleted with its subscriber. */
 const MESSAGE_TTL_MS = 2 * 86_400_000;
 
-/** What senders do. */
 export class SqlPublisher {
   private readonly claims: UnicastClaimBatcher;
 
@@ -38,7 +38,7 @@ export class SqlPublisher {
     const reached = ears.filter((subscriber) => !isFull.has(subscriber));
     if (reached.length === 0) return [];
     await this.deliver(id, content, reached, isUnicast);
-    // a signal for one is worth waiting for whoever may come back
+    // A unicast signal also waits for stalled subscribers, which may recover.
     const awaited = reached.filter((subscriber) => isUnicast || !isAsleep.has(subscriber));
     return awaited.map((subscriber) =>
       subscriber.slice(subscriber.indexOf(':') + 1, subscriber.lastIndexOf('.')),
@@ -49,7 +49,7 @@ export class SqlPublisher {
     return this.claims.take(id, taker);
   }
 
-  /** The answers that came since the last time, where nobody can tell them. */
+  /** Polls for new acknowledgements when notifications are unavailable. */
   async collect(): Promise<readonly string[]> {
     const { executor, address } = this;
     const { mail } = executor.tables;
@@ -61,7 +61,7 @@ export class SqlPublisher {
     if (rows.length === 0) return [];
     const ids = rows.map((row) => row.slice(0, row.indexOf(' ')));
     const deletion = `DELETE FROM ${mail} WHERE box = `;
-    // those that stay come again, which does no harm
+    // If this fails they are read again, which is harmless.
     await executor
       .query(what, (bind) => `${deletion}${bind(address.mark)} AND id IN ${listOf(ids, bind)}`)
       .catch(() => undefined);
@@ -95,7 +95,7 @@ export class SqlPublisher {
     };
   }
 
-  /** Into their boxes, and as a message to those who can be told. */
+  /** Inserts the signal into each inbox, and notifies the subscribers that have a channel. */
   private async deliver(
     id: string,
     content: string,
@@ -108,7 +108,7 @@ export class SqlPublisher {
       isForOne
         ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS} UNION ALL `
         : '';
-    // nobody would clear away a letter to an ear that is just leaving; MySQL holds the rows by itself
+    // Avoids orphaned rows for a subscriber that is being removed. MySQL locks the rows implicitly.
     const held = executor.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
     const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${untaken(bind)}
       SELECT ear, ${bind(id)}, ${bind(content)}, ${now}, ${now} + ${MESSAGE_TTL_MS}

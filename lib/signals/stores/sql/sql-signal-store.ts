@@ -1,3 +1,4 @@
+/** The signal store for PostgreSQL and MySQL. */
 import { randomBytes } from 'node:crypto';
 import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -11,17 +12,17 @@ import { SignalSqlExecutor, type Bind } from './signal-sql-executor.js';
 import { SqlPublisher } from './sql-publisher.js';
 import { decodeContent } from './encoding.js';
 
-/** Whoever has not heard its own message by then asks. */
+/** The store falls back to polling if its test notification takes longer. */
 const ECHO_MS = 1_000;
-/** A listener that asks for itself, and a sender that does, need a few turns. */
+/** Allows for several polls by both subscriber and publisher. */
 const MAX_ACK_DELAY_MS = 2_000;
 
 /**
- * Signals in tables. A letter is in the box of each listener until that has answered, so whatever is lost on the way is found
- * there; PostgreSQL tells of it as well. Where nobody can be told anything, listeners and senders ask.
+ * A signal stays in each subscriber's inbox until it is acknowledged, so a lost notification only delays it. Without
+ * PostgreSQL's notifications, subscribers and publishers poll.
  *
- * A step is a few statements, and each of these is a transaction. What is remembered is written before it is looked who waits,
- * and who begins to wait is written before it is looked what is remembered: so one of them sees the other.
+ * Each statement is its own transaction. A publisher retains before it reads the subscriptions, and a subscriber
+ * subscribes before it reads the retained signals, so at least one sees the other.
  */
 export class SqlSignalStore implements SignalStore {
   readonly address: Address;
@@ -75,7 +76,7 @@ export class SqlSignalStore implements SignalStore {
     );
   }
 
-  /** One after the other, also when a caller has given up: a late statement of one could undo what the next has written. */
+  /** Runs serially even after a caller's timeout, because a late statement could undo the next sync. */
   sync(visit: SyncRequest): Promise<SyncResponse> {
     const sequence = ++this.syncCount;
     const response = this.lastSync.then(() => {
@@ -99,7 +100,7 @@ export class SqlSignalStore implements SignalStore {
     if (acks.length > 0) await subscriber.acknowledge(listener, acks);
     const readsInbox = fetchesUnacked || pollInterval.mustPoll;
     if (leaseMs === 0) {
-      // what came too late is answered all the same: its sender waits for that
+      // Late signals are still acknowledged, because their publishers are waiting.
       const late = readsInbox ? await subscriber.inbox() : [];
       await subscriber.leave();
       return { wasKnown: true, envelopes: late, found: [] };
@@ -132,7 +133,7 @@ export class SqlSignalStore implements SignalStore {
   }
 }
 
-/** A channel proves nothing: a pooler in between may look like the server, and then nobody hears what is told there. */
+/** Sends a test notification, because a connection pooler may accept LISTEN and deliver nothing. */
 async function receivesNotifications(
   link: SqlLink,
   executor: SignalSqlExecutor,

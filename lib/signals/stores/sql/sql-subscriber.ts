@@ -6,7 +6,10 @@ import { escapeName, decodeContent } from './encoding.js';
 
 const ACK_TTL_MS = 60_000;
 
-/** A listener as the tables know it. One that was forgotten, or has left, comes back as another: no late step can touch it. */
+/**
+ * Maintains a subscriber's registration, subscriptions and inbox in the signal tables. After expiring or leaving, it
+ * registers under a new ID, so that delayed statements cannot affect it.
+ */
 export class SqlSubscriber {
   private id = '';
   private generation = 0;
@@ -20,7 +23,7 @@ export class SqlSubscriber {
     private readonly clock: Clock,
   ) {}
 
-  /** @returns false when the server does not know it, or no longer */
+  /** @returns false if the subscriber had to be registered anew */
   async renew(listener: string, leaseMs: number): Promise<boolean> {
     const { executor, clock } = this;
     const { ears } = executor.tables;
@@ -50,7 +53,7 @@ export class SqlSubscriber {
     this.id = '';
   }
 
-  /** @returns what it had waited for already */
+  /** @returns the names that were already subscribed */
   async subscribe(names: readonly string[]): Promise<ReadonlySet<string>> {
     const { executor, id } = this;
     const { waits } = executor.tables;
@@ -85,7 +88,7 @@ export class SqlSubscriber {
     }
   }
 
-  /** Those that have no answer yet. */
+  /** Returns the unacknowledged signals. */
   async inbox(): Promise<readonly string[]> {
     const { executor } = this;
     if (this.id === '') return [];
@@ -93,7 +96,7 @@ export class SqlSubscriber {
     return (await executor.query('poll for signals', (bind) => select + bind(this.id))).map(decodeContent);
   }
 
-  /** What is remembered, the latest first, by the names that it was looked for by. */
+  /** Returns the retained signals for each name or pattern, newest first. */
   async retained(lookups: SyncRequest['added']): Promise<ReadonlyMap<string, readonly string[]>> {
     const { executor, prefix } = this;
     const kept = new Map<string, readonly string[]>();
@@ -116,7 +119,7 @@ export class SqlSubscriber {
     }
     for (const { name, maxRetained } of wanted.filter((look) => look.name.includes('*'))) {
       const parts = name.split('.');
-      // with as many dots as the pattern has, each % stands for one part
+      // With the number of dots fixed, each % matches one segment.
       const like = parts.map((part) => (part === '*' ? '%' : escapeName(part))).join('.');
       const dots = `LENGTH(id) - LENGTH(REPLACE(id, '.', '')) = ${parts.length - 1}`;
       const rows = await executor.query(
@@ -129,7 +132,7 @@ export class SqlSubscriber {
     return kept;
   }
 
-  /** Tells the senders, and is done with their letters then. */
+  /** Sends the acknowledgements, then deletes the signals from the inbox. */
   async acknowledge(listener: string, acks: SyncRequest['acks']): Promise<void> {
     const { executor } = this;
     const { mail } = executor.tables;
@@ -158,7 +161,7 @@ export class SqlSubscriber {
   }
 }
 
-/** Of a name or pattern that somebody waits for. */
+/** The stored key of a subscribed name or pattern. */
 export function waitKey(prefix: string, name: string): string {
   return `${prefix}:${escapeName(name)}`;
 }

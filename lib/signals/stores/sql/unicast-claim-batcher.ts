@@ -9,12 +9,12 @@ interface Pending {
   readonly reject: (error: unknown) => void;
 }
 
-/** Who has taken signals that are for one alone. What is wanted while a step is under way goes into the next one together. */
+/** Decides which subscriber gets each unicast signal. Claims that arrive during a request share the next one. */
 export class UnicastClaimBatcher {
   private pending: Pending[] = [];
   private isBusy = false;
 
-  /** @param box where their ids are, each with its taker, or '' */
+  /** @param box the mailbox that maps signal IDs to their claimant, or to '' while unclaimed */
   constructor(
     private readonly executor: SignalSqlExecutor,
     readonly box: string,
@@ -50,14 +50,14 @@ export class UnicastClaimBatcher {
     this.isBusy = false;
   }
 
-  /** @returns who has them now */
+  /** @returns the winning claimant by signal ID */
   private async claimAll(ids: readonly string[], claimant: string): Promise<ReadonlyMap<string, string>> {
     const { executor, box } = this;
     const { mail } = executor.tables;
     const what = 'claim a signal';
     const areThese = (bind: Bind): string =>
       `box = ${bind(box)} AND id IN ${listOf(ids, bind)} AND expires > ${executor.now}`;
-    // several who want the same ones lock them in the same order; MySQL goes by the index anyhow
+    // A consistent lock order prevents deadlocks. MySQL locks in index order anyway.
     const areFree = (bind: Bind): string =>
       executor.isPostgres
         ? `box = ${bind(box)} AND id IN (SELECT id FROM ${mail} WHERE content = '' AND ${areThese(bind)} ORDER BY id FOR UPDATE)`

@@ -1,12 +1,13 @@
+/** Generates the SQL that dead-letters, expires and redrives messages. */
 import type { Type } from './routine.js';
 import { NEVER, type QueueState } from './state.js';
 
-/** When a dead letter that there was no room for is tried again. */
+/** The retry delay when the dead-letter queue is full. */
 const STUCK_US = 10_000_000;
 /** The number of expired dead letters that one operation deletes. */
 const SWEPT = 100;
 
-/** The row of the queue of dead letters: as in the other one, and those that were added. */
+/** Variables for the dead-letter queue's row and for newly added messages. */
 export const DEAD_VARIABLES: Readonly<Record<string, Type>> = {
   d_last: 'number',
   // those that are not counted in `d_usual`
@@ -21,11 +22,10 @@ export const DEAD_VARIABLES: Readonly<Record<string, Type>> = {
   d_swept: 'number',
 };
 
-/** The parts of a step on a queue that have to do with its dead letters. */
 export class DeadLetters {
   constructor(private readonly state: QueueState) {}
 
-  /** Their row is locked behind that of the queue itself. */
+  /** Locks the dead-letter queue's row, always after that of the source queue. */
   read(): string {
     const { sql, names } = this.state;
     const row = `SELECT q.last, q.high + q.low + q.later + q.flying + q.behind, q.usual, q.usual_from, q.ears
@@ -95,7 +95,7 @@ export class DeadLetters {
           END IF;`;
   }
 
-  /** One of them goes back, as if it were new. */
+  /** Resets a redriven message and removes it from the dead-letter count. */
   takeOut(): string {
     return `SET v_ends = ${NEVER};
         SET v_death = '';

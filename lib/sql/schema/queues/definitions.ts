@@ -1,3 +1,4 @@
+/** The names, versions and definitions of all queue tables and routines. */
 import type { SqlLink } from '../../../spi/server-link.js';
 import { listenFunction, tellFunction } from './notify-functions.js';
 import { push } from './push.js';
@@ -6,21 +7,19 @@ import { QueueState, type QueueNames } from './state.js';
 import { step } from './step.js';
 import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
 
-/** Where the tables and routines are. */
 export type SqlNamespace = Pick<SqlLink, 'kind' | 'nameOf'>;
 
-/** Something that a database has to have, besides tables. */
 export interface QueueRoutine {
-  /** Full and quoted. */
+  /** Qualified and quoted. */
   readonly name: string;
   readonly definition: string;
-  /** A statement that works when it is there, and does nothing. */
+  /** A statement without effect that succeeds if the routine exists. */
   readonly probeSql: string;
 }
 
 export const QUEUE_TABLES = [QUEUES, MESSAGES, NOTES, OUTBOX] as const;
 
-/** A release that changes a routine brings the next number, and leaves the old one to others. */
+/** A changed routine gets the next version, and the old one stays for older releases. */
 const PARTS = {
   push: 'queue_push_v2',
   step: 'queue_step_v2',
@@ -84,7 +83,7 @@ function callOf(
   return { name, probeSql, arity: given.length };
 }
 
-/** Those that the steps need themselves come first. */
+/** Returns the routines in dependency order. */
 export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] {
   const steps = Object.values(currentCalls(namespace));
   if (namespace.kind === 'mysql') return steps;
@@ -100,7 +99,7 @@ export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] 
   ];
 }
 
-/** Everything that queues need in a database, statement by statement; harmless where it is there already. */
+/** Returns idempotent statements that create the whole queue schema. */
 export function queueDefinitions(namespace: SqlNamespace): readonly string[] {
   const tables = QUEUE_TABLES.map(
     ({ part, columns }) =>

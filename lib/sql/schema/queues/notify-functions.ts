@@ -1,12 +1,13 @@
+/** The PostgreSQL functions that register and wake waiting consumers, which the `ears` column lists. */
 import { presence } from '../../postgres/presence.js';
 import type { QueueNames } from './state.js';
 
-/** How long `until|` is in an ear, which is `until|channel|message`. */
+/** The length of `until|` in a consumer entry, `until|channel|message`. */
 const BEFORE = 17;
-/** A process that did not ask when it was to is not there any more. */
+/** A consumer whose poll is this overdue counts as gone. */
 const ABSENT_US = 1_000_000;
 
-/** Adds one who waits to the others, among whom it may be already. */
+/** Appends a consumer, replacing its earlier entry. */
 export function listenFunction({ listen }: QueueNames): string {
   return `CREATE OR REPLACE FUNCTION ${listen}(p_ears text, p_ear text, p_until bigint, p_now bigint) RETURNS text LANGUAGE sql AS $$
   SELECT concat_ws(' ', (SELECT string_agg(e, ' ' ORDER BY n) FROM unnest(string_to_array(p_ears, ' ')) WITH ORDINALITY AS t(e, n)
@@ -15,9 +16,9 @@ $$`;
 }
 
 /**
- * Tells one of those who wait, and says who is left: who has waited longest, that there is something; or, with a time at which
- * something will be due, who would look last, and too late. The server does not say whether anybody hears what it tells, but the
- * advisory lock of the connection that listens there does.
+ * Notifies one consumer and returns the rest. For a ready message it picks the longest waiter; for a future due time,
+ * the one whose next poll is latest and would miss it. NOTIFY does not report listeners, so their advisory lock proves
+ * presence.
  */
 export function tellFunction({ tell }: QueueNames): string {
   return `CREATE OR REPLACE FUNCTION ${tell}(p_ears text, p_due bigint, p_now bigint) RETURNS text LANGUAGE plpgsql AS $$

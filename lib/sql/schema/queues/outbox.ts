@@ -1,3 +1,4 @@
+/** Generates the SQL of the transactional outbox. */
 import { ROUTINE_DIALECTS, jsonTable, type Kind, type Type } from './routine.js';
 import { NEVER, PRIORITY, type QueueNames, type QueueState } from './state.js';
 import { LENGTHS } from './tables.js';

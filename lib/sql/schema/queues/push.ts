@@ -4,8 +4,8 @@ import { TOTAL, NEVER, PARAMETERS, PRIORITY, READY, VARIABLES, type QueueState }
 import { LENGTHS } from './tables.js';
 
 /**
- * Adds messages. Answers 'late', or the number and the id of each message that had come before, and the number of the first one
- * of each batch that found no room with 'full', separated by blanks.
+ * The routine that enqueues messages. Returns 'late' for an outdated request. Otherwise it returns space-separated
+ * pairs: the index and original ID of each duplicate, and the first index and 'full' for each rejected batch.
  */
 export function push(state: QueueState): Routine {
   const { sql, names } = state;
@@ -13,9 +13,9 @@ export function push(state: QueueState): Routine {
   return {
     parameters: {
       ...PARAMETERS,
-      // how many messages may be inside
+      // The maximum queue length.
       p_most: 'number',
-      // -1 when the newest is taken first
+      // -1 for LIFO.
       p_sign: 'number',
       p_count: 'number',
     },

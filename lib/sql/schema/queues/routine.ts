@@ -1,3 +1,4 @@
+/** Compiles one routine body to a PostgreSQL function or a MySQL procedure. */
 import { COMMIT, NOW, ROLLBACK } from '../../mysql/fragments.js';
 import { BY_INDEX } from '../../postgres/planner-settings.js';
 import { isLatest, latest } from '../../postgres/latest.js';
@@ -8,35 +9,34 @@ import { typeOf } from './tables.js';
 
 export type Kind = SqlLink['kind'];
 
-/** A number, or a text of at most that length. */
+/** An integer, an unbounded string, or a string of this maximum length. */
 export type Type = 'number' | 'long' | number;
 type Typed = Readonly<Record<string, Type>>;
 
 /**
- * A step as one transaction, on all databases. Its body is written as MySQL has it, with texts and whole numbers alone; what
- * PostgreSQL calls otherwise is said by a {@link RoutineDialect}, or read out for it.
+ * A routine that runs as one transaction. The body uses MySQL syntax with only strings and integers. Differences come
+ * from a {@link RoutineDialect} or are rewritten for PostgreSQL.
  */
 export interface Routine {
   readonly parameters: Typed;
-  /** They begin as NULL. */
+  /** Initially NULL. */
   readonly variables: Typed;
-  /** What a FETCH from the cursor `given` has, of the lists that are in the parameter `p_doc`. */
+  /** The fields of the cursor `given`, which iterates over the JSON parameter `p_doc`. */
   readonly cursorFields: Typed;
   readonly body: string;
 }
 
-/** What databases say differently. */
+/** Extends the dialect with syntax for queue tables and routines. */
 export interface RoutineDialect {
   readonly kind: Kind;
   /** The server's time in µs, of this moment. */
   readonly now: string;
-  /** Behind `FROM … AS alias`: the one row of that name. It may be followed by FOR UPDATE. */
+  /** Follows `FROM … AS alias` and selects a row by name. FOR UPDATE may follow. */
   whereName(alias: string, name: string): string;
-  /** Behind an UPDATE or a DELETE of a table without an alias: the same row, once it is locked. */
+  /** Selects an already locked row in an UPDATE or DELETE without an alias. */
   whereLocked(table: string, name: string): string;
-  /** Has an index used, where the server would rather think about it. */
   forceIndex(index: string): string;
-  /** Answers the rows of a query, which have one text each, and ends the routine. */
+  /** Returns the rows of a single-column query and exits the routine. */
   returnRows(select: string): string;
 }
 
@@ -60,7 +60,7 @@ const MYSQL: RoutineDialect = {
 
 export const ROUTINE_DIALECTS: Readonly<Record<Kind, RoutineDialect>> = { postgres: POSTGRES, mysql: MYSQL };
 
-/** What makes a routine, where it is missing. */
+/** The idempotent statement that creates the routine. */
 export function definitionOf({ kind }: RoutineDialect, name: string, routine: Routine): string {
   return kind === 'postgres' ? postgresFunction(name, routine) : mysqlProcedure(name, routine);
 }
@@ -132,7 +132,7 @@ export function placeholders(kind: Kind, count: number): string[] {
   return Array.from({ length: count }, (_, nth) => (kind === 'postgres' ? `$${nth + 1}` : '?'));
 }
 
-/** What JSON_TABLE makes is of the characters of the document. */
+/** JSON_TABLE columns use the document's character set. */
 function columnType(type: Type): string {
   if (type === 'number') return 'BIGINT';
   return type === 'long' ? 'MEDIUMTEXT' : `VARCHAR(${type})`;

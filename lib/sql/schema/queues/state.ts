@@ -1,28 +1,29 @@
+/** Generates the SQL that the queue routines share: locking, counters, idempotency and per-key ordering. */
 import type { RoutineDialect, Type } from './routine.js';
 import { LENGTHS, SHELVES } from './tables.js';
 
-/** Full and quoted names. */
+/** Qualified and quoted names. */
 export interface QueueNames {
   readonly queues: string;
   readonly messages: string;
   readonly notes: string;
   readonly outbox: string;
-  /** On PostgreSQL alone. */
+  /** PostgreSQL only. */
   readonly listen: string;
   readonly tell: string;
 }
 
-/** Before and behind all times and places. */
+/** Sentinels below and above all times and positions. */
 export const FIRST = '-9000000000000000000';
 export const NEVER = '9000000000000000000';
 /** In `until` of a message: the previous attempt timed out. Version 1 routines read it as no expiry. */
 export const TIMED_OUT = '9000000000000000001';
-/** Priorities are further apart than all times. */
+/** The distance between priorities, which exceeds any timestamp. */
 export const PRIORITY = '1000000000000000000';
 
-/** `v_seen` of a step that did not find what was counted. */
+/** The value of `v_seen` after a counted message was not found. */
 export const SOME_LOST = 1_000;
-/** The last step of a sender is remembered for longer than this, and its row is told so once in a while. */
+/** A sender's last request is kept at least this long. Its expiry is extended only occasionally, to `NOTED_US`. */
 const REMEMBERED_US = 60_000_000;
 const NOTED_US = 600_000_000;
 
@@ -35,12 +36,12 @@ const COLUMNS = [
   'ears',
 ] as const;
 
-/** What all steps on a queue have. */
+/** The leading parameters of both routines. */
 export const PARAMETERS = {
   p_queue: LENGTHS.queue,
-  /** Where its dead letters go; '' for a queue of dead letters. */
+  /** The dead-letter queue, or '' if this is one. */
   p_dead: LENGTHS.queue,
-  /** '' for a step that may be done twice. */
+  /** '' if the request needs no deduplication. */
   p_sender: LENGTHS.line,
   p_number: 'number',
 } as const satisfies Readonly<Record<string, Type>>;
@@ -48,11 +49,11 @@ export const PARAMETERS = {
 export const VARIABLES: Readonly<Record<string, Type>> = {
   ...Object.fromEntries(COLUMNS.map((column) => [`v_${column}`, column === 'ears' ? 'long' : 'number'])),
   v_now: 'number',
-  // the last step of the sender
+  // The sender's last request.
   v_did: 'number',
   v_answer: 'long',
   v_until: 'number',
-  // the message that it is about: from where, and to where
+  // The current message, with its source and destination.
   v_shelf: LENGTHS.line,
   v_to: LENGTHS.line,
   v_spot: 'number',
@@ -65,23 +66,23 @@ export const VARIABLES: Readonly<Record<string, Type>> = {
   k_place: 'number',
   k_shelf: LENGTHS.line,
   k_from: 'number',
-  // when something is due that this step has put there
+  // The earliest due time that this call has scheduled.
   v_soon: 'number',
 };
 
 /** The number of all messages in a queue. */
 export const TOTAL = [...COUNTERS, 'behind'].map((count) => `v_${count}`).join(' + ');
-/** Of those that can be taken. */
+/** The number of deliverable messages. */
 export const READY = 'v_high + v_usual + v_low';
 
-/** Parts of steps on a queue. */
+/** The fragments work on variables that {@link begin} loads from the queue's row and {@link save} writes back. */
 export class QueueState {
   constructor(
     readonly sql: RoutineDialect,
     readonly names: QueueNames,
   ) {}
 
-  /** @param lock FOR UPDATE, or nothing for a look */
+  /** @param lock an optional locking clause */
   read(lock = ''): string {
     const { queues } = this.names;
     const columns = COLUMNS.map((column) => `q.${column}`).join(', ');
@@ -89,7 +90,7 @@ export class QueueState {
     return `SELECT ${columns} INTO ${variables} FROM ${queues} AS q ${this.sql.whereName('q', 'p_queue')}${lock};`;
   }
 
-  /** Locks the row of the queue until the end of the step, and makes it first if need be. */
+  /** Locks the queue's row for the transaction, creating it if necessary. */
   begin(): string {
     return `${this.read(' FOR UPDATE')}
     IF v_last IS NULL THEN
@@ -116,7 +117,7 @@ export class QueueState {
     return `UPDATE ${names.queues} SET ${changes} ${sql.whereLocked(names.queues, 'p_queue')};`;
   }
 
-  /** The last step of the sender; `v_did` is NULL when there is none. */
+  /** Leaves `v_did` NULL if the sender has no earlier request. */
   readLastRequest(): string {
     const { sql, names } = this;
     const sender = "CONCAT(p_queue, ' s', p_sender)";
@@ -139,7 +140,7 @@ export class QueueState {
     END IF;`;
   }
 
-  /** Where a message can be taken from, by its place. */
+  /** The ready shelf for a position's priority. */
   shelfOf(place: string): string {
     const half = PRIORITY.replace('1', '5').slice(0, -1);
     return `CASE WHEN ${place} < -${half} THEN '1' WHEN ${place} < ${half} THEN '2' ELSE '3' END`;
@@ -151,8 +152,8 @@ export class QueueState {
   }
 
   /**
-   * Lets a message be taken, or puts it behind the first one of its key: by `v_line`, `v_place` and `v_heads` into `v_to`.
-   * A `backdated` message, one that was delayed or in the outbox, goes ahead of a later one that has not been delivered.
+   * Makes a message deliverable or queues it behind the head of its key. Reads `v_line`, `v_place` and `v_heads`, and
+   * sets `v_to`. A `backdated` message, one that was delayed or in the outbox, goes ahead of a later undelivered one.
    */
   enqueue(id: string, { backdated = false } = {}): string {
     const { sql, names } = this;
@@ -186,13 +187,13 @@ export class QueueState {
       END IF;`;
   }
 
-  /** Counts a message where it is now. */
+  /** Counts a message on its new shelf. */
   increment(to: string, spot: string): string {
     return `${this.each(to, (count) => `SET v_${count} = v_${count} + 1; SET v_${count}_from = LEAST(v_${count}_from, ${spot});`)}
       IF ${to} LIKE 'k%' THEN SET v_behind = v_behind + 1; END IF;`;
   }
 
-  /** And no longer where it was. */
+  /** Removes a message from the count of its old shelf. */
   decrement(from: string): string {
     return `${this.each(from, (count) => `SET v_${count} = v_${count} - 1; SET v_${count}_from = CASE v_${count} WHEN 0 THEN ${NEVER} ELSE v_${count}_from END;`)}
       IF ${from} LIKE 'k%' THEN SET v_behind = v_behind - 1; END IF;`;
@@ -206,7 +207,7 @@ export class QueueState {
       END IF;`;
   }
 
-  /** The message whose turn it was has left, and the next of its key may be taken. */
+  /** Makes the next message of a key deliverable after its head has left. */
   promoteNext(): string {
     const { sql, names } = this;
     const line = "CONCAT(p_queue, ' ', v_line)";
@@ -238,7 +239,7 @@ export class QueueState {
           END IF;`;
   }
 
-  /** There is no message where one was counted: looks from the beginning, and then counts anew and leaves it for this time. */
+  /** Handles a counted message that was not found: rescans from the start, then corrects the count and stops. */
   recount(): string {
     return `SET v_place = ${FIRST};
           IF v_from = ${FIRST} THEN
@@ -254,7 +255,7 @@ export class QueueState {
           END IF;`;
   }
 
-  /** Whoever waits is noted, in the order in which they came; and who does not leaves the rest to others. */
+  /** Registers a waiting consumer in FIFO order. Otherwise wakes another consumer for the remaining messages. */
   listen(): string {
     const { sql, names } = this;
     if (sql.kind !== 'postgres') return '';
@@ -265,7 +266,7 @@ export class QueueState {
     END IF;`;
   }
 
-  /** On that condition, tells one process that waits that there is something, or at the time `due` will be. */
+  /** If the condition holds, notifies one consumer of a message that is ready now or at `due`. */
   notify(condition: string, ears = 'v_ears', due = '0'): string {
     const { sql, names } = this;
     if (sql.kind !== 'postgres') return '';

@@ -1,3 +1,4 @@
+/** The stored routine for every queue operation except push. */
 import type { Routine } from './routine.js';
 import { DEAD_VARIABLES, DeadLetters } from './dead-letters.js';
 import { Outbox, OUTBOX_VARIABLES } from './outbox.js';
@@ -13,21 +14,20 @@ import {
 } from './state.js';
 import { LENGTHS } from './tables.js';
 
-/** So much of what is due, or too old, is seen to in one step. */
+/** The number of due or expired messages that one call handles. */
 const MAINTENANCE_BATCH = 100;
-/** When messages are looked for again that are not where they were. */
+/** The retry delay after a counted message was not found. */
 const LOST_US = 250_000;
-/** Of a time of today. */
+/** The length of a current timestamp in µs. */
 const DIGITS = 16;
 
 /**
- * Everything but a push: goes through the deliveries that end or go on, through what is due, and then through what there is to
- * take, one message after another, and says of each where it belongs from now on.
+ * Processes settlements and renewals, then due messages, then new deliveries, one message at a time.
  *
- * Returns 'late', or `=DUE STUCK NOW DONE ENDED BURIED MORE`: when the next message is due, how many are stuck, the time, how
- * many were taken, removed or redriven (-1: no room for `p_only`), a '1' or '0' for each ending, the new dead letters, and 1 if
- * a limit cut the batch short. Each message that was taken follows as `ID FENCE DELIVERIES KEY DEATH DATA`, where DELIVERIES
- * has a leading zero if the previous attempt timed out.
+ * Returns 'late', or `=DUE STUCK NOW DONE ENDED BURIED MORE`: the next due time, the number of stuck messages, the
+ * time, the number received, purged or redriven (-1: no room for `p_only`), '1' or '0' per settlement, the new dead
+ * letters, and 1 if a limit cut the batch short. Each delivery follows as `ID FENCE DELIVERIES KEY DEATH DATA`, where
+ * DELIVERIES has a leading zero if the previous attempt timed out.
  */
 export function step(state: QueueState): Routine {
   const { sql, names } = state;
@@ -51,17 +51,17 @@ export function step(state: QueueState): Routine {
       // serve, keep, purge, redrive, pause or resume; on a dead-letter queue also expire, and reclaim, which first takes back
       // the letters whose delay or visibility timeout has ended
       p_job: 8,
-      // after how many deliveries a message is a dead letter, how many of those there may be, and how long they are kept
+      // The delivery limit, and the capacity and retention of the dead-letter queue.
       p_most: 'number',
       p_most_dead: 'number',
       p_keep_dead: 'number',
       p_take: 'number',
-      // how long they are kept from others
+      // The visibility timeout.
       p_time: 'number',
-      // for redrive: how many messages may be inside, and -1 when the newest is taken first
+      // For redrive: the maximum queue length, and -1 for LIFO.
       p_room: 'number',
       p_sign: 'number',
-      // who waits, or '', and in how long he asks again by himself
+      // The waiting consumer's address or '', and the time until its next poll.
       p_ear: LENGTHS.queue,
       p_look: 'number',
       p_count: 'number',
@@ -78,11 +78,11 @@ export function step(state: QueueState): Routine {
       v_deliveries: 'number',
       v_death: LENGTHS.death,
       v_size: 'number',
-      // where to look for it, and from where on
+      // The shelf, lower bound and queue to search.
       v_seek: LENGTHS.line,
       v_from: 'number',
       v_in: LENGTHS.queue,
-      // what becomes of it
+      // The message's next state.
       v_fate: 10,
       v_reason: LENGTHS.death,
       v_next: LENGTHS.id,

@@ -1,9 +1,10 @@
+/** The tables of SQL queues and the meaning of their columns. */
 import type { FeatureTable } from '../feature-table.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 
 type Kind = SqlLink['kind'];
 
-/** Of few characters, and compared byte by byte; long ones have no limit. */
+/** Short ASCII strings with binary collation. */
 const TEXT: Readonly<Record<Kind, (length: number) => string>> = {
   postgres: () => 'text COLLATE "C"',
   mysql: (length) => `VARCHAR(${length}) CHARACTER SET ascii COLLATE ascii_bin`,
@@ -13,12 +14,12 @@ const LONG: Readonly<Record<Kind, string>> = {
   mysql: 'MEDIUMTEXT CHARACTER SET ascii COLLATE ascii_bin',
 };
 
-/** As it stands in a table, a parameter or a variable. */
+/** The string type of a column, parameter or variable. */
 export function typeOf(kind: Kind, length: number | 'long'): string {
   return length === 'long' ? LONG[kind] : TEXT[kind](length);
 }
 
-/** Where the messages of a queue are, by the letter of `shelf`, and what counts them in the row of the queue. */
+/** Maps each message state (the `shelf` column) to its counter in the queue's row. */
 export const SHELVES = { 1: 'high', 2: 'usual', 3: 'low', l: 'later', f: 'flying' } as const;
 
 /** The lengths of columns, for parameters and variables as well. */
@@ -49,17 +50,15 @@ function table(
 }
 
 /**
- * Format 1. All times, places and fences are in µs since 1970, by the server's clock.
+ * Format 1. Times, positions and fencing tokens are in Unix µs, by the server's clock.
  *
- * `queue_v1` has a row for each queue, and one for its dead letters. Each step on a queue locks its row first, so that they come
- * one after another.
+ * One row per queue and per dead-letter queue. Every change locks it first, which serializes them.
  *
- * - `last`: the last number that was given out, as a place or a fence
- * - `high`, `usual`, `low`: how many messages can be taken, by their priority; `later`: are delayed; `flying`: are in the hands
- *   of a consumer; `behind`: wait for another one of their key
- * - `…_from`: no message of that kind is before that. The server goes through all that has left since its oldest snapshot, and
- *   so it need not begin with the first
- * - `ears`: who waits, as `until|channel|message`, on PostgreSQL
+ * - `last`: the last position or fencing token issued
+ * - `high`, `usual`, `low`: the number of deliverable messages per priority
+ * - `later`, `flying`, `behind`: the number delayed, in flight, and blocked by their key
+ * - `…_from`: a lower bound for `spot`, which lets scans skip dead row versions
+ * - `ears`: the waiting consumers on PostgreSQL, as `until|channel|message`
  */
 export const QUEUES = table(
   'queue_v1',
@@ -75,15 +74,15 @@ export const QUEUES = table(
 );
 
 /**
- * - `shelf`: a letter of {@link SHELVES}, or `line` for one that is behind others of its key; `spot`: its place there, or when
- *   it is due
- * - `place`: among those that can be taken, the lowest first
- * - `until`: the end of its ttl, or `TIMED_OUT` if the previous attempt ended by visibility timeout
- * - `fence`, `deliveries`: of its last delivery
- * - `heads`: 1 when it is the one of its key whose turn it is
- * - `line`: `k` and a hash of its key, or ''; `turn`: the key itself
- * - `death`: of a dead letter: when, after how many deliveries, and why. In the source queue, it marks a message that waits
- *   for room among the dead letters
+ * - `shelf`: a key of {@link SHELVES}, or the value of `line` while blocked by its key
+ * - `spot`: the position on that shelf, or the due time
+ * - `place`: the delivery order, lowest first
+ * - `until`: the expiry, or `TIMED_OUT` if the previous attempt ended by visibility timeout
+ * - `fence`, `deliveries`: the token and number of the last delivery
+ * - `heads`: 1 for the first message of its key
+ * - `line`: `k` and a hash of the key, or ''; `turn`: the key itself
+ * - `death`: a dead letter's time, delivery count and cause. In the source queue, it marks a message that waits for
+ *   room in the dead-letter queue
  */
 export const MESSAGES = table(
   'queue_message_v1',
@@ -104,12 +103,12 @@ export const MESSAGES = table(
 );
 
 /**
- * What is known of a queue for a time; behind `until` a row may be deleted. `name` is the queue, a blank, and
+ * Queue metadata, which may be deleted after `until`. `name` is the queue, a space, and one of:
  *
- * - `s` and a sender: `mark` is the number of its last step, `value` what came of it
- * - `o` and a hash of a `dedupe.id`: `value` is the id of the message that was pushed with it, `mark` the time or 0
- * - `k` and a hash of a key of which there are messages: none of those that wait behind the first is before `mark`;
- *   `value` is the id of the first, unless a version 1 routine chose it
+ * - `s` and a sender: `mark` is the number of its last request, `value` the result
+ * - `o` and a hash of a `dedupe.id`: `value` is the original message's ID, `mark` the time or 0
+ * - `k` and a hash of a key with messages: `mark` is a lower bound for the blocked ones; `value` is the head's ID,
+ *   unless a version 1 routine chose it
  * - `r`, for a dead-letter queue: `mark` is the retention
  * - `t`, on PostgreSQL: the queue had a transactional push recently
  */
