@@ -58,7 +58,7 @@ describe('polls for waiters without notifications', () => {
   });
   const wait = (owner: string, ahead = 0, key?: string): void => {
     if (ahead > 0) digits.set(owner, String(Math.min(9, ahead + 1)));
-    poller.listen(claim(owner, key), { busy: { ahead }, hint: () => void notified.push(owner) });
+    poller.listen(claim(owner, key), { busy: { ahead }, notify: () => void notified.push(owner) });
   };
   const endSleep = (): void => {
     isAwake = true;

@@ -22,7 +22,7 @@ const MAX_AHEAD = 8;
 /** `busy` is the response to the waiter's last claim. */
 export interface Waiter {
   readonly busy: Busy;
-  hint(handedOver?: Handoff): void;
+  notify(handoff?: Handoff): void;
 }
 
 export interface PolledEntry {

@@ -176,12 +176,12 @@ function applyPosition(
   queue: PolledQueue,
   digit: number,
   nowMs: number,
-  handedOver?: Handoff,
+  handoff?: Handoff,
 ): void {
   const ahead = Math.max(0, digit - 1);
   // 9 means nine or more.
   queue.updatePosition(entry, digit === 9 ? Math.max(ahead, entry.ahead) : ahead, nowMs);
   if (digit !== 1 || entry.isNotified) return;
   entry.isNotified = true;
-  entry.waiter.hint(handedOver);
+  entry.waiter.notify(handoff);
 }
