@@ -80,7 +80,7 @@ export class EtcdRoad implements Road {
 
   mend(): void {
     for (const wire of this.wires) {
-      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
+      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, dropsNotifications: false });
       wire.traps.clear();
       wire.resume();
     }

@@ -83,7 +83,7 @@ export class RedisRoad implements Road {
 
   mend(): void {
     for (const wire of this.wires) {
-      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
+      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, dropsNotifications: false });
       wire.traps.clear();
       wire.releaseMessages();
       wire.resume();

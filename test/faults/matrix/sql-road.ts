@@ -62,7 +62,7 @@ export class SqlRoad implements Road {
   }
 
   mend(): void {
-    Object.assign(this.wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
+    Object.assign(this.wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, dropsNotifications: false });
     this.wire.traps.clear();
     this.wire.resume();
   }

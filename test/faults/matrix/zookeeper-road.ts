@@ -73,7 +73,7 @@ export class ZookeeperRoad implements Road {
 
   mend(): void {
     for (const wire of this.wires) {
-      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, deaf: false });
+      Object.assign(wire, { latencyMs: 0, jitterMs: 0, sliceBytes: Infinity, dropsNotifications: false });
       wire.traps.clear();
       wire.resume();
     }

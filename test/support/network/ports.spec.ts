@@ -14,7 +14,7 @@ const rollFor = (port: number): number => (port - FIRST_OF_CLUSTERS + 0.5) / OF_
 /** Returns the port allocated by another process whose first random number is `roll`. */
 async function drawnElsewhere(roll: number): Promise<number> {
   const program = `
-    const { freeClusterPort } = await import('./test/support/ports.ts');
+    const { freeClusterPort } = await import('./test/support/network/ports.ts');
     const { random } = Math;
     Math.random = () => ((Math.random = random), ${roll});
     process.stdout.write(String(await freeClusterPort()));`;
