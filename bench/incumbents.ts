@@ -3,12 +3,12 @@ import { LockFactory } from '@verrou/core';
 import { redisStore } from '@verrou/core/drivers/redis';
 import { Mutex } from 'redis-semaphore';
 import Redlock from 'redlock';
-import type { ActorPlan, Contestant, Wish } from '../test/faults/matrix/contestant.js';
+import type { ActorPlan, LibraryAdapter, LockRequest } from '../test/faults/matrix/library-adapter.js';
 
 /** The poll interval. */
 const RETRY_MS = 50;
 
-type Use = Pick<Contestant, 'acquire'> & Required<Pick<Contestant, 'guard'>>;
+type Use = Pick<LibraryAdapter, 'acquire'> & Required<Pick<LibraryAdapter, 'guard'>>;
 
 const OPEN: Readonly<Record<string, (client: Redis) => Use>> = {
   redlock: openRedlock,
@@ -20,7 +20,7 @@ const OPEN: Readonly<Record<string, (client: Redis) => Use>> = {
 export const INCUMBENTS: readonly string[] = Object.keys(OPEN);
 
 /** Opens a library as its manual recommends. None has fencing tokens. */
-export function openIncumbent({ library, backend }: ActorPlan): Contestant {
+export function openIncumbent({ library, backend }: ActorPlan): LibraryAdapter {
   const open = OPEN[library];
   if (!open) throw new Error(`There is no library ${library}.`);
   const { host, port } = backend.target as { host: string; port: number };
@@ -78,7 +78,7 @@ function openRedlock(client: Redis): Use {
 }
 
 function openRedisSemaphore(client: Redis): Use {
-  const timesOf = ({ ttlMs, waitMs }: Pick<Wish, 'ttlMs' | 'waitMs'>): object => ({
+  const timesOf = ({ ttlMs, waitMs }: Pick<LockRequest, 'ttlMs' | 'waitMs'>): object => ({
     lockTimeout: ttlMs,
     acquireTimeout: Math.max(1, waitMs),
     retryInterval: RETRY_MS,

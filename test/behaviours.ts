@@ -1,6 +1,6 @@
 /**
- * What must hold, one line each, by its number. Tests name the lines that they are about at the start of their names:
- * `[12] a release between …`. A line that no test names fails `coverage-of-behaviours.spec.ts`.
+ * The numbered requirements. A test's title starts with the numbers that it covers: `[12] a release between …`.
+ * `coverage-of-behaviours.spec.ts` fails for a requirement without a test.
  */
 export const BEHAVIOURS: ReadonlyMap<number, string> = new Map([
   // basics
@@ -40,7 +40,7 @@ export const BEHAVIOURS: ReadonlyMap<number, string> = new Map([
   [31, 'a lease can be handed to another process'],
   [32, 'people can see who holds what, and take it away'],
   [33, 'a shutdown leaves nothing behind'],
-  // re-entry
+  // reentrancy
   [34, 'a holder may enter again, its neighbours may not'],
   [35, 'entering again changes nothing about the lock, and needs an open scope'],
   // order

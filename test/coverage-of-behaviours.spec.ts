@@ -4,7 +4,7 @@ import { expect, it } from '@jest/globals';
 import { BEHAVIOURS } from './behaviours.js';
 
 const ROOT = join(import.meta.dirname, '..');
-/** Where tests are, apart from those that only run elsewhere. */
+/** The folders that are searched for tests. */
 const FOLDERS = ['lib', 'test', 'sample'];
 /** At the beginning of a name: `[12]` or `[7, 8]`. */
 const TAG = /(?:['"`]|^)\[(\d+(?:, \d+)*)\] /gm;

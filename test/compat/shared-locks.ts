@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { fallenFences, overlapsOf } from '../faults/judges/belief.js';
+import { fenceRegressions, overlapsOf } from '../faults/checkers/overlaps.js';
 import { until } from '../support/until.js';
 import { AppProcess, CURRENT, type SharedServer } from './app-process.js';
 import type { LockCommands } from './apps/locks.js';
@@ -31,7 +31,7 @@ export function describeSharedLocks(release: string, server: SharedServer): void
       ).flat();
       expect(beliefs).toHaveLength(180);
       expect(overlapsOf(beliefs)).toEqual([]);
-      expect(fallenFences(beliefs)).toEqual([]);
+      expect(fenceRegressions(beliefs)).toEqual([]);
     } finally {
       await Promise.all(ring.map((replica) => replica.kill()));
     }
@@ -65,7 +65,7 @@ export function describeSharedLocks(release: string, server: SharedServer): void
       const beliefs = all.flat();
       expect(beliefs).toHaveLength(120);
       expect(overlapsOf(beliefs)).toEqual([]);
-      expect(fallenFences(beliefs)).toEqual([]);
+      expect(fenceRegressions(beliefs)).toEqual([]);
     });
 
     it('a release wakes a waiter of the other version', async () => {

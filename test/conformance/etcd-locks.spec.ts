@@ -15,16 +15,16 @@ describeLocks('etcd', {
     wire = await FaultProxy.to(server.port, Math.random, EtcdProxyConnection);
   },
   close: async () => {
-    // after all that was killed
+    // Killed processes must leave nothing either.
     assert.deepEqual(await etcdLeftovers(server), []);
     await wire.stop();
     await server.stop();
   },
   create: () => etcd(`http://127.0.0.1:${wire.port}`),
   processes: () => ['etcd', server.url],
-  // leases are whole seconds, and longer than the locks in them
+  // etcd leases last whole seconds and exceed the lock's TTL.
   lateMs: 2_000,
-  evictionsTold: { absent: 'a holder in another process finds out by its next renewal' },
+  evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
   turns: { absent: 'it gives out no fences in advance' },
   killNotifications: async () => wire.cut(),
 });

@@ -15,7 +15,7 @@ interface Running {
   readonly stop: () => Promise<void>;
 }
 
-const WORLDS: Readonly<Record<string, () => Promise<Running>>> = {
+const TOPOLOGIES: Readonly<Record<string, () => Promise<Running>>> = {
   memory: async () => {
     const server = new MemoryServer();
     return { connect: () => memory({ server }), stop: async () => undefined };
@@ -38,13 +38,13 @@ const WORLDS: Readonly<Record<string, () => Promise<Running>>> = {
   },
 };
 
-describe.each(Object.keys(WORLDS))('very many locks on %s', (name) => {
+describe.each(Object.keys(TOPOLOGIES))('very many locks on %s', (name) => {
   let world: Running;
   let locks: Locks;
   let other: Locks;
 
   beforeAll(async () => {
-    world = (await WORLDS[name]?.()) as Running;
+    world = (await TOPOLOGIES[name]?.()) as Running;
     locks = new Locks(world.connect(), { identity: 'one', callTimeout: '10s' });
     other = new Locks(world.connect(), { identity: 'two', callTimeout: '10s' });
   });
@@ -55,7 +55,7 @@ describe.each(Object.keys(WORLDS))('very many locks on %s', (name) => {
     await world?.stop();
   });
 
-  it('are found by their keys, and looked at together, as one by one', async () => {
+  it('are listed by key, and bulk inspection matches single inspection', async () => {
     const alone = await locks.acquire('seat:1');
     const shared = await locks.acquire('room:1', { mode: 'shared' });
     const leaving = new AbortController();
@@ -72,7 +72,7 @@ describe.each(Object.keys(WORLDS))('very many locks on %s', (name) => {
     expect(seat).toMatchObject({ key: 'seat:1', mode: 'exclusive', waiting: 1 });
     expect(seat?.holders).toMatchObject([{ fence: alone.fence }]);
     expect(room).toMatchObject({ key: 'room:1', mode: 'shared', holders: [{ fence: shared.fence }] });
-    // databases keep a line, and do not tell who is in it
+    // The SQL backends do not report the members of a wait queue.
     if (seat?.line) expect(seat.line).toEqual([expect.stringMatching(/^two~/)]);
 
     leaving.abort();

@@ -15,7 +15,7 @@ import { until } from '../support/until.js';
 
 type Kind = ServerLink['kind'];
 
-/** Hands over the link of a backend that runs for that long. */
+/** Starts a backend and passes its server link to the callback. */
 async function over<K extends Kind>(
   backend: LockBackend,
   kind: K,
@@ -34,8 +34,8 @@ function mailbox() {
   return { messages, receive: (message: string) => void messages.push(message), missed: () => undefined };
 }
 
-describe('a feature beside the locks', () => {
-  it('shares what it keeps in memory with all who are on that server', async () => {
+describe('a server link', () => {
+  it('shares in-memory state among the clients of a server', async () => {
     await over(memory(), 'memory', async ({ part, clock }) => {
       const made = part('queues', () => new Map([['a', 1]]));
       expect(part('queues', () => new Map())).toBe(made);
@@ -62,17 +62,17 @@ describe('a feature beside the locks', () => {
       );
     });
 
-  it('carries out steps on a Redis server, and hears what they tell it', async () => {
+  it('runs scripts and receives messages on Redis', async () => {
     await using server = await RedisServer.start();
     await tellByRedis(redis(server.url));
   });
 
-  it('carries out steps on a Redis cluster, and hears what they tell it', async () => {
+  it('runs scripts and receives messages on Redis Cluster', async () => {
     const world = await RedisClusterTopology.start();
     await tellByRedis(redis({ cluster: world.nodes })).finally(() => world.stop());
   });
 
-  it('carries out statements on PostgreSQL, and hears what they tell it', async () => {
+  it('runs statements and receives notifications on PostgreSQL', async () => {
     await using server = await PostgresServer.start();
     await over(postgres(server.url), 'postgres', async (link) => {
       const box = mailbox();
@@ -90,7 +90,7 @@ describe('a feature beside the locks', () => {
     });
   });
 
-  it('carries out statements on MariaDB, where nobody can tell it anything', async () => {
+  it('runs statements on MariaDB, which has no notifications', async () => {
     await using server = await MariadbServer.start(...AS_MYSQL);
     await over(mysql(server.url), 'mysql', async (link) => {
       expect(link.listen(mailbox()).channel).toBe('');
@@ -102,7 +102,7 @@ describe('a feature beside the locks', () => {
     });
   });
 
-  it('carries out statements on MariaDB as transactions of their own, in sessions without autocommit as well', async () => {
+  it('commits each statement on MariaDB, even without autocommit', async () => {
     await using server = await MariadbServer.start(...AS_MYSQL);
     const pool = createPool({ uri: server.url, connectionLimit: 1 });
     await pool.query('SET SESSION autocommit = 0');

@@ -17,42 +17,42 @@ import { retryOnOverload, type OverloadDetector } from '../../lib/testing/contra
 import { faulty, type FaultyBackend, type Fault } from '../../lib/testing/faulty-backend.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
-import type { Share } from '../faults/judges/share.js';
+import type { Share } from '../faults/checkers/share.js';
 import { LeaseWitness } from '../support/apps/lease-witness.js';
 import type { HoldInterval } from '../support/processes/lock-child.js';
 import { TelemetryLedger } from '../support/apps/telemetry-ledger.js';
 
-/** Why a line cannot be asked of a backend: said, so that it is never left out in silence. */
+/** The reason why a requirement does not apply to a backend, so that nothing is skipped silently. */
 export interface Absent {
   readonly absent: string;
 }
 
 export interface LocksSuiteOptions {
-  /** Once, before all. */
+  /** Runs once before all tests. */
   open?(): Promise<void>;
-  /** Once, after all. */
+  /** Runs once after all tests. */
   close?(): Promise<void>;
   /** Another client of the same server; each service gets one of its own. */
   create(): LockBackend | Promise<LockBackend>;
-  /** How a process of its own reaches the server: the first arguments of `lock-child.ts`. */
+  /** The first arguments of `lock-child.ts`, with which a child process connects. */
   readonly processes: (() => readonly [kind: string, target: string]) | Absent;
-  /** Said when a holder in another process is not told of an eviction: then it finds out by its next renewal. */
-  readonly evictionsTold?: Absent;
-  /** By how much the key of a dead process may be free later than its ttl says. Default 0. */
+  /** Set if a holder in another process detects an eviction only at its next renewal. */
+  readonly evictionNotifications?: Absent;
+  /** How long a crashed holder's key may outlast its TTL. Default 0. */
   readonly lateMs?: number;
-  /** Said where a process cannot pass a key on by itself. */
+  /** Set if the backend does not support local handoff. */
   readonly turns?: Absent;
-  /** Said where there are exclusive locks alone. */
+  /** Set if the backend supports only exclusive locks. */
   readonly otherModes?: Absent;
-  /** Cuts the channel on which hints come, for all clients. */
+  /** Drops the notification connections of all clients. */
   readonly killNotifications: (() => Promise<void>) | Absent;
 }
 
-/** What a machine with two busy cores may add to anything. */
+/** The timing tolerance for a busy two-core machine. */
 const SLACK_MS = 400;
-/** Long enough that a renewal is in time on such a machine: its event loop may stand still for a third of a second. */
+/** Long enough to renew in time although the event loop may stall for a third of a second. */
 const TTL_MS = 1_000;
-/** More than there are cores, and connections in a pool of one. */
+/** More than the number of cores. */
 const PROCESSES = 8;
 const TURNS = 15;
 const CHILD = 'test/support/processes/lock-child';
@@ -64,11 +64,11 @@ interface Service {
 }
 
 /** The services and processes of one test. */
-class Stage {
+class LocksFixture {
   private static stages = 0;
   readonly clock = new SystemClock();
   readonly witness = new LeaseWitness();
-  readonly prefix = `suite-${process.pid}-${++Stage.stages}-${Date.now().toString(36)}`;
+  readonly prefix = `suite-${process.pid}-${++LocksFixture.stages}-${Date.now().toString(36)}`;
   private readonly services: Service[] = [];
   private readonly children: ChildProcess[] = [];
 
@@ -96,7 +96,7 @@ class Stage {
     return locks;
   }
 
-  /** Holds the keys under the eyes of the witness. */
+  /** Holds the keys while the witness checks mutual exclusion. */
   async using(
     locks: Locks,
     keys: Keys,
@@ -113,7 +113,7 @@ class Stage {
     await lease.release();
   }
 
-  /** A process that tells lines of JSON. */
+  /** Starts a child process that prints JSON lines. */
   process(...args: readonly string[]): { child: ChildProcess; lines: AsyncIterableIterator<string> } {
     const { processes } = this.options;
     if (typeof processes !== 'function') throw new Error(processes.absent);
@@ -125,7 +125,7 @@ class Stage {
     return { child, lines: createInterface(child.stdout)[Symbol.asyncIterator]() };
   }
 
-  /** Stops everything, whatever is left. */
+  /** Stops everything without checking for leftovers. */
   async abandon(): Promise<void> {
     for (const child of this.children) child.kill('SIGKILL');
     for (const { backend } of this.services) backend.plan = [];
@@ -177,7 +177,6 @@ function hungBy(...methods: readonly string[]): (call: { method: string }) => Fa
   return ({ method }) => (methods.length === 0 || methods.includes(method) ? 'hang' : undefined);
 }
 
-/** A clock that is set wrong. */
 function skewed(byMs: number): Clock {
   const clock = new SystemClock();
   return {
@@ -187,27 +186,31 @@ function skewed(byMs: number): Clock {
 }
 
 /**
- * What {@link Locks} and a backend promise together, in real time on a real server. What a backend alone promises is
- * in `describeLockBackend`, what the core alone does in `test/core`.
+ * Tests {@link Locks} together with a backend, in real time on a real server. `describeLockBackend` covers the backend
+ * alone, and `test/core` the core alone.
  */
 export function describeLocks(name: string, options: LocksSuiteOptions): void {
   describe(`locks on ${name}`, () => {
     let library: CompiledLibrary;
-    const play = async (body: (stage: Stage) => Promise<void>, strain: OverloadDetector): Promise<void> => {
-      const stage = new Stage(options, library.pathOf(CHILD));
+    const play = async (
+      body: (fixture: LocksFixture) => Promise<void>,
+      overload: OverloadDetector,
+    ): Promise<void> => {
+      const fixture = new LocksFixture(options, library.pathOf(CHILD));
       try {
-        await body(stage);
-        await stage.close();
+        await body(fixture);
+        await fixture.close();
       } catch (error) {
-        // only who stood still for a ttl may be told too late that the next one is in
-        strain.forbidsRetry = stage.witness.violations.length > 0 && strain.worstMs < TTL_MS;
-        await stage.abandon();
+        // Only a stall of a full TTL can excuse overlapping holders.
+        overload.forbidsRetry = fixture.witness.violations.length > 0 && overload.worstMs < TTL_MS;
+        await fixture.abandon();
         throw error;
       }
     };
-    const scene: Scene = (title, body) => it(title, () => retryOnOverload((strain) => play(body, strain)));
+    const scenario: Scenario = (title, body) =>
+      it(title, () => retryOnOverload((overload) => play(body, overload)));
     beforeAll(async () => {
-      // it warns of what the scenes do to it
+      // The injected faults cause warnings.
       Logger.overrideLogger(false);
       library = await CompiledLibrary.make(CHILD);
       await options.open?.();
@@ -217,23 +220,23 @@ export function describeLocks(name: string, options: LocksSuiteOptions): void {
       await options.close?.();
     });
 
-    basics(scene);
-    waiting(scene, options);
-    loss(scene);
-    ownership(scene, options);
-    order(scene);
-    if (options.otherModes) exclusiveAlone(scene, options.otherModes);
-    else sharing(scene);
-    several(scene);
-    processes(scene, options);
+    basics(scenario);
+    waiting(scenario, options);
+    loss(scenario);
+    ownership(scenario, options);
+    order(scenario);
+    if (options.otherModes) exclusiveOnly(scenario, options.otherModes);
+    else sharing(scenario);
+    several(scenario);
+    processes(scenario, options);
   });
 }
 
-type Scene = (title: string, body: (stage: Stage) => Promise<void>) => void;
+type Scenario = (title: string, body: (fixture: LocksFixture) => Promise<void>) => void;
 
-function basics(scene: Scene): void {
-  scene('[1] a free key is acquired; a try on a held one says null, at once', async (stage) => {
-    const [one, two] = await pair(stage);
+function basics(scenario: Scenario): void {
+  scenario('[1] a free key is acquired; a try on a held one says null, at once', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const lease = await one.acquire('k');
     expect(lease).toMatchObject({ key: 'k', held: true });
     expect(await two.tryAcquire('k')).toBeNull();
@@ -243,10 +246,10 @@ function basics(scene: Scene): void {
     expect(await (await two.tryAcquire('k'))?.release()).toBe(true);
   });
 
-  scene(
+  scenario(
     '[2] after the release the next one gets it at once, of this service or of another',
-    async (stage) => {
-      const [one, two] = await pair(stage);
+    async (fixture) => {
+      const [one, two] = await pair(fixture);
       for (const locks of [one, two]) {
         const lease = await one.acquire('k', { ttl: '10s' });
         const next = timed(() => locks.acquire('k'));
@@ -259,8 +262,8 @@ function basics(scene: Scene): void {
     },
   );
 
-  scene('[2] different keys never interfere, and keys are case-sensitive', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[2] different keys never interfere, and keys are case-sensitive', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const leases = [];
     for (const key of ['seat', 'Seat', 'SEAT', 'seat:1', 'seat:11', 'seat:']) {
       leases.push(await two.acquire(key, { wait: 0 }));
@@ -269,8 +272,8 @@ function basics(scene: Scene): void {
     for (const lease of leases) expect(await lease.release()).toBe(true);
   });
 
-  scene('[4] hostile keys: distinct ones never collide, equal ones always do', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[4] hostile keys: distinct ones never collide, equal ones always do', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const leases = [];
     for (const key of HOSTILE_KEYS) leases.push(await one.acquire(key, { wait: 0, ttl: '30s' }));
     for (const key of HOSTILE_KEYS) {
@@ -280,9 +283,9 @@ function basics(scene: Scene): void {
     for (const lease of leases) expect(await lease.release()).toBe(true);
   });
 
-  scene('[5] the prefix isolates', async (stage) => {
-    const { locks } = await stage.service();
-    const other = await stage.service({ prefix: `${stage.prefix}/other` });
+  scenario('[5] the prefix isolates', async (fixture) => {
+    const { locks } = await fixture.service();
+    const other = await fixture.service({ prefix: `${fixture.prefix}/other` });
     const lease = await locks.acquire('k');
     const theirs = await other.locks.acquire('k', { wait: 0 });
     expect(await other.locks.forceRelease('j')).toBe(false);
@@ -291,11 +294,11 @@ function basics(scene: Scene): void {
     await lease.release();
   });
 
-  scene('[6] of 100 contenders at once never two are inside, and all get in', async (stage) => {
-    const services = await stage.all(4);
+  scenario('[6] of 100 contenders at once never two are inside, and all get in', async (fixture) => {
+    const services = await fixture.all(4);
     let turns = 0;
     const work = Array.from({ length: 100 }, (_, n) =>
-      stage.using(services[n % 4]!, 'k', { wait: '20s' }, async () => {
+      fixture.using(services[n % 4]!, 'k', { wait: '20s' }, async () => {
         turns++;
         await sleep(n % 3);
       }),
@@ -304,8 +307,8 @@ function basics(scene: Scene): void {
     expect(turns).toBe(100);
   });
 
-  scene("[7] using returns the body's value and rethrows its error, the same object", async (stage) => {
-    const { locks, backend } = await stage.service({ callTimeout: 100 });
+  scenario("[7] using returns the body's value and rethrows its error, the same object", async (fixture) => {
+    const { locks, backend } = await fixture.service({ callTimeout: 100 });
     const value = {};
     const thrown = new Error('sold out');
     const failing = (): never => {
@@ -320,19 +323,22 @@ function basics(scene: Scene): void {
     }
   });
 
-  scene('[8] await using releases once; a second release is harmless, and says the same', async (stage) => {
-    const { locks, backend } = await stage.service();
-    let leaked;
-    {
-      await using lease = await locks.acquire('k');
-      leaked = lease;
-    }
-    expect(await leaked.release()).toBe(true);
-    expect(backend.calls.filter(({ method }) => method === 'release')).toHaveLength(1);
-  });
+  scenario(
+    '[8] await using releases once; a second release is harmless, and says the same',
+    async (fixture) => {
+      const { locks, backend } = await fixture.service();
+      let leaked;
+      {
+        await using lease = await locks.acquire('k');
+        leaked = lease;
+      }
+      expect(await leaked.release()).toBe(true);
+      expect(backend.calls.filter(({ method }) => method === 'release')).toHaveLength(1);
+    },
+  );
 
-  scene('[47] fences strictly rise: over release, expiry, eviction and clean-up', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[47] fences strictly rise: over release, expiry, eviction and clean-up', async (fixture) => {
+    const [one, two] = await pair(fixture);
     let newest = 0n;
     const rises = (lease: Lease): Lease => {
       expect(lease.fence).toBeGreaterThan(newest);
@@ -350,11 +356,11 @@ function basics(scene: Scene): void {
   });
 }
 
-function waiting(scene: Scene, options: LocksSuiteOptions): void {
-  scene(
+function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
+  scenario(
     '[9] wait is kept, 0 is one try, and a wait without end ends when the key is freed',
-    async (stage) => {
-      const [one, two] = await pair(stage);
+    async (fixture) => {
+      const [one, two] = await pair(fixture);
       const lease = await one.acquire('k');
       for (const wait of [0, 30, 300]) {
         const { tookMs, error } = await timed(() => two.acquire('k', { wait }));
@@ -369,9 +375,9 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
     },
   );
 
-  scene('[10] an abort: nothing is sent beforehand, nothing is left after', async (stage) => {
-    const holder = await stage.service();
-    const { locks, backend } = await stage.service();
+  scenario('[10] an abort: nothing is sent beforehand, nothing is left after', async (fixture) => {
+    const holder = await fixture.service();
+    const { locks, backend } = await fixture.service();
     const lease = await holder.locks.acquire('k');
     const before = backend.calls.length;
     await expect(locks.acquire('k', { signal: AbortSignal.abort('over') })).rejects.toBe('over');
@@ -388,11 +394,11 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
     await lease.release();
   });
 
-  scene(
+  scenario(
     '[11] an abort at the very moment of the grant: held or given back, never orphaned',
-    async (stage) => {
-      const holder = await stage.service({ ttl: '30s' });
-      const { locks } = await stage.service({ ttl: '30s' });
+    async (fixture) => {
+      const holder = await fixture.service({ ttl: '30s' });
+      const { locks } = await fixture.service({ ttl: '30s' });
       let granted = 0;
       for (let round = 0; round < 60; round++) {
         const lease = await holder.locks.acquire('k');
@@ -408,15 +414,17 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
         const { value } = await waiter;
         if (value) granted++;
         await value?.release();
-        const { tookMs } = await timed(() => stage.using(holder.locks, 'k', { wait: '5s' }, () => undefined));
+        const { tookMs } = await timed(() =>
+          fixture.using(holder.locks, 'k', { wait: '5s' }, () => undefined),
+        );
         expect(tookMs).toBeLessThan(1_000 + SLACK_MS);
       }
       expect(granted).toBeLessThan(60);
     },
   );
 
-  scene('[12] a release while a waiter is about to listen is not missed', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[12] a release while a waiter is about to listen is not missed', async (fixture) => {
+    const [one, two] = await pair(fixture);
     for (let round = 0; round < 40; round++) {
       const lease = await one.acquire('k', { ttl: '30s' });
       const waiter = timed(() => two.acquire('k', { ttl: '30s' }));
@@ -428,8 +436,8 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
     }
   });
 
-  scene("[13] one waiter's time-out does not deafen the others", async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario("[13] one waiter's time-out does not deafen the others", async (fixture) => {
+    const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '30s' });
     const others = [two, two, one].map((locks) => timed(() => locks.acquire('k', { wait: '10s' })));
     await sleep(20);
@@ -445,32 +453,35 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
 
   const { killNotifications } = options;
   if (typeof killNotifications === 'function') {
-    scene('[14] when the notifications die, waiters fall back to polling within a second', async (stage) => {
-      const [one, two] = await pair(stage);
-      for (let round = 0; round < 3; round++) {
-        const lease = await one.acquire('k', { ttl: '30s' });
-        const waiter = timed(() => two.acquire('k', { wait: '10s', ttl: '30s' }));
-        await until(async () => (await one.inspect('k'))?.waiting === 1, 'the waiter');
-        await killNotifications();
-        const freedMs = performance.now();
-        await lease.release();
-        const { value } = await waiter;
-        expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS);
-        expect(await value?.release()).toBe(true);
-      }
-    });
+    scenario(
+      '[14] when the notifications die, waiters fall back to polling within a second',
+      async (fixture) => {
+        const [one, two] = await pair(fixture);
+        for (let round = 0; round < 3; round++) {
+          const lease = await one.acquire('k', { ttl: '30s' });
+          const waiter = timed(() => two.acquire('k', { wait: '10s', ttl: '30s' }));
+          await until(async () => (await one.inspect('k'))?.waiting === 1, 'the waiter');
+          await killNotifications();
+          const freedMs = performance.now();
+          await lease.release();
+          const { value } = await waiter;
+          expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS);
+          expect(await value?.release()).toBe(true);
+        }
+      },
+    );
   } else {
-    scene(`[14] has no notifications to lose: ${killNotifications.absent}`, async (stage) => {
-      const { locks } = await stage.service();
+    scenario(`[14] has no notifications to lose: ${killNotifications.absent}`, async (fixture) => {
+      const { locks } = await fixture.service();
       expect(locks.gauges.waiting).toBe(0);
     });
   }
 
-  scene(
+  scenario(
     '[15] many who wait in one service are one to the server, and a hand-off is O(1) calls',
-    async (stage) => {
-      const holder = await stage.service({ ttl: '30s' });
-      const { locks, backend } = await stage.service({ ttl: '30s' });
+    async (fixture) => {
+      const holder = await fixture.service({ ttl: '30s' });
+      const { locks, backend } = await fixture.service({ ttl: '30s' });
       const lease = await holder.locks.acquire('k');
       const waiters = Promise.all(
         Array.from({ length: 2_000 }, () => locks.using('k', { wait: Infinity }, () => undefined)),
@@ -489,27 +500,27 @@ function waiting(scene: Scene, options: LocksSuiteOptions): void {
     },
   );
 
-  scene(
+  scenario(
     '[16] a holder that falls silent is replaced about at its ttl, without any message',
-    async (stage) => {
-      const dead = await stage.service();
-      const { locks } = await stage.service();
+    async (fixture) => {
+      const dead = await fixture.service();
+      const { locks } = await fixture.service();
       const lease = await dead.locks.acquire('k');
-      stage.witness.hold(lease);
+      fixture.witness.hold(lease);
       dead.backend.plan = hungBy();
       const { tookMs, value } = await timed(() => locks.acquire('k', { wait: '10s' }));
-      if (value) stage.witness.hold(value);
+      if (value) fixture.witness.hold(value);
       expect(tookMs).toBeGreaterThan(TTL_MS - 200);
       expect(tookMs).toBeLessThan(TTL_MS + 1_000 + SLACK_MS);
-      if (value) stage.witness.end(value);
+      if (value) fixture.witness.end(value);
       expect(await value?.release()).toBe(true);
     },
   );
 }
 
-function loss(scene: Scene): void {
-  scene('[17] a lease expires without renewal, and lasts with it', async (stage) => {
-    const [one, two] = await pair(stage);
+function loss(scenario: Scenario): void {
+  scenario('[17] a lease expires without renewal, and lasts with it', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const brief = await one.acquire('brief', { ttl: 300, renew: false });
     const long = await one.acquire('long', { ttl: TTL_MS });
     await sleep(350);
@@ -521,8 +532,8 @@ function loss(scene: Scene): void {
     expect(await long.release()).toBe(true);
   });
 
-  scene('[19] no renewal after the release, and none in flight revives the key', async (stage) => {
-    const { locks, backend } = await stage.service();
+  scenario('[19] no renewal after the release, and none in flight revives the key', async (fixture) => {
+    const { locks, backend } = await fixture.service();
     for (let round = 0; round < 3; round++) {
       const lease = await locks.acquire('k');
       // the first renewal is due by then
@@ -535,10 +546,10 @@ function loss(scene: Scene): void {
     expect(await locks.inspect('k')).toBeNull();
   });
 
-  scene('[20] one failed renewal and then a good one is not a loss', async (stage) => {
+  scenario('[20] one failed renewal and then a good one is not a loss', async (fixture) => {
     const faults = ['before', 'after', 'hang', 'hang-after', 'rubbish'] as const;
     const work = faults.map(async (fault) => {
-      const { locks, backend } = await stage.service();
+      const { locks, backend } = await fixture.service();
       backend.plan = { method: 'renew', call: 1, fault };
       const lease = await locks.acquire(fault, { ttl: '2s' });
       await sleep(2_400);
@@ -548,8 +559,8 @@ function loss(scene: Scene): void {
     await Promise.all(work);
   });
 
-  scene('[21] a key that was taken away: the signal fires within a renewal', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[21] a key that was taken away: the signal fires within a renewal', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '3s' });
     const { signal } = lease;
     const takenMs = performance.now();
@@ -560,14 +571,14 @@ function loss(scene: Scene): void {
     expect(await lease.release()).toBe(false);
   });
 
-  scene(
+  scenario(
     '[22] a silent server: the signal fires by the local deadline, before anybody else gets in',
-    async (stage) => {
-      const { locks, backend } = await stage.service();
-      const other = await stage.service();
+    async (fixture) => {
+      const { locks, backend } = await fixture.service();
+      const other = await fixture.service();
       const startMs = performance.now();
       const lease = await locks.acquire('k');
-      stage.witness.hold(lease);
+      fixture.witness.hold(lease);
       const { signal } = lease;
       backend.plan = hungBy();
       const next = other.locks.acquire('k', { wait: '10s' });
@@ -576,22 +587,22 @@ function loss(scene: Scene): void {
       expect(signal.reason).toMatchObject({ reason: 'silent' });
       expect(() => lease.assertHeld()).toThrow(LockLostError);
       const won = await next;
-      stage.witness.hold(won);
-      stage.witness.end(won);
+      fixture.witness.hold(won);
+      fixture.witness.end(won);
       await won.release();
     },
   );
 
-  scene('[25] an event loop that was blocked past the ttl: assertHeld throws at once', async (stage) => {
-    const { locks } = await stage.service();
+  scenario('[25] an event loop that was blocked past the ttl: assertHeld throws at once', async (fixture) => {
+    const { locks } = await fixture.service();
     const lease = await locks.acquire('k', { ttl: 150 });
     const endMs = performance.now() + 200;
     while (performance.now() < endMs);
     expect(() => lease.assertHeld()).toThrow(LockLostError);
   });
 
-  scene('[27] extend changes the remaining time, on the server as well', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[27] extend changes the remaining time, on the server as well', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: TTL_MS, renew: false });
     await lease.extend('6s');
     await sleep(TTL_MS + 100);
@@ -601,10 +612,10 @@ function loss(scene: Scene): void {
     expect(await lease.release()).toBe(true);
   });
 
-  scene('[28] 1,000 leases renew in at most 10 calls a tick', async (stage) => {
-    const { locks, backend } = await stage.service();
+  scenario('[28] 1,000 leases renew in at most 10 calls a tick', async (fixture) => {
+    const { locks, backend } = await fixture.service();
     const leases: Lease[] = [];
-    // not all at once: there are backends with one connection
+    // In batches, because some backends have a single connection.
     while (leases.length < 1_000) {
       const some = Array.from({ length: 25 }, (_, n) =>
         locks.acquire(`k${leases.length + n}`, { ttl: '3s' }),
@@ -621,11 +632,11 @@ function loss(scene: Scene): void {
   });
 }
 
-function ownership(scene: Scene, { evictionsTold }: LocksSuiteOptions): void {
-  scene(
+function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOptions): void {
+  scenario(
     '[29] a stale owner can neither release nor extend after a take-over; the new one can',
-    async (stage) => {
-      const [one, two] = await pair(stage);
+    async (fixture) => {
+      const [one, two] = await pair(fixture);
       const stale = await one.acquire('k');
       await two.forceRelease('k');
       const owner = await two.acquire('k');
@@ -641,19 +652,22 @@ function ownership(scene: Scene, { evictionsTold }: LocksSuiteOptions): void {
     },
   );
 
-  scene('[30] a release after the expiry says false, one whose reply was lost says true', async (stage) => {
-    const { locks, backend } = await stage.service();
-    const expired = await locks.acquire('k', { ttl: 100, renew: false });
-    await sleep(150);
-    expect(await expired.release()).toBe(false);
-    const lease = await locks.acquire('k');
-    backend.plan = { method: 'release', call: backend.calls.filter(isRelease).length + 1, fault: 'after' };
-    expect(await lease.release()).toBe(true);
-    expect(await locks.inspect('k')).toBeNull();
-  });
+  scenario(
+    '[30] a release after the expiry says false, one whose reply was lost says true',
+    async (fixture) => {
+      const { locks, backend } = await fixture.service();
+      const expired = await locks.acquire('k', { ttl: 100, renew: false });
+      await sleep(150);
+      expect(await expired.release()).toBe(false);
+      const lease = await locks.acquire('k');
+      backend.plan = { method: 'release', call: backend.calls.filter(isRelease).length + 1, fault: 'after' };
+      expect(await lease.release()).toBe(true);
+      expect(await locks.inspect('k')).toBeNull();
+    },
+  );
 
-  scene('[31] a handle is adopted and released elsewhere', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[31] a handle is adopted and released elsewhere', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const lease = await one.acquire(['a', 'b'], { renew: false });
     const adopted = await two.adopt(lease.handle());
     expect(adopted.fences).toEqual(lease.fences);
@@ -664,10 +678,10 @@ function ownership(scene: Scene, { evictionsTold }: LocksSuiteOptions): void {
     expect(await adopted.release()).toBe(true);
   });
 
-  scene('[32] inspect tells all, forceRelease frees, wakes and tells the holder', async (stage) => {
-    const holder = await stage.service({ identity: 'holder' });
-    const { locks } = await stage.service();
-    const lease = await holder.locks.acquire('k', { ttl: evictionsTold ? '2s' : '20s' });
+  scenario('[32] inspect tells all, forceRelease frees, wakes and tells the holder', async (fixture) => {
+    const holder = await fixture.service({ identity: 'holder' });
+    const { locks } = await fixture.service();
+    const lease = await holder.locks.acquire('k', { ttl: evictionNotifications ? '2s' : '20s' });
     const { signal } = lease;
     const waiter = timed(() => locks.acquire('k', { wait: '10s' }));
     await until(async () => (await locks.inspect('k'))?.waiting === 1, 'the waiter');
@@ -694,9 +708,9 @@ function ownership(scene: Scene, { evictionsTold }: LocksSuiteOptions): void {
     expect(await locks.forceRelease('k')).toBe(false);
   });
 
-  scene('[33] a shutdown releases every lease and rejects every waiter', async (stage) => {
-    const { locks } = await stage.service({ ttl: '30s' });
-    const other = await stage.service();
+  scenario('[33] a shutdown releases every lease and rejects every waiter', async (fixture) => {
+    const { locks } = await fixture.service({ ttl: '30s' });
+    const other = await fixture.service();
     const elsewhere = await other.locks.acquire('elsewhere');
     const acquiring = Array.from({ length: 100 }, (_, n) => locks.acquire(`k${n}`));
     const leases = await Promise.all(acquiring);
@@ -715,14 +729,14 @@ function ownership(scene: Scene, { evictionsTold }: LocksSuiteOptions): void {
   });
 }
 
-function order(scene: Scene): void {
-  scene('[36] first come, first served, inside a service and across services', async (stage) => {
-    const services = await stage.all(3);
+function order(scenario: Scenario): void {
+  scenario('[36] first come, first served, inside a service and across services', async (fixture) => {
+    const services = await fixture.all(3);
     const lease = await services[0]!.acquire('k', { ttl: '30s' });
     const order: number[] = [];
     const work: Promise<void>[] = [];
     for (let n = 0; n < 60; n++) {
-      work.push(stage.using(services[n % 3]!, 'k', { wait: '20s', ttl: '30s' }, () => order.push(n)));
+      work.push(fixture.using(services[n % 3]!, 'k', { wait: '20s', ttl: '30s' }, () => order.push(n)));
       await sleep(3);
     }
     await lease.release();
@@ -731,13 +745,13 @@ function order(scene: Scene): void {
       const ofOne = order.filter((n) => n % 3 === own);
       expect(ofOne).toEqual([...ofOne].sort((a, b) => a - b));
     }
-    // nobody is overtaken more than once by each of the others
+    // No waiter is overtaken more than once by each of the others.
     order.forEach((n, place) => expect(Math.abs(n - place)).toBeLessThanOrEqual(3));
   });
 
-  scene('[37] a waiter who left or died shifts nobody for longer than a second', async (stage) => {
-    const [one, two] = await pair(stage);
-    const dead = await stage.service();
+  scenario('[37] a waiter who left or died shifts nobody for longer than a second', async (fixture) => {
+    const [one, two] = await pair(fixture);
+    const dead = await fixture.service();
     const lease = await one.acquire('k', { ttl: '30s' });
     const ghost = timed(() => dead.locks.acquire('k', { wait: 1_500 }));
     await until(async () => (await one.inspect('k'))?.waiting === 1, 'the ghost');
@@ -752,13 +766,13 @@ function order(scene: Scene): void {
     await ghost;
   });
 
-  scene('[38] clients with clocks an hour off change nothing', async (stage) => {
+  scenario('[38] clients with clocks an hour off change nothing', async (fixture) => {
     const hourMs = 3_600_000;
     const settings = [{}, { clock: skewed(hourMs) }, { clock: skewed(-hourMs) }];
     const services: Locks[] = [];
-    for (const setting of settings) services.push((await stage.service(setting)).locks);
+    for (const setting of settings) services.push((await fixture.service(setting)).locks);
     const work = Array.from({ length: 45 }, (_, n) =>
-      stage.using(services[n % 3]!, 'k', { wait: '20s' }, async (lease) => {
+      fixture.using(services[n % 3]!, 'k', { wait: '20s' }, async (lease) => {
         expect(lease.expiresInMs).toBeGreaterThan(0);
         expect(lease.expiresInMs).toBeLessThan(TTL_MS);
         await sleep(1);
@@ -771,13 +785,13 @@ function order(scene: Scene): void {
     expect(await lease.release()).toBe(true);
   });
 
-  scene('[38] taking the key again at once starves nobody', async (stage) => {
-    const services = await stage.all(3);
+  scenario('[38] taking the key again at once starves nobody', async (fixture) => {
+    const services = await fixture.all(3);
     const turns = [0, 0, 0];
     const sum = (): number => turns.reduce((sum, count) => sum + count, 0);
     const greedy = services.map(async (locks, index) => {
       while (sum() < 90) {
-        await stage.using(locks, 'k', { wait: '10s', ttl: '5s' }, async () => {
+        await fixture.using(locks, 'k', { wait: '10s', ttl: '5s' }, async () => {
           turns[index]!++;
           await sleep(1);
         });
@@ -788,15 +802,15 @@ function order(scene: Scene): void {
   });
 }
 
-function sharing(scene: Scene): void {
-  scene('[39] many readers together, a writer alone; neither starves', async (stage) => {
-    const services = await stage.all(3);
+function sharing(scenario: Scenario): void {
+  scenario('[39] many readers together, a writer alone; neither starves', async (fixture) => {
+    const services = await fixture.all(3);
     const done = { reads: 0, writes: 0 };
     const work = Array.from({ length: 9 }, async (_, n) => {
       const locks = services[n % 3]!;
       while (done.reads + done.writes < 150) {
         const isWriter = n % 3 === 0;
-        await stage.using(
+        await fixture.using(
           locks,
           'k',
           { mode: isWriter ? 'exclusive' : 'shared', wait: '10s', ttl: '5s' },
@@ -813,8 +827,8 @@ function sharing(scene: Scene): void {
     expect(done.reads).toBeGreaterThan(10);
   });
 
-  scene('[39] a waiting writer holds back new readers', async (stage) => {
-    const [one, two] = await pair(stage);
+  scenario('[39] a waiting writer holds back new readers', async (fixture) => {
+    const [one, two] = await pair(fixture);
     const reader = await one.acquire('k', { mode: 'shared', ttl: '20s' });
     const writer = timed(() => two.acquire('k', { wait: '10s', ttl: '20s' }));
     await until(async () => (await one.inspect('k'))?.waiting === 1, 'the writer');
@@ -827,10 +841,10 @@ function sharing(scene: Scene): void {
     await (await late).value?.release();
   });
 
-  scene(
+  scenario(
     '[40] exclusive → shared is allowed in a scope, shared → exclusive is refused at once',
-    async (stage) => {
-      const { locks } = await stage.service();
+    async (fixture) => {
+      const { locks } = await fixture.service();
       await locks.using('k', () =>
         locks.using('k', { mode: 'shared', wait: 0 }, (lease) => lease.assertHeld()),
       );
@@ -842,11 +856,11 @@ function sharing(scene: Scene): void {
     },
   );
 
-  scene(
+  scenario(
     "[41] a writer's release wakes all readers; a dead reader neither frees nor prolongs the others",
-    async (stage) => {
-      const [one, two] = await pair(stage);
-      const dead = await stage.service();
+    async (fixture) => {
+      const [one, two] = await pair(fixture);
+      const dead = await fixture.service();
       const writer = await one.acquire('k', { ttl: '20s' });
       const waiters = [one, two, two].map((locks) =>
         timed(() => locks.acquire('k', { mode: 'shared', wait: '10s', ttl: '20s' })),
@@ -864,14 +878,14 @@ function sharing(scene: Scene): void {
     },
   );
 
-  scene('[42] permits never exceed the maximum, and a large request is not starved', async (stage) => {
-    const services = await stage.all(3);
+  scenario('[42] permits never exceed the maximum, and a large request is not starved', async (fixture) => {
+    const services = await fixture.all(3);
     const terms = { permits: 4, wait: '30s', ttl: '5s' } as const;
     let served = 0;
     let isOver = false;
     const keepAsking = async (n: number): Promise<void> => {
       for (;;) {
-        await stage.using(services[n % 3]!, 'k', { ...terms, take: 1 + (n % 2) }, () => sleep(2));
+        await fixture.using(services[n % 3]!, 'k', { ...terms, take: 1 + (n % 2) }, () => sleep(2));
         served++;
         if (isOver) return;
       }
@@ -879,18 +893,18 @@ function sharing(scene: Scene): void {
     const askForAll = async (): Promise<number> => {
       await until(() => served >= 50, 'a crowd of small ones', 60_000);
       const before = served;
-      await stage.using(services[0]!, 'k', { ...terms, take: 4 }, () => sleep(2));
+      await fixture.using(services[0]!, 'k', { ...terms, take: 4 }, () => sleep(2));
       return served - before;
     };
     const large = askForAll().finally(() => (isOver = true));
     const [meanwhile] = await Promise.all([large, ...Array.from({ length: 9 }, (_, n) => keepAsking(n))]);
-    // nine were there before it, and some come again while it moves up in its own process
+    // Nine were ahead of it, and some requeue while it advances in its local wait queue.
     expect(meanwhile).toBeLessThan(100);
   });
 
-  scene("[42] dead holders' permits return at expiry", async (stage) => {
-    const dead = await stage.service();
-    const { locks } = await stage.service();
+  scenario("[42] dead holders' permits return at expiry", async (fixture) => {
+    const dead = await fixture.service();
+    const { locks } = await fixture.service();
     for (let n = 0; n < 3; n++) await dead.locks.acquire('k', { permits: 3 });
     dead.backend.plan = hungBy();
     const { tookMs, value } = await timed(() => locks.acquire('k', { permits: 3, take: 3, wait: '10s' }));
@@ -899,9 +913,9 @@ function sharing(scene: Scene): void {
   });
 }
 
-function exclusiveAlone(scene: Scene, { absent }: Absent): void {
-  scene(`[3] refuses shared locks and permits at once, with the reason: ${absent}`, async (stage) => {
-    const { locks, backend } = await stage.service();
+function exclusiveOnly(scenario: Scenario, { absent }: Absent): void {
+  scenario(`[3] refuses shared locks and permits at once, with the reason: ${absent}`, async (fixture) => {
+    const { locks, backend } = await fixture.service();
     const before = backend.calls.length;
     for (const options of [{ mode: 'shared' }, { permits: 3 }] as const)
       await expect(locks.acquire('k', options)).rejects.toThrow(absent);
@@ -909,38 +923,46 @@ function exclusiveAlone(scene: Scene, { absent }: Absent): void {
   });
 }
 
-function several(scene: Scene): void {
-  scene('[43] {a, b} against {b, a} never deadlocks, and a refusal leaves nothing behind', async (stage) => {
-    const services = await stage.all(3);
-    const sets = [
-      ['a', 'b'],
-      ['b', 'a'],
-      ['c', 'a', 'b'],
-    ];
-    const work = Array.from({ length: 60 }, (_, n) =>
-      stage.using(services[n % 3]!, sets[n % 3]!, { wait: '20s' }, () => sleep(1)),
-    );
-    await Promise.all(work);
-    const lease = await services[0]!.acquire('c');
-    expect(await services[1]!.tryAcquire(['a', 'b', 'c'])).toBeNull();
-    for (const key of ['a', 'b']) expect(await services[2]!.inspect(key)).toBeNull();
-    await lease.release();
-  });
+function several(scenario: Scenario): void {
+  scenario(
+    '[43] {a, b} against {b, a} never deadlocks, and a refusal leaves nothing behind',
+    async (fixture) => {
+      const services = await fixture.all(3);
+      const sets = [
+        ['a', 'b'],
+        ['b', 'a'],
+        ['c', 'a', 'b'],
+      ];
+      const work = Array.from({ length: 60 }, (_, n) =>
+        fixture.using(services[n % 3]!, sets[n % 3]!, { wait: '20s' }, () => sleep(1)),
+      );
+      await Promise.all(work);
+      const lease = await services[0]!.acquire('c');
+      expect(await services[1]!.tryAcquire(['a', 'b', 'c'])).toBeNull();
+      for (const key of ['a', 'b']) expect(await services[2]!.inspect(key)).toBeNull();
+      await lease.release();
+    },
+  );
 }
 
-function processes(scene: Scene, options: LocksSuiteOptions): void {
+function processes(scenario: Scenario, options: LocksSuiteOptions): void {
   if (typeof options.processes !== 'function') {
-    scene(`[6, 16] has no other processes: ${options.processes.absent}`, async (stage) => {
-      const { locks } = await stage.service();
-      await stage.using(locks, 'k', {}, (lease) => lease.assertHeld());
+    scenario(`[6, 16] has no other processes: ${options.processes.absent}`, async (fixture) => {
+      const { locks } = await fixture.service();
+      await fixture.using(locks, 'k', {}, (lease) => lease.assertHeld());
     });
     return;
   }
 
-  const exclusion = async (stage: Stage, size: number, verb: string, each: number): Promise<void> => {
+  const exclusion = async (
+    fixture: LocksFixture,
+    size: number,
+    verb: string,
+    each: number,
+  ): Promise<void> => {
     const turns: HoldInterval[] = [];
     const workers = Array.from({ length: size }, async () => {
-      const { child, lines } = stage.process(verb, 'k', String(TURNS));
+      const { child, lines } = fixture.process(verb, 'k', String(TURNS));
       const exit = once(child, 'exit');
       for await (const line of lines) {
         const told = JSON.parse(line) as Partial<HoldInterval>;
@@ -956,22 +978,22 @@ function processes(scene: Scene, options: LocksSuiteOptions): void {
       expect(BigInt(turns[n]!.enteredNs)).toBeGreaterThanOrEqual(BigInt(turns[n - 1]!.leftNs));
     }
   };
-  scene(`[6] across ${PROCESSES} processes never two are inside, and all get in`, (stage) =>
-    exclusion(stage, PROCESSES, 'work', 1),
+  scenario(`[6] across ${PROCESSES} processes never two are inside, and all get in`, (fixture) =>
+    exclusion(fixture, PROCESSES, 'work', 1),
   );
   if (options.turns)
-    scene(`[3] refuses turns without the server: ${options.turns.absent}`, async (stage) => {
-      const { locks } = await stage.service();
+    scenario(`[3] refuses turns without the server: ${options.turns.absent}`, async (fixture) => {
+      const { locks } = await fixture.service();
       await expect(locks.acquire('k', { turns: 5 })).rejects.toThrow('does not support turns (5 ms)');
     });
   else
-    scene('[6, 47] nor when processes pass the key on among their own callers', (stage) =>
-      exclusion(stage, 3, 'crowd', 4),
+    scenario('[6, 47] nor when processes pass the key on among their own callers', (fixture) =>
+      exclusion(fixture, 3, 'crowd', 4),
     );
 
-  scene("[6, 16] a killed holder's key is free at its ttl", async (stage) => {
-    const { locks } = await stage.service();
-    const { child, lines } = stage.process('hold', 'k', '1500');
+  scenario("[6, 16] a killed holder's key is free at its ttl", async (fixture) => {
+    const { locks } = await fixture.service();
+    const { child, lines } = fixture.process('hold', 'k', '1500');
     expect((await lines.next()).value).toContain('held');
     // renewed meanwhile
     await sleep(2_000);
@@ -979,13 +1001,13 @@ function processes(scene: Scene, options: LocksSuiteOptions): void {
     child.kill('SIGKILL');
     const { tookMs, value } = await timed(() => locks.acquire('k', { wait: '10s' }));
     expect(tookMs).toBeGreaterThan(500);
-    expect(tookMs).toBeLessThan(1_500 + stage.lateMs + SLACK_MS);
+    expect(tookMs).toBeLessThan(1_500 + fixture.lateMs + SLACK_MS);
     expect(await value?.release()).toBe(true);
   });
 }
 
-async function pair(stage: Stage): Promise<readonly [Locks, Locks]> {
-  return [(await stage.service()).locks, (await stage.service()).locks];
+async function pair(fixture: LocksFixture): Promise<readonly [Locks, Locks]> {
+  return [(await fixture.service()).locks, (await fixture.service()).locks];
 }
 
 function isRelease({ method }: { readonly method: string }): boolean {

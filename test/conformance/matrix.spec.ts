@@ -6,13 +6,13 @@ import config from '../../jest.config.js';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
-/** The lines of both clients that a project of Jest tests with, and the patterns of its test files. */
-interface Line {
+/** A Jest project's Redis client versions and test file patterns. */
+interface Project {
   readonly majors: Readonly<Record<'ioredis' | 'redis', number>>;
   readonly testMatch: readonly string[];
 }
 
-const lines = new Map<string, Line>(
+const lines = new Map<string, Project>(
   config.projects.map(({ displayName, moduleNameMapper, testMatch }) => {
     const majorOf = (client: string): number => {
       const mapped = Object.entries<string>(moduleNameMapper).find(([name]) => new RegExp(name).test(client));
@@ -70,7 +70,7 @@ it.each([
   expect(new Set(tried)).toEqual(new Set(majors));
 });
 
-it('the contract is run on three and on five nodes of redlock(), and what callers see on five', () => {
+it('the contract is run on three and five Redlock nodes, and the locks suite on five', () => {
   const contract = readFileSync(join(root, 'test/conformance/redlock.spec.ts'), 'utf8');
   expect(contract).toContain("describe.each([3, 5])('on %i nodes'");
   expect(contract).toContain('await RedisQuorum.start(size)');
@@ -131,7 +131,7 @@ it.each([
   expect(code).toContain("modes: ['exclusive', 'shared', 'permits']");
 });
 
-it.each(['memory', 'redis', 'zookeeper', 'etcd'])('what callers see is tried on %s as well', (name) => {
+it.each(['memory', 'redis', 'zookeeper', 'etcd'])('the locks suite is run on %s', (name) => {
   const code = readFileSync(join(root, `test/conformance/${name}-locks.spec.ts`), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLocks\\('${name}', {`, 'm'));
 });
@@ -139,14 +139,11 @@ it.each(['memory', 'redis', 'zookeeper', 'etcd'])('what callers see is tried on 
 it.each([
   { database: 'PostgreSQL', file: 'postgres', plain: 'postgres(server.url)', slow: /lock_timeout: 800/g },
   { database: 'MySQL', file: 'mysql', plain: 'mysql(server.url)', slow: /resetOnRelease: true/g },
-])(
-  'the contract is run on $database by the statements that are tried first, and by the routines alone',
-  ({ file, plain, slow }) => {
-    const contract = contractOn(file);
-    expect(contract).toContain(`create: () => ${plain},`);
-    expect(contract.match(slow)).toHaveLength(1);
-  },
-);
+])('the contract is run on $database with and without the fast path', ({ file, plain, slow }) => {
+  const contract = contractOn(file);
+  expect(contract).toContain(`create: () => ${plain},`);
+  expect(contract.match(slow)).toHaveLength(1);
+});
 
 it.each([
   { world: 'a cluster that announces names, over TLS', file: 'redis-cluster-tls', of: /clusterWithNames\(/ },
@@ -157,14 +154,14 @@ it.each([
   expect(code).toMatch(of);
 });
 
-/** What is played at once, and what is left to `npm run test:all`. */
+/** The source of a contract's spec and its variants. */
 function contractOn(file: string): string {
   return [file, `${file}-variants`]
     .map((name) => readFileSync(join(root, `test/conformance/${name}.spec.ts`), 'utf8'))
     .join('');
 }
 
-/** For the few patterns that jest.config.js is made of. */
+/** Supports only the glob syntax used in jest.config.js. */
 function matches(pattern: string, path: string): boolean {
   const expression = pattern
     .replace('<rootDir>/', '')

@@ -4,7 +4,7 @@ import type { MysqlFlavor } from '../support/servers/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';
 
-/** The scenes of locks on a MySQL or MariaDB. */
+/** Runs the locks suite on MySQL or MariaDB. */
 export function describeMysqlLocks(
   world: MysqlFlavor,
   name: string,
@@ -17,13 +17,13 @@ export function describeMysqlLocks(
       server = await world.start();
     },
     close: async () => {
-      // after all that was killed
+      // Killed processes must leave nothing either.
       assert.deepEqual(await mysqlLeftovers((sql) => server.query(sql)), []);
       await server.stop();
     },
     create: () => create(server.url),
     processes: () => [kind, server.url],
-    evictionsTold: { absent: 'nobody is notified' },
+    evictionNotifications: { absent: 'nobody is notified' },
     killNotifications: { absent: 'nobody is notified: it polls' },
   });
 }

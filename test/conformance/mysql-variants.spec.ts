@@ -43,7 +43,7 @@ describe.each(MYSQL_FLAVORS)('on $name', (world) => {
       reserve: true,
       lockDelayMs: 1_000,
     },
-    // the procedures do all of it then
+    // This disables the fast path.
     create: () =>
       mysql(server.url, {
         lockDelay: 1_000,

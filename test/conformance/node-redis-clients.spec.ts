@@ -18,7 +18,7 @@ declare const NEST_MAJOR: number;
 const clientOf = (options: object) => createClient({ ...options });
 type Client = ReturnType<typeof clientOf>;
 
-describe('the clients of node-redis that locks on Redis work with', () => {
+describe('user-supplied node-redis clients', () => {
   let trial: RedisFixture;
   const clients: Client[] = [];
   beforeAll(async () => {
@@ -88,7 +88,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     expect(reports).toEqual([]);
   });
 
-  it('put their own prefix before the keys of locks as well, where they have one', async () => {
+  it('apply their key prefix to lock keys', async () => {
     const mine = await connected({ keyPrefix: 'app:' });
     const { backend } = await trial.connect(redis(mine));
     await granted(backend, trial.claim());
@@ -98,7 +98,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     expect(listed).toEqual(['trial:key']);
   });
 
-  it('are connected at the start when nobody has done that, and waited for when somebody does', async () => {
+  it('are connected at startup, or awaited if already connecting', async () => {
     const [idle, connecting] = [client(), client()];
     const connection = connecting.connect();
     for (const mine of [idle, connecting]) {
@@ -109,7 +109,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     await connection;
   });
 
-  it('stay open, and without a listener of ours, when the locks are closed', async () => {
+  it('stay open after shutdown, with no listeners left', async () => {
     const mine = await connected();
     const before = listenersOf(mine);
     const { backend } = await trial.connect(redis(mine));
@@ -119,7 +119,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     await until(async () => (await connections()) === 2, 'the end of our own connection');
   });
 
-  it('are left without a listener of ours when the start was given up', async () => {
+  it('have no listeners left after an aborted startup', async () => {
     const sockets = new Set<Socket>();
     const silence = createServer((socket) => void sockets.add(socket.on('error', () => undefined)));
     silence.listen(0, '127.0.0.1');
@@ -137,7 +137,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     silence.close();
   });
 
-  it('hear nothing of ours', async () => {
+  it("receive none of the library's messages", async () => {
     const mine = await connected({ RESP: 3 });
     const heard: string[] = [];
     await mine.subscribe('news', (message) => void heard.push(message));
@@ -153,11 +153,11 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     expect(heard).toEqual([]);
   });
 
-  it('carry out nothing later that was not written before the connection broke', async () => {
+  it('do not replay commands that were unsent when the connection broke', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 50 } });
     const { backend, doubts } = await trial.connect(redis(mine));
-    // as it does during maintenance, and for the rest of each turn
+    // The client also pauses like this during maintenance, and until the end of each tick.
     const { _pause: pause, _unpause: goOn } = mine as unknown as Record<string, () => void>;
     pause!.call(mine);
     const claimed = failureOf(backend.claim(trial.claim()));
@@ -169,7 +169,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('are not given a claim while they reconnect, which they would keep for later', async () => {
+  it('do not queue a claim while reconnecting', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 100 } });
     const { backend, doubts } = await trial.connect(redis(mine));
@@ -184,7 +184,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('say that they were closed, and by whom', async () => {
+  it('cause a descriptive error once closed', async () => {
     const mine = await connected();
     const { backend } = await trial.connect(redis(mine));
     mine.destroy();
@@ -194,7 +194,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     });
   });
 
-  it('say that they have given up to reconnect, where they were told to', async () => {
+  it('cause a descriptive error once they stop reconnecting', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const mine = await connected({ url: wire.url, socket: { reconnectStrategy: false } });
     const { backend } = await trial.connect(redis(mine));
@@ -206,7 +206,7 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     });
   });
 
-  it('do not include one that listens and can do nothing else', async () => {
+  it('are rejected in subscriber-only mode', async () => {
     const mine = await connected({ RESP: 2 });
     await mine.subscribe('news', () => undefined);
     expect(await failureOf(trial.connect(redis(mine)))).toMatchObject({
@@ -215,17 +215,17 @@ describe('the clients of node-redis that locks on Redis work with', () => {
     });
   });
 
-  it('do not include a pool, over which steps could overtake each other', () => {
+  it('are rejected if they are pools, which could reorder commands', () => {
     const pool = createClientPool({ url: trial.server.url });
     expect(() => redis(pool)).toThrow(
       'redis() received a pool, which could reorder lock commands; pass a single client from `createClient`, or the server address.',
     );
   });
 
-  it('include one by Sentinels from version 6 on, whose addresses are known', () => {
+  it('may be Sentinel clients from version 6, which exposes their addresses', () => {
     const sentinel = createSentinel({ name: 'locks', sentinelRootNodes: [{ host: '127.0.0.1', port: 1 }] });
     const give = () => redis(sentinel);
-    // beside Nest 11 it is version 5
+    // The Nest 11 project uses version 5.
     if (NEST_MAJOR > 11) expect(give).not.toThrow();
     else expect(give).toThrow('redis() supports `createSentinel` clients from redis 6 onwards');
   });

@@ -4,7 +4,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { sqlLeftovers } from '../support/backends/sql-leftovers.js';
 import { describeLocks } from './locks-suite.js';
 
-/** The scenes of locks on PostgreSQL. */
+/** Runs the locks suite on PostgreSQL. */
 export function describePostgresLocks(
   name: string,
   kind: string,
@@ -16,7 +16,7 @@ export function describePostgresLocks(
       server = await PostgresServer.start();
     },
     close: async () => {
-      // after all that was killed
+      // Killed processes must leave nothing either.
       assert.deepEqual(await sqlLeftovers((text) => server.query(text)), []);
       await server.stop();
     },

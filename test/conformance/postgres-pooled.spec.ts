@@ -5,7 +5,7 @@ import { Pgbouncer } from '../support/servers/pgbouncer.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { sqlLeftovers } from '../support/backends/sql-leftovers.js';
 
-describe.each(['session', 'transaction'] as const)('behind PgBouncer, by %s', (mode) => {
+describe.each(['session', 'transaction'] as const)('behind PgBouncer in %s mode', (mode) => {
   let server: PostgresServer;
   let bouncer: Pgbouncer;
 
@@ -30,7 +30,7 @@ describe.each(['session', 'transaction'] as const)('behind PgBouncer, by %s', (m
       stay: true,
       reserve: true,
     },
-    // no connection keeps listening where each transaction gets another one
+    // LISTEN does not work in transaction mode.
     create: () => postgres(bouncer.url, mode === 'session' ? {} : { listen: server.url }),
     leftovers: () => sqlLeftovers((text) => server.query(text)),
   });

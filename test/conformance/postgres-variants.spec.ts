@@ -24,7 +24,7 @@ describeLockBackend('postgres with a lockDelay, and one connection with a lock_t
     reserve: true,
     lockDelayMs: 1_000,
   },
-  // the functions do all of it then
+  // This disables the fast path.
   create: () => postgres(server.url, { lockDelay: 1_000, name: 'delayed', max: 1, lock_timeout: 800 }),
   leftovers: () => sqlLeftovers((text) => server.query(text), 'delayed'),
 });

@@ -18,7 +18,7 @@ import {
 import { RedisServer } from '../support/servers/redis-server.js';
 import { FaultProxy } from '../support/network/fault-proxy.js';
 
-describe('the clients that locks on Redis work with', () => {
+describe('ioredis clients', () => {
   let trial: RedisFixture;
   const own: (Redis | Cluster)[] = [];
   beforeAll(async () => {
@@ -90,7 +90,7 @@ describe('the clients that locks on Redis work with', () => {
     expect(reports).toEqual([]);
   });
 
-  it('stay open, and without a listener of ours, when they were handed in', async () => {
+  it('stay open with no listeners left if they are user-supplied', async () => {
     const mine = client();
     const events = ['ready', 'close', 'error', 'end', 'message'] as const;
     const count = (): number[] => events.map((event) => mine.listenerCount(event));
@@ -103,7 +103,7 @@ describe('the clients that locks on Redis work with', () => {
     expect(count()).toEqual(before);
   });
 
-  it('are left without a listener of ours when the start was given up, also after a late answer', async () => {
+  it('have no listeners left after an aborted startup, even with a late response', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const mine = client({ port: wire.port, disconnectTimeout: 50 });
     await mine.ping();
@@ -130,8 +130,8 @@ describe('the clients that locks on Redis work with', () => {
     mine.disconnect();
   });
 
-  describe('are left without a listener of ours when the start was given up while they were connecting', () => {
-    /** Connects at once, and is never answered. */
+  describe('have no listeners left if startup is aborted while they connect', () => {
+    /** Accepts connections and never responds. */
     const silence = createServer((socket) => {
       sockets.add(socket);
       socket.on('error', () => undefined);
@@ -181,10 +181,10 @@ describe('the clients that locks on Redis work with', () => {
     });
   });
 
-  it('are closed when they were made here, and leave no connection behind', async () => {
+  it('are closed completely if the backend created them', async () => {
     await until(async () => (await connections()) === 1, 'a quiet server');
     const { backend } = await trial.connect();
-    // one of ours, or two where messages need a connection of their own
+    // The backend has one connection, or two if messages need their own.
     expect(await connections()).toBe(messagesShareAConnection() ? 2 : 3);
     await backend.stop();
     await until(async () => (await connections()) === 1, 'the end of our connections');
@@ -203,7 +203,7 @@ describe('the clients that locks on Redis work with', () => {
     expect(await failureOf(shared.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
   });
 
-  it('hear nothing of ours, and may leave all their channels', async () => {
+  it("receive none of the library's messages and may unsubscribe from all channels", async () => {
     const mine = client();
     const heard: string[] = [];
     mine.on('message', (channel) => void heard.push(channel));
@@ -221,11 +221,11 @@ describe('the clients that locks on Redis work with', () => {
     expect(heard).toEqual(['news']);
   });
 
-  it('do not queue a claim for later while they reconnect, though they would by themselves', async () => {
+  it('do not put a claim in the offline queue while reconnecting', async () => {
     const mine = client({ retryStrategy: () => 100 });
     mine.on('error', () => undefined);
     const { backend, doubts } = await trial.connect(redis(mine));
-    // a connection that listens is of type pubsub, also when it takes commands
+    // A subscribed connection has the type pubsub, even if it also runs commands.
     for (const type of ['normal', 'pubsub'])
       await trial.admin.call('CLIENT', 'KILL', 'TYPE', type, 'SKIPME', 'yes');
     await until(() => mine.status !== 'ready', 'the loss of the connection');
@@ -235,7 +235,7 @@ describe('the clients that locks on Redis work with', () => {
     expect(await trial.names()).toEqual([]);
   });
 
-  it('[10] come back after connections that broke before they could be used', async () => {
+  it('[10] reconnect after connections that broke before they were ready', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const named = `${wire.url}?connectionName=locks`;
     for (const own of [redis(wire.url), redis(wire.url, { connectionName: 'locks' }), redis(named)]) {
@@ -267,7 +267,7 @@ describe('the clients that locks on Redis work with', () => {
     }
   });
 
-  it('[10] come back in the same way to the primary that a Sentinel names', async () => {
+  it('[10] reconnect likewise through Sentinel', async () => {
     await using wire = await FaultProxy.to(trial.server.port);
     const file = [`sentinel monitor lone 127.0.0.1 ${trial.server.port} 2`];
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });
@@ -299,7 +299,7 @@ describe('the clients that locks on Redis work with', () => {
     await trial.stopAll();
   });
 
-  it('tell in bounded time that a frozen server is down', async () => {
+  it('report a paused server as down in bounded time', async () => {
     const { backend } = await trial.connect();
     trial.server.freeze();
     try {

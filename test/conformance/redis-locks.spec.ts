@@ -14,14 +14,14 @@ describeLocks('redis', {
     admin = new Redis(server.url);
   },
   close: async () => {
-    // after all that was killed
+    // Killed processes must leave nothing either.
     assert.deepEqual(await keysWithoutExpiry(admin), []);
     admin.disconnect();
     await server.stop();
   },
   create: () => redis(server.url),
   processes: () => ['redis', server.url],
-  // the connections that have subscriptions, with either line of ioredis
+  // Finds the subscribed connections with either major version of ioredis.
   killNotifications: async () => {
     const clients = String(await admin.client('LIST')).split('\n');
     let killed = 0;

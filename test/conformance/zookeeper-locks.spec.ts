@@ -15,14 +15,14 @@ describeLocks('zookeeper', {
     wire = await FaultProxy.to(server.port, Math.random, ZookeeperProxyConnection);
   },
   close: async () => {
-    // after all that was killed
+    // Killed processes must leave nothing either.
     assert.deepEqual(await zookeeperLeftovers(server), []);
     await wire.stop();
     await server.stop();
   },
   create: () => zookeeper(`127.0.0.1:${wire.port}`),
   processes: () => ['zookeeper', server.url],
-  evictionsTold: { absent: 'a holder in another process finds out by its next renewal' },
+  evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
   turns: { absent: 'it gives out no fences in advance' },
   killNotifications: async () => wire.cut(),
 });

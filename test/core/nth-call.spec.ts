@@ -9,7 +9,7 @@ import {
 import { LockError } from '../../lib/common/errors.js';
 import type { Lease } from '../../lib/core/lease/lease.js';
 import { FAULTS, type Fault, type FaultPlan } from '../../lib/testing/faulty-backend.js';
-import { EXCLUSIVE, type Share } from '../faults/judges/share.js';
+import { EXCLUSIVE, type Share } from '../faults/checkers/share.js';
 import { LeaseWitness } from '../support/apps/lease-witness.js';
 import { changed, DEADLINE_GRACE_MS, Rig, type Replica } from '../support/apps/rig.js';
 

@@ -1,4 +1,4 @@
-/** What snippets import that is no dependency of this repository. */
+/** Modules that snippets import but that are not installed. */
 declare module '@nestjs/config' {
   export class ConfigModule {}
   export class ConfigService {

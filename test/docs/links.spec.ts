@@ -25,7 +25,7 @@ function linksOf(page: string): Link[] {
   });
 }
 
-/** What GitHub makes of the headings of a page. */
+/** The anchors that GitHub generates for a page's headings. */
 function anchorsOf(page: string): Set<string> {
   const slugger = new GithubSlugger();
   const headings = textOf(page)
@@ -39,18 +39,18 @@ function anchorsOf(page: string): Set<string> {
   );
 }
 
-function whatIsWrong({ to, heading }: Link): string | undefined {
+function problemOf({ to, heading }: Link): string | undefined {
   if (to.startsWith('..') || !existsSync(join(root, to))) return 'there is no such file';
   if (heading === undefined) return undefined;
   const isThere = statSync(join(root, to)).isFile() && anchorsOf(to).has(heading);
   return isThere ? undefined : 'there is no such heading';
 }
 
-it('every link of the pages leads to a file and a heading that exist', () => {
+it('every link points to an existing file and heading', () => {
   const links = pages().flatMap(linksOf);
   expect(links.length).toBeGreaterThan(50);
   const broken = links.flatMap((link) => {
-    const why = whatIsWrong(link);
+    const why = problemOf(link);
     return why === undefined ? [] : [`${link.from}: ${link.to}#${link.heading ?? ''}, ${why}`];
   });
   expect(broken).toEqual([]);
@@ -58,7 +58,7 @@ it('every link of the pages leads to a file and a heading that exist', () => {
 
 it('every page of docs can be reached from the README', () => {
   const reached = new Set(['README.md']);
-  // a set goes on with what is added while it is gone through
+  // Iterating a Set also visits the entries added meanwhile.
   for (const page of reached) {
     for (const { to } of linksOf(page)) if (to.endsWith('.md') && existsSync(join(root, to))) reached.add(to);
   }
@@ -66,7 +66,7 @@ it('every page of docs can be reached from the README', () => {
   expect(docs.filter((page) => !reached.has(page))).toEqual([]);
 });
 
-it('every source file that the pages for contributors name is there', () => {
+it('every source file named in the contributor docs exists', () => {
   const named = pages()
     .filter((page) => /^docs[/\\]contributing[/\\]/.test(page))
     .flatMap((page) => [...textOf(page).matchAll(/`((?:[\w-]+\/)+[\w.-]+\.(?:ts|lua|mjs|cjs))`/g)])

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 
 const page = readFileSync(join(import.meta.dirname, '../../docs/observability.md'), 'utf8');
 
-/** What Prometheus reads after one of each of what is counted. */
+/** The Prometheus output after one event of each kind. */
 async function exported(): Promise<string> {
   const exporter = new PrometheusExporter({ preventServerStart: true });
   const meterProvider = new MeterProvider({ readers: [exporter] });
@@ -29,10 +29,10 @@ async function exported(): Promise<string> {
   return text;
 }
 
-it('queries and alerts of docs/observability.md name only what the exporter of Prometheus has', async () => {
+it('the queries and alerts of docs/observability.md use only exported metrics', async () => {
   const known = new Set((await exported()).match(/\binterlock_\w+/g));
   const named = new Set(page.match(/\binterlock_\w+/g));
-  // as the page says, that is the name of those that come by OTLP
+  // The page documents this as the name for metrics exported through OTLP.
   named.delete('interlock_wait_duration_seconds_bucket');
   expect(named.size).toBeGreaterThan(10);
   expect([...named].filter((name) => !known.has(name))).toEqual([]);

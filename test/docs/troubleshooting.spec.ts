@@ -5,7 +5,7 @@ import { expect, test } from '@jest/globals';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
-/** What stands in the sources, as it reads when it is printed: without quotes, escapes and what joins the parts of a text. */
+/** The library's source, with string literals joined and unescaped as they would be printed. */
 function sources(): string {
   return (
     readdirSync(join(root, 'lib'), { recursive: true, encoding: 'utf8' })
@@ -39,7 +39,7 @@ test('docs/troubleshooting.md indexes exactly the error codes of the library', (
   expect(new Set(captures(headingsAndFirstCells, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
 });
 
-test('every message of docs/troubleshooting.md is one of ours', () => {
+test('every message of docs/troubleshooting.md occurs in the library', () => {
   const ours = sources();
   // The message column is the first one, or follows the code.
   const messages = captures(page, /^(?:\| `[A-Z_]+` +)?\| (`[^|]+)/gm).flatMap((cell) =>

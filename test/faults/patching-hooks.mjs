@@ -1,4 +1,4 @@
-/** Changes files of the library while they are loaded, so that bugs can be planted without touching them. */
+/** Loader hooks that inject mutants into the library without modifying its files. */
 import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { compile } from '../../scripts/ts-hooks.mjs';

@@ -1,14 +1,14 @@
 import { register } from 'node:module';
 
-/** A change to one file of the library, by its text. */
+/** A text replacement in one file of the library. */
 export interface Patch {
-  /** Below lib/. */
+  /** Relative to lib/. */
   readonly file: string;
   readonly find: string;
   readonly replace: string;
 }
 
-/** Takes effect for what is loaded from here on. */
+/** Applies to modules that are loaded afterwards. */
 export function plantPatches(patches: readonly Patch[]): void {
   register(new URL('patching-hooks.mjs', import.meta.url), { data: patches });
 }

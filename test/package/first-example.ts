@@ -8,7 +8,7 @@ import { root } from '../../scripts/run.mjs';
 import { freePort } from '../support/network/ports.js';
 
 const START_LIMIT_MS = 60_000;
-/** A machine that is busy may bring the second buyer so late that the first one is done. */
+/** On a busy machine, the first request may finish before the second arrives. */
 const TRIES = 5;
 
 /** The README's controller and `main.ts` as one program, with the test's Redis URL and port. */
@@ -25,7 +25,7 @@ export async function firstExample(redisUrl: string): Promise<string> {
   return replace(elsewhere, 'listen(3000)', "listen(Number(process.env['PORT']))");
 }
 
-/** Starts the example and lets two buyers want one seat: one of them gets it, and the other one a 409. */
+/** Starts the example and sends two concurrent requests for one seat, expecting one success and one 409. */
 export async function sellOneSeat(folder: string, program: string): Promise<void> {
   const port = await freePort();
   const env = { ...process.env, PORT: String(port) };

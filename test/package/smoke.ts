@@ -1,6 +1,6 @@
 /**
- * `npm run smoke`: what a user gets. Installs the package as a tarball and from git, beside each line of Nest, loads all of
- * it in both formats, compiles against it, and runs the first example of the README in every way of building it.
+ * `npm run smoke`: installs the package from a tarball and from git with each major version of Nest, loads it in both
+ * module formats, compiles against it, and runs the README's first example with each build tool.
  */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -17,7 +17,7 @@ import { checkStarter } from './starter.js';
 
 const LIMIT_BYTES = 6_000_000;
 
-/** Packages of others that some entry points need. */
+/** Optional peers that some entry points need. */
 const CLIENTS = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/terminus', '@opentelemetry/api'];
 
 const RESOLUTIONS = [
@@ -36,15 +36,15 @@ const COMPILER_OPTIONS = {
   skipLibCheck: true,
 };
 
-interface Line {
+interface Versions {
   readonly nest: 11 | 12;
-  /** Of both clients of Redis. */
+  /** The major version of both Redis clients. */
   readonly redis: 5 | 6;
 }
 
 const startedAt = performance.now();
 
-function tell(text: string): void {
+function log(text: string): void {
   console.log(`${((performance.now() - startedAt) / 1_000).toFixed(0).padStart(4)} s  ${text}`);
 }
 
@@ -63,11 +63,11 @@ async function pack(scratch: string): Promise<string> {
   const tarball = join(scratch, file);
   await run('publint', ['run', tarball, '--strict']);
   await run('attw', [tarball, '--no-definitely-typed']);
-  tell('publint and attw have nothing to say of the tarball');
+  log('publint and attw have nothing to say of the tarball');
   return tarball;
 }
 
-/** Beside the projects, which find them there as they would find their own. */
+/** Installs into the parent folder, from which all projects resolve them. */
 async function installBundlers(scratch: string): Promise<void> {
   await writeJson(join(scratch, 'package.json'), { private: true });
   const forWebpack = ['webpack', 'ts-loader', 'webpack-node-externals', 'tsconfig-paths-webpack-plugin'];
@@ -81,7 +81,7 @@ async function installBundlers(scratch: string): Promise<void> {
   await install(scratch, '--ignore-scripts', ...all);
 }
 
-async function makeProject(folder: string, { nest, redis }: Line, source: string): Promise<void> {
+async function makeProject(folder: string, { nest, redis }: Versions, source: string): Promise<void> {
   await cp(join(root, 'test/package/project'), folder, { recursive: true });
   await writeJson(join(folder, 'package.json'), { name: `smoke-nest-${nest}`, private: true });
   const ofNest = ['common', 'core', 'platform-express', 'terminus'].map((name) => `@nestjs/${name}@${nest}`);
@@ -112,10 +112,10 @@ async function checkFiles(folder: string): Promise<void> {
   const sizes = await Promise.all(files.map(async (file) => (await stat(join(installed, file))).size));
   const bytes = sizes.reduce((sum, size) => sum + size, 0);
   assert(bytes <= LIMIT_BYTES, `the package has ${bytes} bytes, and should have ${LIMIT_BYTES} at most`);
-  tell(`${folder.slice(-7)}: ${files.length} files, ${(bytes / 1e6).toFixed(2)} MB`);
+  log(`${folder.slice(-7)}: ${files.length} files, ${(bytes / 1e6).toFixed(2)} MB`);
 }
 
-/** Throws when a backend loads Nest, which takes longer than all the rest. */
+/** Throws if a backend loads Nest, which would dominate its import time. */
 const BACKENDS_ALONE = `for (const name of ['mysql', 'postgres', 'redis', 'zookeeper']) require('nestjs-interlock/' + name);
 const nest = Object.keys(require.cache).filter((file) => file.includes('@nestjs'));
 if (nest.length > 0) throw new Error('a backend loads ' + nest[0]);`;
@@ -128,7 +128,7 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   await run('node', ['probe-exports.mjs'], { cwd: folder });
   const cli = join(folder, 'node_modules/.bin/nestjs-interlock');
   await run(cli, ['doctor', '--url', env['REDIS_URL'] ?? ''], { cwd: folder });
-  tell(`${folder.slice(-7)}: both formats lock on every server, and agree; the command line works`);
+  log(`${folder.slice(-7)}: both formats lock on every server, and agree; the command line works`);
 
   const aside = join(folder, 'aside');
   for (const client of CLIENTS) {
@@ -137,10 +137,10 @@ async function probe(folder: string, env: NodeJS.ProcessEnv): Promise<void> {
   }
   for (const file of files) await run('node', [file], { cwd: folder, env });
   for (const client of CLIENTS) await rename(join(aside, client), join(folder, 'node_modules', client));
-  tell(`${folder.slice(-7)}: without their packages, the entry points say what to install`);
+  log(`${folder.slice(-7)}: without their packages, the entry points say what to install`);
 }
 
-async function compile(folder: string, { nest }: Line): Promise<void> {
+async function compile(folder: string, { nest }: Versions): Promise<void> {
   const consumer = join(folder, 'consumer.ts');
   for (const ending of ['mts', 'cts']) await cp(consumer, join(folder, `consumer.${ending}`));
   for (const resolution of RESOLUTIONS) {
@@ -152,10 +152,10 @@ async function compile(folder: string, { nest }: Line): Promise<void> {
     });
     await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
   }
-  tell(`${folder.slice(-7)}: the types resolve under node16, nodenext and bundler`);
+  log(`${folder.slice(-7)}: the types resolve under node16, nodenext and bundler`);
 }
 
-/** The ways to build the example, and the file that each of them makes. */
+/** Builds the example with each tool, and returns the output files. */
 async function buildExample(folder: string, example: string): Promise<readonly string[]> {
   await mkdir(join(folder, 'src'));
   for (const file of ['example.mts', 'example.cts', 'src/main.ts'])
@@ -167,7 +167,7 @@ async function buildExample(folder: string, example: string): Promise<readonly s
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
 
-  // what Nest loads only where it is installed
+  // Nest's optional dependencies.
   const optional = ['@nestjs/microservices', '@nestjs/websockets', 'class-validator', 'class-transformer'];
   const external = optional.flatMap((name) => [`--external:${name}`, `--external:${name}/*`]);
   const esbuild = [
@@ -188,25 +188,25 @@ async function buildExample(folder: string, example: string): Promise<readonly s
   return ['built/example.mjs', 'built/example.cjs', 'built/esbuild.cjs', 'dist/main.js'];
 }
 
-async function tryOut(
+async function checkProject(
   folder: string,
-  line: Line,
+  line: Versions,
   source: string,
   prepared: Promise<Prepared>,
 ): Promise<void> {
   await makeProject(folder, line, source);
-  tell(`${folder.slice(-7)}: installed from ${source}`);
+  log(`${folder.slice(-7)}: installed from ${source}`);
   await checkFiles(folder);
   const { env, example } = await prepared;
   await probe(folder, env);
   await compile(folder, line);
   const programs = await buildExample(folder, example);
   await Promise.all(programs.map((program) => sellOneSeat(folder, program)));
-  tell(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
+  log(`${folder.slice(-7)}: the first example refuses a busy seat: ${programs.join(', ')}`);
 }
 
 /** An existing Nest 10 application, whose other packages are too old for this one to use. */
-async function tryOutNest10(folder: string, tarball: string, prepared: Promise<Prepared>): Promise<void> {
+async function checkNest10(folder: string, tarball: string, prepared: Promise<Prepared>): Promise<void> {
   await mkdir(folder);
   await writeJson(join(folder, 'package.json'), { private: true });
   const nest = ['common@10', 'core@10', 'platform-express@10', 'schedule@4'].map((name) => `@nestjs/${name}`);
@@ -227,7 +227,7 @@ async function tryOutNest10(folder: string, tarball: string, prepared: Promise<P
   });
   await run('tsc', ['-p', 'tsconfig.json'], { cwd: folder });
   await sellOneSeat(folder, 'example.cjs');
-  tell('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a busy seat');
+  log('nest-10: installs beside redis 4 and mysql2 2, and the first example refuses a busy seat');
 }
 
 interface Prepared {
@@ -265,14 +265,14 @@ await script(async () => {
     const fromTarball = pack(scratch);
     // all of them have to end before their files are removed
     const outcomes = await Promise.allSettled([
-      tryOut(join(scratch, 'nest-12'), { nest: 12, redis: 6 }, fromGit, prepared),
+      checkProject(join(scratch, 'nest-12'), { nest: 12, redis: 6 }, fromGit, prepared),
       fromTarball.then((tarball) =>
-        tryOut(join(scratch, 'nest-11'), { nest: 11, redis: 5 }, tarball, prepared),
+        checkProject(join(scratch, 'nest-11'), { nest: 11, redis: 5 }, tarball, prepared),
       ),
-      fromTarball.then((tarball) => tryOutNest10(join(scratch, 'nest-10'), tarball, prepared)),
+      fromTarball.then((tarball) => checkNest10(join(scratch, 'nest-10'), tarball, prepared)),
       fromTarball.then(async (tarball) => {
         await checkStarter(tarball, starterFolder);
-        tell('the starter passes its tests and answers its curl lines');
+        log('the starter passes its tests and answers its curl lines');
       }),
     ]);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;

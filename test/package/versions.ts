@@ -1,7 +1,7 @@
 /**
- * `npm run versions`: takes and gives back a lock on every server with the oldest and the newest release of each package
- * that users bring, and on the newest runtimes. It tells what failed, and ends well all the same: others publish when they
- * like.
+ * `npm run versions`: acquires and releases a lock on every server with the oldest and newest release of each peer
+ * dependency, and on the newest runtimes. Reports failures but exits with 0, because third-party releases can cause
+ * them at any time.
  */
 import { rmSync } from 'node:fs';
 import { cp, mkdtemp, readdir, writeFile } from 'node:fs/promises';
@@ -14,7 +14,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 const PROBE_LIMIT_MS = 60_000;
-/** The lines of Node that are in use or about to be; npm has each as a package. */
+/** The current and upcoming major versions of Node.js, installed from npm. */
 const NODES = [22, 24, 26];
 
 type Packages = Readonly<Record<string, string>>;
@@ -38,7 +38,7 @@ const OLDEST: Packages = {
 
 async function install(folder: string, packages: Packages): Promise<void> {
   const named = Object.entries(packages).map(([name, version]) => `${name}@${version}`);
-  // what a package says of its own neighbours is not what is tried here
+  // The peer ranges of other packages are not under test.
   const flags = ['--ignore-scripts', '--legacy-peer-deps', '--no-audit', '--no-fund', '--prefer-offline'];
   await run('npm', ['install', ...flags, ...named], { cwd: folder });
 }

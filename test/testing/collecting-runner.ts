@@ -2,13 +2,13 @@ import type { TestRunner } from 'nestjs-interlock/testing';
 
 const TIMEOUT_MS = 10_000;
 
-/** What one test came to; no error when it passed. */
+/** The result of one test; `error` is absent if it passed. */
 export interface Result {
   readonly name: string;
   readonly error?: unknown;
 }
 
-/** A test runner inside the test: it collects what a suite registers, to run it and look at the results. */
+/** A test runner that collects a suite's tests, so that a test can run them and inspect their results. */
 export class CollectingRunner implements TestRunner {
   private readonly tests: { readonly name: string; readonly body: () => Promise<void> }[] = [];
 

@@ -8,7 +8,7 @@ import {
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 
-/** The behaviours that a backend alone can answer for. */
+/** The requirements that depend on the backend alone. */
 const LINES = [1, 2, 4, 5, 6, 10, 11, 12, 13, 15, 16, 17, 19, 21, 26, 27, 28, 29, 30, 31, 32, 34, 36, 37, 38, 39, 41, 42, 47]; // prettier-ignore
 
 function options(runner: CollectingRunner): ContractOptions {
@@ -55,7 +55,7 @@ describe('describeLockBackend', () => {
     expect(String(failed[0]?.error)).toContain('hundred-contenders');
   });
 
-  it('rules out by the traits alone, and asks for a refusal instead', () => {
+  it('rules out cases by traits, and expects unsupported modes to be denied', () => {
     const { ruledOut } = describeLockBackend('poor', {
       ...options(new CollectingRunner()),
       traits: { modes: ['exclusive'], fence: 'clocked', wakeUp: 'poll' },
@@ -82,7 +82,7 @@ describe('describeLockBackend', () => {
     expect(cleanups).toBe(1);
   });
 
-  it('says what to do when there is no test runner', () => {
+  it('throws a descriptive error without a test runner', () => {
     const { runner: _, ...withoutRunner } = options(new CollectingRunner());
     const saved = Object.getOwnPropertyDescriptor(globalThis, 'describe');
     Reflect.deleteProperty(globalThis, 'describe');

@@ -2,18 +2,18 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { LockService, LockTimeoutError, memory } from 'nestjs-interlock';
 import { LockDriver, passThroughLocks } from 'nestjs-interlock/testing';
 
-/** What docs/testing.md says of fake timers. */
+/** Verifies the statements of docs/testing.md about fake timers. */
 describe('while Jest fakes all timers', () => {
   beforeEach(() => void jest.useFakeTimers());
   afterEach(() => void jest.useRealTimers());
 
-  it('locks that let everything pass do so', async () => {
+  it('pass-through locks are granted', async () => {
     const locks = passThroughLocks();
     expect(await locks.using('k', () => 'done')).toBe('done');
     await locks.stop();
   });
 
-  it('driven locks go by the clock of their driver alone', async () => {
+  it("driven locks follow only the driver's clock", async () => {
     const driver = new LockDriver();
     await driver.occupy('k');
     const answer = driver.locks.acquire('k', { wait: '2s' }).catch((error: unknown) => error);
@@ -24,7 +24,7 @@ describe('while Jest fakes all timers', () => {
     await driver.locks.stop();
   });
 
-  it('locks in memory go by the time of Jest: waits end, and leases are renewed', async () => {
+  it('memory locks follow the fake timers for timeouts and renewals', async () => {
     const locks = new LockService(memory());
     const lease = await locks.acquire('k');
     const answer = locks.acquire('k', { wait: '2s' }).catch((error: unknown) => error);
@@ -36,7 +36,7 @@ describe('while Jest fakes all timers', () => {
     await locks.stop();
   });
 
-  it('a date that is set forward loses the locks that are held', async () => {
+  it('advancing the system time loses held locks', async () => {
     const locks = new LockService(memory());
     const lease = await locks.acquire('k');
     jest.setSystemTime(Date.now() + 3_600_000);

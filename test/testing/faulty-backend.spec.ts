@@ -9,7 +9,7 @@ import {
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
-import { busy, claimOf, granted, NotingContext } from './seam-helpers.js';
+import { busy, claimOf, granted, RecordingContext } from './spi-helpers.js';
 
 let clock: ManualClock;
 let inner: LockBackend;
@@ -19,7 +19,7 @@ beforeEach(async () => {
   clock = new ManualClock();
   inner = memory();
   backend = faulty(inner);
-  await backend.start(new NotingContext(clock));
+  await backend.start(new RecordingContext(clock));
   backend.reset();
 });
 
@@ -34,7 +34,7 @@ async function settles(promise: Promise<unknown>): Promise<boolean> {
 }
 
 describe('a faulty backend', () => {
-  it('is as good as the one in it while no call is planned to fail', async () => {
+  it('delegates to the wrapped backend when no fault is planned', async () => {
     const manual = new ManualClock();
     const server = new MemoryServer({ clock: manual });
     const runner = new CollectingRunner();
@@ -52,7 +52,7 @@ describe('a faulty backend', () => {
     ['before', { certainty: 'denied', carriedOut: false }],
     ['after', { certainty: 'unknown', carriedOut: true }],
     ['rubbish', { carriedOut: false }],
-  ])('fails by %s', async (fault, { certainty, carriedOut }) => {
+  ])('rejects with the fault %s', async (fault, { certainty, carriedOut }) => {
     backend.plan = { call: 1, fault };
     const claim = claimOf();
     const reason: unknown = await backend.claim(claim).catch((error: unknown) => error);
@@ -67,7 +67,7 @@ describe('a faulty backend', () => {
   it.each<[Fault, boolean]>([
     ['hang', false],
     ['hang-after', true],
-  ])('never settles by %s', async (fault, carriedOut) => {
+  ])('never settles with the fault %s', async (fault, carriedOut) => {
     backend.plan = { call: 1, fault };
     expect(await settles(backend.claim(claimOf()))).toBe(false);
     expect((await inner.inspect('key')) !== null).toBe(carriedOut);
@@ -100,7 +100,7 @@ describe('a faulty backend', () => {
     await expect(backend.inspect('key')).resolves.toBeNull();
   });
 
-  it('counts the retries of its places', async () => {
+  it('counts retries', async () => {
     await granted(backend.claim(claimOf()));
     const place = await busy(backend.claim(claimOf({ owner: 'waiter' })));
     backend.plan = { call: 2, method: 'retry', fault: 'before' };
@@ -114,7 +114,7 @@ describe('a faulty backend', () => {
     ]);
   });
 
-  it('fails onward when told so, until the plan is replaced', async () => {
+  it('keeps failing with onward until the plan is replaced', async () => {
     backend.plan = { call: 2, fault: 'before', onward: true };
     await backend.inspect('key');
     for (let n = 0; n < 3; n++) await expect(backend.inspect('key')).rejects.toThrow('Planned');
@@ -122,13 +122,13 @@ describe('a faulty backend', () => {
     await expect(backend.inspect('key')).resolves.toBeNull();
   });
 
-  it('asks a function at each call', async () => {
+  it('evaluates a plan function for each call', async () => {
     backend.plan = ({ method, key }) => (method === 'claim' && key === 'bad' ? 'before' : undefined);
     await granted(backend.claim(claimOf({ key: 'good' })));
     await expect(backend.claim(claimOf({ key: 'bad' }))).rejects.toThrow('Planned');
   });
 
-  it('writes down what was called, about what, and how it failed', async () => {
+  it('records each call with its subject and fault', async () => {
     const claim = claimOf();
     const grant = await granted(backend.claim(claim));
     backend.plan = { call: 1, method: 'renew', fault: 'before' };

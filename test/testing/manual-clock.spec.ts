@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
 
 describe('ManualClock', () => {
-  it('stands still until it is moved', async () => {
+  it('moves only when advanced', async () => {
     const clock = new ManualClock(1_000);
     expect(clock.now()).toBe(1_000);
     await clock.advance(250);
@@ -11,7 +11,7 @@ describe('ManualClock', () => {
     expect(clock.now()).toBe(86_400_000);
   });
 
-  it('fires timers in the order of their time, those of one time in the order in which they were set', async () => {
+  it('fires timers by due time, then in creation order', async () => {
     const clock = new ManualClock();
     const fired: string[] = [];
     clock.setTimer(() => fired.push(`late at ${clock.now()}`), 30);
@@ -35,7 +35,7 @@ describe('ManualClock', () => {
     expect(steps).toEqual(['promise', 'immediate', 'timer']);
   });
 
-  it('fires what a timer sets, when that comes due on the way', async () => {
+  it('fires a nested timer that becomes due during the advance', async () => {
     const clock = new ManualClock();
     const firedAtMs: number[] = [];
     const again = (): void => {
@@ -49,7 +49,7 @@ describe('ManualClock', () => {
     expect(clock.pendingTimers).toBe(1);
   });
 
-  it('fires what runs for a promise that a timer resolves, when it sets a timer itself', async () => {
+  it('fires a timer set by the continuation of another timer', async () => {
     const clock = new ManualClock();
     const sleep = (ms: number): Promise<void> =>
       new Promise((resolve) => {
@@ -65,7 +65,7 @@ describe('ManualClock', () => {
     expect(doneAtMs).toBe(25);
   });
 
-  it('forgets timers that are cleared, twice and after they fired as well', async () => {
+  it('clears timers idempotently, even after they fired', async () => {
     const clock = new ManualClock();
     let fired = 0;
     const cleared = clock.setTimer(() => fired++, 10);
@@ -90,7 +90,7 @@ describe('ManualClock', () => {
     expect(clock.now()).toBe(0);
   });
 
-  it('skips like a blocked event loop: the time is past, and nothing has fired', async () => {
+  it('skip() advances the time without firing timers', async () => {
     const clock = new ManualClock();
     const firedAtMs: number[] = [];
     clock.setTimer(() => firedAtMs.push(clock.now()), 10);
@@ -102,7 +102,7 @@ describe('ManualClock', () => {
     expect(firedAtMs).toEqual([50]);
   });
 
-  it('passes on what a timer throws', async () => {
+  it('propagates an error thrown by a timer', async () => {
     const clock = new ManualClock();
     clock.setTimer(() => {
       throw new Error('from a timer');

@@ -4,7 +4,7 @@ import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { CollectingRunner } from './collecting-runner.js';
 import { leaseMutants } from './mutants/lease-mutants.js';
-import { lineMutants } from './mutants/line-mutants.js';
+import { queueMutants } from './mutants/queue-mutants.js';
 import { lockDelayMutants } from './mutants/lock-delay-mutants.js';
 import type { Mutant } from './mutants/mutant.js';
 import { ownershipMutants } from './mutants/ownership-mutants.js';
@@ -13,12 +13,12 @@ import { stayMutants } from './mutants/stay-mutants.js';
 const mutants: readonly Mutant[] = [
   ...ownershipMutants,
   ...leaseMutants,
-  ...lineMutants,
+  ...queueMutants,
   ...lockDelayMutants,
   ...stayMutants,
 ];
 
-/** The ids of the cases that fail, among those that are asked for. */
+/** The ids of the selected cases that fail. */
 async function failures(
   mutate: (inner: LockBackend) => LockBackend,
   { modes, lockDelayMs = 0, claimedDelayMs = 0 }: Pick<Mutant, 'modes' | 'lockDelayMs' | 'claimedDelayMs'>,
@@ -49,12 +49,12 @@ function idOf(name: string): string {
 }
 
 describe('the contract suite', () => {
-  it('passes a backend without a planted bug', async () => {
+  it('passes an unmodified backend', async () => {
     expect(await failures((inner) => inner, {})).toEqual([]);
   });
 
   it.each(mutants.map((mutant) => [mutant.bug, mutant] as const))('catches: %s', async (_, mutant) => {
-    // the others take minutes and tell nothing more; MUTANTS=1 asks them too, and prints who catches what
+    // The other cases take minutes. MUTANTS=1 runs them too, and prints which ones catch each mutant.
     const all = process.env['MUTANTS'] !== undefined;
     expect(mutant.caughtBy).not.toEqual([]);
     const failed = await failures(mutant.plant(), mutant, (id) => all || mutant.caughtBy.includes(id));

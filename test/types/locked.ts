@@ -1,4 +1,4 @@
-/** Checked by `npm run typecheck`, and never run: what the compiler has to refuse about `@Locked`. */
+/** Type tests for `@Locked`. Checked by `npm run typecheck`, and never run. */
 import { applyDecorators } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Locked, LockService, type LockedOptions } from 'nestjs-interlock';

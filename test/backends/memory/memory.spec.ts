@@ -2,18 +2,18 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualClock } from 'nestjs-interlock/testing';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import { busy, claimOf, granted, NotingContext } from '../../testing/seam-helpers.js';
+import { busy, claimOf, granted, RecordingContext } from '../../testing/spi-helpers.js';
 
 const MINUTE_MS = 60_000;
 
 let clock: ManualClock;
-let context: NotingContext;
+let context: RecordingContext;
 let server: MemoryServer;
 let backend: LockBackend;
 
 beforeEach(async () => {
   clock = new ManualClock();
-  context = new NotingContext(clock);
+  context = new RecordingContext(clock);
   server = new MemoryServer();
   backend = memory({ server });
   await backend.start(context);
@@ -168,7 +168,7 @@ describe('the line', () => {
 
 describe('one instance for several services', () => {
   it('excludes them from each other, and doubts for all of them', async () => {
-    const second = new NotingContext(clock);
+    const second = new RecordingContext(clock);
     await backend.start(second);
     const { claim } = await granted(backend.claim(claimOf()));
     await busy(backend.claim(claimOf()));
@@ -180,7 +180,7 @@ describe('one instance for several services', () => {
   });
 
   it('works until the last of them has stopped it', async () => {
-    await backend.start(new NotingContext(clock));
+    await backend.start(new RecordingContext(clock));
     await backend.stop();
     const grant = await granted(backend.claim(claimOf()));
     await backend.stop();
@@ -197,7 +197,7 @@ describe('one instance for several services', () => {
   });
 
   it('refuses a second service with another clock', async () => {
-    await expect(backend.start(new NotingContext(new ManualClock(5_000)))).rejects.toThrow(
+    await expect(backend.start(new RecordingContext(new ManualClock(5_000)))).rejects.toThrow(
       'One memory() backend is shared by two services with different clocks; use one clock, or give each service its own memory({ server }) on a shared MemoryServer.',
     );
   });
@@ -207,7 +207,7 @@ describe('several backends on one server', () => {
   it('exclude each other, each by its own clock', async () => {
     const late = new ManualClock(3_600_000);
     const other = memory({ server });
-    await other.start(new NotingContext(late));
+    await other.start(new RecordingContext(late));
     await granted(backend.claim(claimOf({ ttlMs: 1_000 })));
     const place = await busy(other.claim(claimOf()));
     await clock.advance(1_000);

@@ -1,13 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
 import { postgres } from '../../../lib/backends/postgres/index.js';
 import type { Grant } from '../../../lib/spi/lock-backend.js';
-import { handOverSuite } from '../../conformance/hand-over-suite.js';
+import { handoffSuite } from '../../conformance/handoff-suite.js';
 import { retryOnOverload } from '../../../lib/testing/contract/overload-detector.js';
 import { PostgresFixture } from '../../support/backends/postgres-fixture.js';
 import { busy, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('on PostgreSQL', () => {
-  handOverSuite(async () => {
+  handoffSuite(async () => {
     const trial = await PostgresFixture.open();
     return { trial, make: (options = {}) => postgres(trial.server.url, options), close: () => trial.close() };
   });

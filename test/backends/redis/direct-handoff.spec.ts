@@ -5,14 +5,14 @@ import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js
 import { redis } from '../../../lib/backends/redis/index.js';
 import { lockName } from '../../../lib/backends/redis/operations/key-names.js';
 import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
-import { handOverSuite } from '../../conformance/hand-over-suite.js';
+import { handoffSuite } from '../../conformance/handoff-suite.js';
 import { busy, granted, listenTo, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 /** Heartbeat timeout of a queue entry. */
 const SILENCE_MS = 1_000;
 
 describe('on Redis', () => {
-  handOverSuite(async () => {
+  handoffSuite(async () => {
     const trial = await RedisFixture.open();
     return { trial, make: (options = {}) => redis(trial.server.url, options), close: () => trial.close() };
   });

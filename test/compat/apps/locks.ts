@@ -16,8 +16,8 @@ import {
   type LockOptions,
   type Shard,
 } from 'nestjs-interlock';
-import type { Belief } from '../../faults/judges/belief.js';
-import type { Share } from '../../faults/judges/share.js';
+import type { PerceivedHold } from '../../faults/checkers/overlaps.js';
+import type { Share } from '../../faults/checkers/share.js';
 import { backend, lockModule, serve } from './runtime.js';
 
 /** A reference to a lease of this application. */
@@ -77,7 +77,7 @@ function leaseOf(id: number): Lease {
 }
 
 /** Acquires the key repeatedly, in random modes among those that the backend supports. */
-async function contend(key: string, who: string, turns: number): Promise<Belief[]> {
+async function contend(key: string, who: string, turns: number): Promise<PerceivedHold[]> {
   const shares: readonly [Share, LockOptions][] = [
     [{ mode: 'exclusive', take: 1, of: 1 }, {}],
     [{ mode: 'shared', take: 1, of: 1 }, { mode: 'shared' }],
@@ -88,7 +88,7 @@ async function contend(key: string, who: string, turns: number): Promise<Belief[
     ],
   ];
   const supported = shares.filter(([{ mode }]) => backend.traits.modes.includes(mode));
-  const beliefs: Belief[] = [];
+  const beliefs: PerceivedHold[] = [];
   for (let turn = 0; turn < turns; turn++) {
     const [share, options] = supported[Math.floor(Math.random() * supported.length)] ?? [];
     if (!share) break;

@@ -1,20 +1,25 @@
 /**
- * A contender: an application with locks, as a process of its own, that does what it is told over its standard input
- * and tells what it does over its standard output. It ends with its input.
+ * An actor process: an application with locks that reads commands from stdin, reports events on stdout and exits when
+ * stdin closes. The runner precompiles it. To run it manually:
  *
  *     node --import ./scripts/ts.mjs test/faults/matrix/actor-app.ts '<plan as JSON>'
- *
- * It is compiled before, with what it needs, for all of a run.
  */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { leaderKeyOf, RESULT, UNTOLD, type ActorPlan, type Contestant, type HeldLock } from './contestant.js';
+import {
+  leaderKeyOf,
+  RESULT,
+  UNREPORTED,
+  type ActorPlan,
+  type LibraryAdapter,
+  type HeldLock,
+} from './library-adapter.js';
 import { readLines, writeLine } from './json-lines.js';
 import type { Proof } from '../../support/apps/ledger.js';
 import { nowMs } from './monotonic.js';
 import { ResourceClient } from './resource.js';
 
-/** What an actor can be told to do with locks. `id` names the attempt, and the lock that comes of it. */
+/** A command to an actor. `id` identifies an attempt and the resulting lock. */
 export type Command =
   | {
       readonly do: 'acquire';
@@ -25,34 +30,34 @@ export type Command =
       readonly service?: string;
       /** Once it is granted: write, and release. */
       readonly turn?: boolean;
-      /** It is the leadership of a group that is wanted. */
+      /** Campaigns for the leadership of a group instead. */
       readonly leads?: boolean;
       readonly turnsMs?: number;
     }
   | { readonly do: 'abort' | 'check' | 'read' | 'commit' | 'write' | 'release'; readonly id: string }
-  /** Occupies the event loop, and looks whether the lock is still held before anything else can happen. */
+  /** Blocks the event loop, then checks the lock before anything else can run. */
   | { readonly do: 'block'; readonly id: string; readonly ms: number }
-  /** Works so long under a lock, and answers with what came of it. */
+  /** Works under a lock for `ms`, and responds with the result. */
   | { readonly do: 'guard'; readonly key: string; readonly ttlMs: number; readonly ms: number }
-  /** So many calls at once, each with a key of its own; answers with a `Burst`. */
+  /** Makes concurrent calls on distinct keys, and responds with a `Burst`. */
   | { readonly do: 'burst'; readonly key: string; readonly calls: number; readonly waitMs: number }
   | { readonly do: 'leap'; readonly ms: number }
   | { readonly do: 'inspect'; readonly key: string }
   | { readonly do: 'extend'; readonly id: string; readonly ttlMs: number }
   | { readonly do: 'health' | 'count' | 'close' | 'forget' };
 
-/** What many calls at once came to. */
+/** The result of a burst of concurrent calls. */
 export interface Burst {
-  /** How many times each result, or error by its name. */
-  readonly came: Readonly<Record<string, number>>;
-  /** Locks that were renewed meanwhile, each time. */
+  /** Counts by result or error name. */
+  readonly outcomes: Readonly<Record<string, number>>;
+  /** The number of renewals during the burst. */
   readonly renewals: number;
-  /** Of the steps of these calls, the most that were answered while a renewal waited for its answer. */
+  /** The largest number of burst responses that arrived while one renewal was in flight. */
   readonly mostBefore: number;
 }
 
-/** What happened. Times are of the monotonic clock of the machine. */
-export type Line =
+/** An event reported by an actor. Times come from the machine's monotonic clock. */
+export type ActorEvent =
   | { readonly log: 'ready' }
   | { readonly log: 'answer'; readonly to: number; readonly value: unknown }
   | { readonly log: 'calling'; readonly id: string; readonly key: string; readonly atMs: number }
@@ -102,10 +107,10 @@ export type Line =
       /** An error's name, when it was rejected. */
       readonly answer: boolean | string;
     }
-  /** A command that could not be carried out is answered with null, and this. */
+  /** A failed command is reported as `failed`, and its response is null. */
   | { readonly log: 'unhandled' | 'warning' | 'failed'; readonly text: string };
 
-/** As long as usual: what is lost there is not what is tried. */
+/** The default TTL: the locks of the burst itself are not under test. */
 const BURST_TTL_MS = 30_000;
 
 interface Held {
@@ -116,31 +121,31 @@ interface Held {
 
 const plan = JSON.parse(process.argv[2] ?? '') as ActorPlan;
 let isReady = false;
-/** When the last requests were sent, and answered, that gave or renewed a lock. */
+/** The send and response times of recent grants and renewals. */
 const renewals: Pick<Proof, 'sentAtMs' | 'heardAtMs'>[] = [];
 const attempts = new Map<string, AbortController>();
 const locks = new Map<string, Held>();
 
-// writes to a pipe are synchronous, so what was told is known also of an actor that is killed right after
-const tell = (line: Line): void => writeLine(process.stdout, line);
+// Pipe writes are synchronous, so an event survives an immediate kill.
+const emit = (line: ActorEvent): void => writeLine(process.stdout, line);
 for (const event of ['unhandledRejection', 'uncaughtException'] as const)
   process.on(event, (reason: unknown) => {
     const text = reason instanceof Error ? (reason.stack ?? reason.message) : String(reason);
-    // a client says which command it was
+    // Redis clients attach the failed command.
     const { command } = reason as { command?: object };
-    tell({ log: 'unhandled', text: `${event}: ${text} ${JSON.stringify(command ?? '')}` });
+    emit({ log: 'unhandled', text: `${event}: ${text} ${JSON.stringify(command ?? '')}` });
     if (!isReady) process.exit(1);
   });
 
-// before anything is loaded that looks at the time of day
+// Patch before loading any module that reads the wall clock.
 const realNow = Date.now.bind(Date);
 let leapMs = 0;
 Date.now = () => realNow() + leapMs;
 
 const resource = await ResourceClient.to(plan.resourcePort);
-const contestant = await open();
+const library = await open();
 
-async function open(): Promise<Contestant> {
+async function open(): Promise<LibraryAdapter> {
   if (plan.library !== 'interlock') {
     const { openIncumbent } = await import('../../../bench/incumbents.js');
     return openIncumbent(plan);
@@ -148,11 +153,11 @@ async function open(): Promise<Contestant> {
   const { Interlock } = await import('./interlock.js');
   return Interlock.start(
     plan,
-    (text) => tell({ log: 'warning', text: String(text) }),
+    (text) => emit({ log: 'warning', text: String(text) }),
     ({ key, fence, sentAtMs, heardAtMs, ttlMs }) => {
-      if (key.includes(UNTOLD)) return;
+      if (key.includes(UNREPORTED)) return;
       renewals.push({ sentAtMs, heardAtMs });
-      tell({
+      emit({
         log: 'proof',
         key: key.replace(leaderKeyOf(''), ''),
         fence: String(fence),
@@ -169,19 +174,19 @@ async function acquire(command: Extract<Command, { do: 'acquire' }>): Promise<bo
   const controller = new AbortController();
   attempts.set(id, controller);
   const invMs = nowMs();
-  tell({ log: 'calling', id, key, atMs: invMs });
+  emit({ log: 'calling', id, key, atMs: invMs });
   try {
     const { signal } = controller;
-    const lock = await (command.leads && contestant.lead
-      ? contestant.lead({ key, signal })
-      : contestant.acquire({ key, ttlMs, waitMs, signal, service, turnsMs }));
+    const lock = await (command.leads && library.lead
+      ? library.lead({ key, signal })
+      : library.acquire({ key, ttlMs, waitMs, signal, service, turnsMs }));
     const fence = lock.fence === undefined ? undefined : String(lock.fence);
-    tell({ log: 'granted', id, key, fence, invMs, retMs: nowMs(), ttlMs, waitMs });
+    emit({ log: 'granted', id, key, fence, invMs, retMs: nowMs(), ttlMs, waitMs });
     locks.set(id, { key, lock, value: NaN });
-    lock.onLost((reason) => tell({ log: 'lost', id, atMs: nowMs(), reason }));
+    lock.onLost((reason) => emit({ log: 'lost', id, atMs: nowMs(), reason }));
   } catch (thrown) {
     const { name, message } = thrown instanceof Error ? thrown : new Error(String(thrown));
-    tell({ log: 'refused', id, key, error: name, message, invMs, retMs: nowMs(), waitMs });
+    emit({ log: 'refused', id, key, error: name, message, invMs, retMs: nowMs(), waitMs });
     return false;
   }
   if (command.turn) {
@@ -199,7 +204,7 @@ function held(id: string): Held {
 
 function check(id: string): boolean {
   const isHeld = held(id).lock.isHeld();
-  tell({ log: 'checked', id, atMs: nowMs(), held: isHeld });
+  emit({ log: 'checked', id, atMs: nowMs(), held: isHeld });
   return isHeld;
 }
 
@@ -214,7 +219,7 @@ async function commit(id: string): Promise<boolean> {
   const { key, lock, value } = held(id);
   const request = { do: 'write', key, fence: fenceOf(lock), value: value + 1 } as const;
   const { accepted } = await resource.ask(request);
-  tell({ log: 'wrote', id, key, atMs: nowMs(), accepted });
+  emit({ log: 'wrote', id, key, atMs: nowMs(), accepted });
   return accepted;
 }
 
@@ -230,9 +235,9 @@ function fenceOf({ fence }: HeldLock): string | null {
 async function release(id: string): Promise<boolean | string> {
   const { lock } = held(id);
   const invMs = nowMs();
-  tell({ log: 'releasing', id, atMs: invMs });
+  emit({ log: 'releasing', id, atMs: invMs });
   const answer = await lock.release().catch((error: unknown) => (error as Error).name);
-  tell({ log: 'released', id, invMs, retMs: nowMs(), answer });
+  emit({ log: 'released', id, invMs, retMs: nowMs(), answer });
   return answer;
 }
 
@@ -241,11 +246,11 @@ async function guard({ key, ttlMs, ms }: Extract<Command, { do: 'guard' }>): Pro
     await sleep(ms);
     return RESULT;
   };
-  return contestant.guard?.({ key, ttlMs, waitMs: 5_000 }, work).catch(String);
+  return library.guard?.({ key, ttlMs, waitMs: 5_000 }, work).catch(String);
 }
 
 async function burst({ key, calls, waitMs }: Extract<Command, { do: 'burst' }>): Promise<Burst> {
-  const came: Record<string, number> = {};
+  const outcomes: Record<string, number> = {};
   const answeredMs: number[] = [];
   renewals.length = 0;
   const work = async (): Promise<string> => {
@@ -253,16 +258,16 @@ async function burst({ key, calls, waitMs }: Extract<Command, { do: 'burst' }>):
     return RESULT;
   };
   const call = async (_: unknown, n: number): Promise<void> => {
-    const wish = { key: `${key}${n}`, ttlMs: BURST_TTL_MS, waitMs };
-    const result = String(await contestant.guard?.(wish, work).catch((error: Error) => error.name));
+    const request = { key: `${key}${n}`, ttlMs: BURST_TTL_MS, waitMs };
+    const result = String(await library.guard?.(request, work).catch((error: Error) => error.name));
     answeredMs.push(nowMs());
-    came[result] = (came[result] ?? 0) + 1;
+    outcomes[result] = (outcomes[result] ?? 0) + 1;
   };
   await Promise.all(Array.from({ length: calls }, call));
   const before = renewals.map(
     ({ sentAtMs, heardAtMs }) => answeredMs.filter((atMs) => atMs > sentAtMs && atMs < heardAtMs).length,
   );
-  return { came, renewals: before.length, mostBefore: Math.max(0, ...before) };
+  return { outcomes, renewals: before.length, mostBefore: Math.max(0, ...before) };
 }
 
 function block(id: string, ms: number): boolean {
@@ -274,10 +279,10 @@ function block(id: string, ms: number): boolean {
 function count(): Readonly<Record<string, number>> {
   const resources = process.getActiveResourcesInfo();
   const kindsOf = (pattern: RegExp): number => resources.filter((kind) => pattern.test(kind)).length;
-  return { ...contestant.gauges(), timers: kindsOf(/^Timeout$/), sockets: kindsOf(/^TCPSocketWrap$/) };
+  return { ...library.gauges(), timers: kindsOf(/^Timeout$/), sockets: kindsOf(/^TCPSocketWrap$/) };
 }
 
-async function carryOut(command: Command): Promise<unknown> {
+async function execute(command: Command): Promise<unknown> {
   switch (command.do) {
     case 'acquire':
       return acquire(command);
@@ -303,11 +308,11 @@ async function carryOut(command: Command): Promise<unknown> {
       leapMs += command.ms;
       return undefined;
     case 'inspect':
-      return contestant.inspect?.(command.key);
+      return library.inspect?.(command.key);
     case 'extend':
       return held(command.id).lock.extend?.(command.ttlMs);
     case 'health':
-      return contestant.health?.();
+      return library.health?.();
     case 'count':
       return count();
     case 'forget':
@@ -316,15 +321,15 @@ async function carryOut(command: Command): Promise<unknown> {
       renewals.length = 0;
       return undefined;
     case 'close':
-      return contestant.close();
+      return library.close();
   }
 }
 
 isReady = true;
-tell({ log: 'ready' });
+emit({ log: 'ready' });
 readLines<{ readonly to: number; readonly command: Command }>(process.stdin, ({ to, command }) => {
-  void carryOut(command)
-    .catch((error: unknown) => tell({ log: 'failed', text: String(error) }))
-    .then((value) => tell({ log: 'answer', to, value: value ?? null }));
+  void execute(command)
+    .catch((error: unknown) => emit({ log: 'failed', text: String(error) }))
+    .then((value) => emit({ log: 'answer', to, value: value ?? null }));
 });
 process.stdin.on('close', () => process.exit());

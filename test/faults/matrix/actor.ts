@@ -2,18 +2,17 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { LockHealth } from '../../../lib/core/health/health-checker.js';
 import { until } from '../../support/until.js';
-import type { Command, Line } from './actor-app.js';
-import type { ActorPlan, KeyState } from './contestant.js';
+import type { Command, ActorEvent } from './actor-app.js';
+import type { ActorPlan, KeyState } from './library-adapter.js';
 import type { History } from './history.js';
 import { readLines, writeLine } from './json-lines.js';
 import { nowMs } from './monotonic.js';
 import { ROOT } from './resource.js';
-import type { Road } from './road.js';
+import type { Road } from './network.js';
 
 const BOOT_LIMIT_MS = 60_000;
 
-/** How an acquisition is asked for. */
-export interface Asking {
+export interface AcquireOptions {
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly service?: string;
@@ -22,28 +21,27 @@ export interface Asking {
   readonly turnsMs?: number;
 }
 
-/** An acquisition, and the lock that comes of it. */
+/** An acquisition and the resulting lock. */
 export interface Attempt {
   readonly id: string;
   readonly key: string;
-  /** Whether it was granted; with `turn`, when the turn is over. */
+  /** Whether it was granted. With `turn`, settles after the write and the release. */
   readonly granted: Promise<boolean>;
 }
 
 let attempts = 0;
 
-/** A contender: a process with a small application, on a road of its own to the servers. */
+/** Controls an actor process, which reaches the servers through its own fault proxies. */
 export class Actor {
-  /** Where what it tells is written down. */
+  /** Receives the actor's events. */
   history: History | undefined;
-  /** How it ended. */
   private readonly ended: Promise<unknown>;
   private readonly open = new Map<number, (value: unknown) => void>();
-  private asked = 0;
+  private lastId = 0;
   private isReady = false;
   private frozenAtMs: number | undefined;
-  /** What was told before anybody listened. */
-  readonly opening: Line[] = [];
+  /** Events reported while no history was attached. */
+  readonly earlyEvents: ActorEvent[] = [];
 
   private constructor(
     readonly name: string,
@@ -51,7 +49,7 @@ export class Actor {
     private readonly child: ChildProcess,
   ) {
     this.ended = once(child, 'exit');
-    if (child.stdout) readLines<Line>(child.stdout, (line) => this.take(line));
+    if (child.stdout) readLines<ActorEvent>(child.stdout, (line) => this.receive(line));
     child.stdin?.on('error', () => undefined);
   }
 
@@ -62,7 +60,7 @@ export class Actor {
     const actor = new Actor(plan.name, road, child);
     try {
       await until(() => actor.isReady || !actor.alive, `${plan.name} is ready`, BOOT_LIMIT_MS);
-      if (!actor.alive) throw new Error(`${plan.name} did not start: ${JSON.stringify(actor.opening)}`);
+      if (!actor.alive) throw new Error(`${plan.name} did not start: ${JSON.stringify(actor.earlyEvents)}`);
       return actor;
     } catch (error) {
       await actor.kill();
@@ -83,58 +81,58 @@ export class Actor {
   }
 
   /** Never settles when the actor dies first. */
-  ask(command: Command): Promise<unknown> {
-    const to = ++this.asked;
+  send(command: Command): Promise<unknown> {
+    const to = ++this.lastId;
     return new Promise((resolve) => {
       this.open.set(to, resolve);
       if (this.child.stdin) writeLine(this.child.stdin, { to, command });
     });
   }
 
-  acquire(key: string, asking: Asking): Attempt {
+  acquire(key: string, options: AcquireOptions): Attempt {
     const id = `${key}/${++attempts}`;
-    const granted = this.ask({ do: 'acquire', id, key, ...asking }).then((value) => value === true);
+    const granted = this.send({ do: 'acquire', id, key, ...options }).then((value) => value === true);
     return { id, key, granted };
   }
 
   with(what: 'check' | 'read' | 'commit' | 'write', { id }: Attempt): Promise<boolean> {
-    return this.ask({ do: what, id }).then((value) => value === true);
+    return this.send({ do: what, id }).then((value) => value === true);
   }
 
   async release({ id }: Attempt): Promise<boolean | string> {
-    return (await this.ask({ do: 'release', id })) as boolean | string;
+    return (await this.send({ do: 'release', id })) as boolean | string;
   }
 
   async abort({ id }: Attempt): Promise<void> {
-    await this.ask({ do: 'abort', id });
+    await this.send({ do: 'abort', id });
   }
 
   /** Whether the lock was held right after. */
   async block({ id }: Attempt, ms: number): Promise<boolean> {
     const pause = { actor: this.name, fromMs: nowMs(), toMs: Infinity };
     this.history?.pauses.push(pause);
-    const held = await this.ask({ do: 'block', id, ms });
+    const held = await this.send({ do: 'block', id, ms });
     pause.toMs = nowMs();
     return held === true;
   }
 
-  /** Undefined where that cannot be asked, or was not answered. */
+  /** Undefined if the library cannot inspect keys, or the request failed. */
   async inspect(key: string): Promise<KeyState | undefined> {
-    return ((await this.ask({ do: 'inspect', key })) as KeyState | null) ?? undefined;
+    return ((await this.send({ do: 'inspect', key })) as KeyState | null) ?? undefined;
   }
 
   /** Undefined for a library without a health check. */
   async health(): Promise<LockHealth | undefined> {
-    return ((await this.ask({ do: 'health' })) as LockHealth | null) ?? undefined;
+    return ((await this.send({ do: 'health' })) as LockHealth | null) ?? undefined;
   }
 
-  /** What came of some work under a lock. */
+  /** Runs work under a lock and returns its result. */
   guard(key: string, ttlMs: number, ms: number): Promise<unknown> {
-    return this.ask({ do: 'guard', key, ttlMs, ms });
+    return this.send({ do: 'guard', key, ttlMs, ms });
   }
 
   async count(): Promise<Readonly<Record<string, number>>> {
-    return (await this.ask({ do: 'count' })) as Readonly<Record<string, number>>;
+    return (await this.send({ do: 'count' })) as Readonly<Record<string, number>>;
   }
 
   freeze(): void {
@@ -157,25 +155,25 @@ export class Actor {
     await this.road.close();
   }
 
-  /** As a deployment does it: the application closes, and the process ends. */
+  /** Shuts down gracefully, as in a deployment. */
   async close(): Promise<void> {
     if (this.alive && !this.isFrozen) {
-      await Promise.race([this.ask({ do: 'close' }), this.ended]);
+      await Promise.race([this.send({ do: 'close' }), this.ended]);
       this.child.stdin?.end();
       await this.ended;
     }
     await this.kill();
   }
 
-  private take(line: Line): void {
+  private receive(line: ActorEvent): void {
     if (line.log === 'ready') this.isReady = true;
     if (line.log === 'answer') {
       this.open.get(line.to)?.(line.value);
       this.open.delete(line.to);
     } else if (this.history) {
-      this.history.take(this.name, line);
+      this.history.record(this.name, line);
     } else {
-      this.opening.push(line);
+      this.earlyEvents.push(line);
     }
   }
 }

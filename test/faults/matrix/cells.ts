@@ -1,36 +1,37 @@
-import { bystanderPaused } from './cells/bystander-faults.js';
-import { backupRestored, serversWiped } from './cells/data-loss-faults.js';
+/** The cells of the fault matrix: each fault's scenario on each backend that it applies to. */
+import { bystanderPaused } from './scenarios/bystander-faults.js';
+import { backupRestored, serversWiped } from './scenarios/data-loss-faults.js';
 import {
   leaderMoved,
   majorityLost,
   minorityLost,
-  pastForgotten,
+  historyCompacted,
   sessionExpired,
-} from './cells/ensemble-faults.js';
-import { leaderGone } from './cells/leader-faults.js';
+} from './scenarios/ensemble-faults.js';
+import { leaderGone } from './scenarios/leader-faults.js';
 import {
   connectionCut,
   grantLate,
   herdAndStorm,
-  holderCutOff,
+  holderPartitioned,
   notificationsDead,
   poolerBetween,
   replyLost,
   slowBytes,
-} from './cells/network-faults.js';
-import type { Play } from './cells/play.js';
+} from './scenarios/network-faults.js';
+import type { FaultScenario } from './scenarios/scenario.js';
 import {
   burst,
   closed,
   holderFrozen,
   holderKilled,
   loopBlocked,
-  passerGone,
+  localHandoffInterrupted,
   waiterGone,
-} from './cells/process-faults.js';
-import { majorityAway, minorityAway, voterForgets } from './cells/quorum-faults.js';
+} from './scenarios/process-faults.js';
+import { majorityUnreachable, minorityUnreachable, nodeRestartsEmpty } from './scenarios/quorum-faults.js';
 import {
-  clockLeaps,
+  clockJumps,
   evicted,
   failOver,
   serverBusy,
@@ -38,16 +39,16 @@ import {
   serverFrozen,
   serverRefuses,
   stateWiped,
-} from './cells/server-faults.js';
+} from './scenarios/server-faults.js';
 import { FAULTS, type Fault, type Letter } from './fault-table.js';
-import { WORLDS } from './worlds.js';
+import { WORLDS } from './topologies/index.js';
 
-const PLAYS: Readonly<Record<number, Play>> = {
+const SCENARIOS: Readonly<Record<number, FaultScenario>> = {
   1: holderKilled,
   2: holderFrozen,
   3: loopBlocked,
   4: waiterGone,
-  5: holderCutOff,
+  5: holderPartitioned,
   6: serverFrozen,
   7: serverCrashed,
   8: stateWiped,
@@ -60,10 +61,10 @@ const PLAYS: Readonly<Record<number, Play>> = {
   15: evicted,
   16: failOver,
   17: failOver,
-  18: minorityAway,
-  19: majorityAway,
-  20: voterForgets,
-  21: clockLeaps,
+  18: minorityUnreachable,
+  19: majorityUnreachable,
+  20: nodeRestartsEmpty,
+  21: clockJumps,
   22: sessionExpired,
   23: poolerBetween,
   24: closed,
@@ -72,15 +73,15 @@ const PLAYS: Readonly<Record<number, Play>> = {
   28: leaderGone,
   29: burst,
   30: leaderMoved,
-  31: pastForgotten,
-  32: passerGone,
+  31: historyCompacted,
+  32: localHandoffInterrupted,
   33: bystanderPaused,
   34: serversWiped,
   35: backupRestored,
 };
 
-/** Where the servers agree among themselves, other things can be told of them. */
-const PLAYS_ON_ENSEMBLES: Readonly<Record<number, Play>> = { 18: minorityLost, 19: majorityLost };
+/** Consensus clusters have different guarantees from Redlock, so they need their own scenarios. */
+const ENSEMBLE_SCENARIOS: Readonly<Record<number, FaultScenario>> = { 18: minorityLost, 19: majorityLost };
 
 /** One fault on one backend. */
 export interface Cell {
@@ -88,19 +89,18 @@ export interface Cell {
   readonly name: string;
   readonly fault: Fault;
   readonly letter: Letter;
-  readonly play: Play;
+  readonly scenario: FaultScenario;
 }
 
-/** All that can be played. */
 export const CELLS: readonly Cell[] = FAULTS.flatMap((fault) => {
   const letters = fault.on.filter((letter) => letter in WORLDS);
   return letters.flatMap((letter) => {
-    const play = ('ZE'.includes(letter) && PLAYS_ON_ENSEMBLES[fault.number]) || PLAYS[fault.number];
-    return play ? { name: `${fault.number}${letter}`, fault, letter, play } : [];
+    const scenario = ('ZE'.includes(letter) && ENSEMBLE_SCENARIOS[fault.number]) || SCENARIOS[fault.number];
+    return scenario ? { name: `${fault.number}${letter}`, fault, letter, play: scenario } : [];
   });
 });
 
-/** @param names separated by commas: `4C,5R`, or a fault `4`, or a backend `C`; all without any */
+/** @param names comma-separated cells (`4C,5R`), faults (`4`) or backends (`C`); default: all */
 export function cellsOf(names: string | undefined): readonly Cell[] {
   if (names === undefined) return CELLS;
   const chosen = names.split(',').flatMap((name) => {

@@ -1,4 +1,4 @@
-/** What has to hold whatever happens. */
+/** The guarantees that the fault matrix checks. */
 export const INVARIANTS = {
   I1: 'exclusion at a guarded resource that checks fences',
   I2: 'beliefs of holders do not overlap',
@@ -21,11 +21,11 @@ export const LETTERS = 'MRSCLZPYE';
 const ALL = LETTERS;
 const ALL_BUT_M = 'RSCLZPYE';
 
-/** One line of the table of faults. */
+/** One row of the fault matrix. */
 export interface Fault {
   readonly number: number;
   readonly title: string;
-  /** The backends that can meet it. */
+  /** The backends that it applies to. */
   readonly on: readonly Letter[];
   readonly holds: readonly Invariant[];
 }
@@ -34,7 +34,7 @@ function fault(number: number, title: string, on: string, holds: string): Fault 
   return { number, title, on: on.split('') as Letter[], holds: holds.split(' ') as Invariant[] };
 }
 
-/** The faults that a lock has to survive. Where X is named, I6 is in it. */
+/** The faults that a lock must survive. Those with a recovery deadline include I6. */
 export const FAULTS: readonly Fault[] = [
   fault(1, 'holder killed', ALL_BUT_M, 'I1 I2 I4 I5 I6'),
   fault(2, 'holder frozen past its ttl, then writes', ALL, 'I1 I3 I4 I6 I8'),
@@ -77,7 +77,7 @@ export const FAULTS: readonly Fault[] = [
   fault(35, 'servers restored from a backup', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
 ];
 
-/** 26, the soak, is no cell: it is all of these, again and again. */
+/** There is no fault 26: the soak test repeats all the others. */
 export function faultOf(number: number): Fault {
   const found = FAULTS.find((candidate) => candidate.number === number);
   if (!found) throw new Error(`There is no fault ${number}.`);

@@ -1,6 +1,6 @@
-import type { Line } from './actor-app.js';
+import type { ActorEvent } from './actor-app.js';
 
-/** One lock in one hand, from the call that acquired it to its end. */
+/** One held lock, from its acquisition call to its end. */
 export interface Holding {
   readonly actor: string;
   readonly key: string;
@@ -9,7 +9,7 @@ export interface Holding {
   readonly retMs: number;
   readonly waitMs: number;
   readonly ttlMs: number;
-  /** When the requests were sent and answered that the server confirmed. */
+  /** The grant and the renewals that the server confirmed. */
   readonly proofs: Proof[];
   readonly checks: { readonly atMs: number; readonly held: boolean }[];
   lost?: { readonly atMs: number; readonly reason: string };
@@ -26,16 +26,16 @@ export interface Proof {
 }
 
 /** An acquisition that failed. */
-export type Refusal = Extract<Line, { log: 'refused' }> & { readonly actor: string };
+export type Refusal = Extract<ActorEvent, { log: 'refused' }> & { readonly actor: string };
 
-/** A time in which an actor could not run, by intention. */
+/** An interval in which the scenario paused or blocked an actor. */
 export interface Pause {
   readonly actor: string;
   readonly fromMs: number;
   toMs: number;
 }
 
-/** What the actors of one run told, in one book. */
+/** The events of all actors in one run. */
 export class History {
   readonly holdings = new Map<string, Holding>();
   readonly refusals: Refusal[] = [];
@@ -45,14 +45,14 @@ export class History {
   /** Writes that the resource accepted. */
   readonly writes: { readonly actor: string; readonly accepted: boolean; readonly atMs: number }[] = [];
   private readonly byFence = new Map<string, Holding>();
-  /** A proof comes before the grant that it belongs to. */
+  /** Proofs that were reported before their grant. */
   private readonly early = new Map<string, Proof[]>();
   private readonly calling = new Map<string, string>();
-  /** When each was killed. */
+  /** The kill time of each actor. */
   private readonly dead = new Map<string, number>();
 
   constructor(
-    /** Lines of other runs, that arrive late, are not ours. */
+    /** The run's key prefix, which filters out late events of other runs. */
     private readonly stem: string,
     private readonly prefix: string,
   ) {}
@@ -66,13 +66,13 @@ export class History {
     return this.warnings.filter((text) => text.includes('went backwards') && text.includes(this.stem));
   }
 
-  take(actor: string, line: Line): void {
+  record(actor: string, line: ActorEvent): void {
     if (line.log === 'unhandled') return void this.unhandled.push(`${actor}: ${line.text}`);
     if (line.log === 'warning') return void this.warnings.push(line.text);
     if ('key' in line && !line.key.replace(`${this.prefix}:`, '').startsWith(this.stem)) return;
     if (line.log === 'granted') return this.grant(actor, line);
     if (line.log === 'proof') return this.prove(line);
-    // what somebody said before he died may be heard later
+    // An event may arrive after its actor was killed.
     if (line.log === 'calling') return void (this.dead.has(actor) || this.calling.set(line.id, actor));
     if (line.log === 'refused') {
       this.calling.delete(line.id);
@@ -95,12 +95,12 @@ export class History {
     for (const [id, caller] of this.calling) if (caller === actor) this.calling.delete(id);
   }
 
-  /** Calls to which there was no answer. */
+  /** Calls that never settled. */
   get unsettled(): string[] {
     return [...this.calling].map(([id, actor]) => `${id} of ${actor}`);
   }
 
-  private grant(actor: string, line: Extract<Line, { log: 'granted' }>): void {
+  private grant(actor: string, line: Extract<ActorEvent, { log: 'granted' }>): void {
     this.calling.delete(line.id);
     const fence = line.fence === undefined ? undefined : BigInt(line.fence);
     const name = `${line.key}#${fence}`;
@@ -112,7 +112,7 @@ export class History {
     this.byFence.set(name, holding);
   }
 
-  private prove({ key, fence, sentMs, heardMs, ttlMs }: Extract<Line, { log: 'proof' }>): void {
+  private prove({ key, fence, sentMs, heardMs, ttlMs }: Extract<ActorEvent, { log: 'proof' }>): void {
     const name = `${key.replace(`${this.prefix}:`, '')}#${fence}`;
     const proof = { sentMs, heardMs, ttlMs };
     const holding = this.byFence.get(name);

@@ -16,11 +16,11 @@ import { Ledger, type Proof } from '../../support/apps/ledger.js';
 import {
   CALL_TIMEOUT_MS,
   type ActorPlan,
-  type Contestant,
+  type LibraryAdapter,
   type HeldLock,
   type KeyState,
-  type Wish,
-} from './contestant.js';
+  type LockRequest,
+} from './library-adapter.js';
 import { nowMs } from './monotonic.js';
 
 const BACKENDS: Readonly<Record<string, (target: never) => Promise<LockBackend>>> = {
@@ -34,25 +34,25 @@ const BACKENDS: Readonly<Record<string, (target: never) => Promise<LockBackend>>
 };
 
 /** This library, in a small Nest application. */
-export class Interlock implements Contestant {
+export class Interlock implements LibraryAdapter {
   private constructor(
     private readonly app: INestApplicationContext,
     private readonly services: readonly LockService[],
     private readonly ledgers: readonly Ledger[],
   ) {}
 
-  /** @param told of what a server confirmed, found out apart from the service under test */
+  /** @param report receives the server's confirmations, observed independently of the service under test */
   static async start(
     plan: ActorPlan,
     warn: (text: string) => void,
-    told: (proof: Proof) => void,
+    report: (proof: Proof) => void,
   ): Promise<Interlock> {
     const ledgers: Ledger[] = [];
     const departures = new SendTimeRecorder({ now: nowMs });
     const backendOf = async ({ kind, target }: ActorPlan['backend']): Promise<LockBackend> => {
       const make = BACKENDS[kind];
       if (!make) throw new Error(`There is no backend ${kind}.`);
-      const ledger = new Ledger({ now: nowMs }, told, departures);
+      const ledger = new Ledger({ now: nowMs }, report, departures);
       ledgers.push(ledger);
       return ledger.over(await make(target as never));
     };
@@ -79,7 +79,7 @@ export class Interlock implements Contestant {
     return new Interlock(app, services, ledgers);
   }
 
-  async acquire({ key, ttlMs, waitMs, signal, service, turnsMs = 0 }: Wish): Promise<HeldLock> {
+  async acquire({ key, ttlMs, waitMs, signal, service, turnsMs = 0 }: LockRequest): Promise<HeldLock> {
     const locks = this.services[service === undefined ? 0 : 1];
     if (!locks) throw new Error(`There is no service ${service}.`);
     const turns = turnsMs > 0 ? { turns: turnsMs } : {};
@@ -88,12 +88,12 @@ export class Interlock implements Contestant {
     return new HeldLease(lease);
   }
 
-  async lead({ key, signal }: Pick<Wish, 'key' | 'signal'>): Promise<HeldLock> {
+  async lead({ key, signal }: Pick<LockRequest, 'key' | 'signal'>): Promise<HeldLock> {
     const leaders = this.app.get(LeaderService);
     return new HeldTerm(leaders, await leaders.waitForLeadership({ group: key, signal }));
   }
 
-  async guard<T>({ key, ttlMs, waitMs }: Omit<Wish, 'signal'>, body: () => Promise<T>): Promise<T> {
+  async guard<T>({ key, ttlMs, waitMs }: Omit<LockRequest, 'signal'>, body: () => Promise<T>): Promise<T> {
     const [locks] = this.services;
     if (!locks) throw new Error('There is no service.');
     return locks.using(key, { ttl: ttlMs, wait: waitMs }, body);
@@ -141,8 +141,8 @@ class HeldLease implements HeldLock {
     }
   }
 
-  onLost(told: (reason: string) => void): void {
-    onAbort(this.lease.signal, told);
+  onLost(report: (reason: string) => void): void {
+    onAbort(this.lease.signal, report);
   }
 
   extend(ttlMs: number): Promise<unknown> {
@@ -169,8 +169,8 @@ class HeldTerm implements HeldLock {
     return this.leaders.term(group) === term;
   }
 
-  onLost(told: (reason: string) => void): void {
-    onAbort(this.leadership.signal, told);
+  onLost(report: (reason: string) => void): void {
+    onAbort(this.leadership.signal, report);
   }
 
   release(): Promise<boolean> {
@@ -178,10 +178,10 @@ class HeldTerm implements HeldLock {
   }
 }
 
-function onAbort(signal: AbortSignal, told: (reason: string) => void): void {
+function onAbort(signal: AbortSignal, report: (reason: string) => void): void {
   const tell = (): void => {
     const reason: unknown = signal.reason;
-    told(reason instanceof LockLostError ? reason.reason : String(reason));
+    report(reason instanceof LockLostError ? reason.reason : String(reason));
   };
   if (signal.aborted) tell();
   else signal.addEventListener('abort', tell, { once: true });

@@ -1,6 +1,6 @@
 import type { Readable, Writable } from 'node:stream';
 
-/** Whole lines only: what a killed writer leaves of its last one is none, though `readline` would pass it on. */
+/** Reads complete JSON lines. Unlike `readline`, drops the partial last line of a killed writer. */
 export function readLines<T>(stream: Readable, take: (line: T) => void): void {
   let begun = '';
   stream.setEncoding('utf8').on('data', (text: string) => {
@@ -8,11 +8,11 @@ export function readLines<T>(stream: Readable, take: (line: T) => void): void {
     begun = lines.pop() ?? '';
     for (const line of lines) take(JSON.parse(line) as T);
   });
-  // that is how a killed writer's connection may end
+  // A killed writer may reset the connection.
   stream.on('error', () => undefined);
 }
 
-/** One JSON value a line. bigint is for the caller to write as text. */
+/** Writes one JSON line. The caller converts bigints to strings. */
 export function writeLine(stream: Writable, line: object): void {
   stream.write(`${JSON.stringify(line)}\n`);
 }

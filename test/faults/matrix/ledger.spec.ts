@@ -15,11 +15,11 @@ const claim: Claim = {
   ttlMs: 1_000,
   queue: true,
 };
-/** The clock of the backend is another one than that of the ledger. */
+/** The offset between the clocks of the backend and the ledger. */
 const LEAD_MS = 50_000;
 
-/** A ledger over a backend that does what a test says. */
-class Desk implements Disposable {
+/** A ledger over a scripted backend. */
+class Fixture implements Disposable {
   nowMs = 0;
   private readonly clock = { now: (): number => this.nowMs };
   private readonly departures = new SendTimeRecorder(this.clock);
@@ -32,7 +32,7 @@ class Desk implements Disposable {
     return backend;
   }
 
-  /** The socket leads nowhere. */
+  /** Writes to an unconnected socket. */
   send(owner: string, atMs: number): void {
     this.nowMs = atMs;
     this.socket.write(Buffer.from(`claim ${owner} 1000`));
@@ -49,56 +49,56 @@ class Desk implements Disposable {
 }
 
 describe('the ledger counts a lease', () => {
-  it('from the last request of a claim that was sent anew', async () => {
-    using desk = new Desk();
-    const backend = await desk.over({
+  it('from the last request of a resent claim', async () => {
+    using fixture = new Fixture();
+    const backend = await fixture.over({
       claim: async () => {
-        desk.send(claim.owner, 1);
-        desk.send(claim.owner, 1_200);
-        return desk.grant(1_200, 1_205);
+        fixture.send(claim.owner, 1);
+        fixture.send(claim.owner, 1_200);
+        return fixture.grant(1_200, 1_205);
       },
     });
     await backend.claim(claim);
-    expect(desk.ledger.endMs('key', 1n)).toBe(2_200);
+    expect(fixture.ledger.endMs('key', 1n)).toBe(2_200);
   });
 
-  it('from its request, though the backend counts from the answer and others ask meanwhile', async () => {
-    using desk = new Desk();
-    const backend = await desk.over({
+  it('from its own request, even if the backend counts from the response', async () => {
+    using fixture = new Fixture();
+    const backend = await fixture.over({
       claim: async () => {
-        desk.send(claim.owner, 1);
-        desk.send(owners.next(), 1_200);
-        return desk.grant(1_205, 1_205);
+        fixture.send(claim.owner, 1);
+        fixture.send(owners.next(), 1_200);
+        return fixture.grant(1_205, 1_205);
       },
     });
     await backend.claim(claim);
-    expect(desk.ledger.endMs('key', 1n)).toBe(1_001);
+    expect(fixture.ledger.endMs('key', 1n)).toBe(1_001);
   });
 
-  it.each(['takeOver', 'retry'] as const)('from before the message that brought it, by %s', async (way) => {
-    using desk = new Desk();
-    const takeOver = (): Grant => desk.grant(2, 30);
+  it.each(['takeOver', 'retry'] as const)('from before its handoff notification, with %s', async (way) => {
+    using fixture = new Fixture();
+    const takeOver = (): Grant => fixture.grant(2, 30);
     const place = { busy: {}, onHint: () => undefined, takeOver, retry: async () => takeOver() };
-    const backend = await desk.over({ claim: async () => place });
+    const backend = await fixture.over({ claim: async () => place });
     const waiting = (await backend.claim(claim)) as Place;
-    desk.nowMs = 30;
+    fixture.nowMs = 30;
     await waiting[way]?.();
-    expect(desk.ledger.endMs('key', 1n)).toBe(1_002);
+    expect(fixture.ledger.endMs('key', 1n)).toBe(1_002);
   });
 
-  it('from its last renewal, for whoever has it from one of his own process', async () => {
-    using desk = new Desk();
-    const backend = await desk.over({
-      claim: async () => desk.grant(0, 1),
+  it('from the last renewal after a local handoff', async () => {
+    using fixture = new Fixture();
+    const backend = await fixture.over({
+      claim: async () => fixture.grant(0, 1),
       reserve: async () => 10n,
       renew: async () => ['renewed'],
     });
     const grant = (await backend.claim(claim)) as Grant;
     await backend.reserve?.(grant, 5);
-    desk.nowMs = 400;
+    fixture.nowMs = 400;
     await backend.renew([{ ...grant, fence: 10n }]);
-    desk.ledger.vouchFor('key', 11n);
-    desk.ledger.vouchFor('key', 15n);
-    expect([11n, 15n].map((fence) => desk.ledger.endMs('key', fence))).toEqual([1_400, -Infinity]);
+    fixture.ledger.vouchFor('key', 11n);
+    fixture.ledger.vouchFor('key', 15n);
+    expect([11n, 15n].map((fence) => fixture.ledger.endMs('key', fence))).toEqual([1_400, -Infinity]);
   });
 });

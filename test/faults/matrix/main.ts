@@ -12,7 +12,7 @@ import { ensure } from '../../../scripts/prerequisites.mjs';
 import { plantPatches } from '../patching.js';
 import { patchesOf } from './mutants.js';
 import type { CaseResult, LibraryResult } from './report.js';
-import type { Order, Run } from './runner.js';
+import type { MatrixOptions, Run } from './runner.js';
 
 const { values } = parseArgs({
   options: {
@@ -25,15 +25,15 @@ const { values } = parseArgs({
     verbose: { type: 'boolean', default: false },
   },
 });
-// the roads know the scripts by their hashes, so they have to be those of the actors
+// The proxies recognize scripts by hash, so this process needs the same patches as the actors.
 if (values.mutant !== undefined) plantPatches(patchesOf(values.mutant));
 const { cellsOf } = await import('./cells.js');
 const { caseResultOf, libraryResultOf, mergeCases, replaceBetween, rowsOf, summaryOf } =
   await import('./report.js');
-const { play } = await import('./runner.js');
+const { runMatrix } = await import('./runner.js');
 const { ROOT } = await import('./resource.js');
 
-/** Of libraries that know neither Sentinels nor clusters alike, whose keys have other names, and that cannot be inspected. */
+/** The cells for libraries that differ in Sentinel and Cluster support, use other key names and cannot be inspected. */
 const INCUMBENT_CELLS = '1R,2R,3R,5R,6R,10R,21R,27R';
 
 const runs = Number(values.runs);
@@ -41,31 +41,31 @@ const seed = Number(values.seed);
 if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs is ${values.runs}; give an integer.`);
 if (!Number.isInteger(seed)) throw new Error(`--seed is ${values.seed}; give an integer.`);
 await ensure();
-process.exitCode = await (values.incumbents ? playIncumbents() : playOurs());
+process.exitCode = await (values.incumbents ? runIncumbents() : runOurs());
 
-async function playOurs(): Promise<number> {
+async function runOurs(): Promise<number> {
   const startMs = performance.now();
   const { mutant } = values;
-  const played = await playAll({
+  const finished = await runAll({
     cells: cellsOf(values.cells),
     ...(mutant !== undefined && { mutant, isEnough: ({ violations }: Run) => violations.length > 0 }),
   });
-  const rows = rowsOf(played);
+  const rows = rowsOf(finished);
   const violations = rows.reduce((sum, row) => sum + row.violations.length, 0);
   const results = rows.map((row) => caseResultOf(row, today()));
   console.table(results.map(({ worstMs, ...result }) => ({ ...result, ...worstMs })));
-  console.log(`\n${summary(played.length, rows.length, startMs)}: ${violations} violations`);
+  console.log(`\n${summary(finished.length, rows.length, startMs)}: ${violations} violations`);
   if (values.write) await store(results);
   return violations > 0 ? 1 : 0;
 }
 
-async function playIncumbents(): Promise<number> {
+async function runIncumbents(): Promise<number> {
   await ensure(['bench']);
   const { INCUMBENTS } = await import('../../../bench/incumbents.js');
   const results: LibraryResult[] = [];
   for (const library of INCUMBENTS) {
-    const played = await playAll({ cells: cellsOf(values.cells ?? INCUMBENT_CELLS), library });
-    results.push(...rowsOf(played).map((row) => libraryResultOf(library, row, today(), seed)));
+    const finished = await runAll({ cells: cellsOf(values.cells ?? INCUMBENT_CELLS), library });
+    results.push(...rowsOf(finished).map((row) => libraryResultOf(library, row, today(), seed)));
   }
   console.table(results.map((result) => ({ ...result, violations: JSON.stringify(result.violations) })));
   if (values.write)
@@ -73,13 +73,13 @@ async function playIncumbents(): Promise<number> {
   return 0;
 }
 
-function playAll(order: Pick<Order, 'cells' | 'library' | 'mutant' | 'isEnough'>): Promise<Run[]> {
+function runAll(options: Pick<MatrixOptions, 'cells' | 'library' | 'mutant' | 'isEnough'>): Promise<Run[]> {
   const onRun = ({ cell, nth, ms, violations, figures }: Run): void => {
     if (values.verbose)
       console.log(`${cell.name} run ${nth}: ${ms.toFixed(0)} ms`, Object.fromEntries(figures));
     for (const text of violations) console.log(`${cell.name} run ${nth}: ${text}`);
   };
-  return play({ ...order, runs, seed, onRun });
+  return runMatrix({ ...options, runs, seed, onRun });
 }
 
 function summary(count: number, cells: number, startMs: number): string {

@@ -5,10 +5,10 @@ import { IS_SAMPLED } from '../../support/variants.js';
 import { CELLS, type Cell } from './cells.js';
 import { FAULTS, type Letter } from './fault-table.js';
 import { rowsOf } from './report.js';
-import { play, type Run } from './runner.js';
-import { WORLDS } from './worlds.js';
+import { runMatrix, type Run } from './runner.js';
+import { WORLDS } from './topologies/index.js';
 
-/** The folders of lib/backends, and what their backends are called in the table of faults; `sql` is what two share. */
+/** Maps the folders of lib/backends to their letters in the fault table. */
 const LETTERS: Readonly<Record<string, readonly Letter[]>> = {
   memory: ['M'],
   redis: ['R', 'S', 'C', 'L'],
@@ -18,9 +18,9 @@ const LETTERS: Readonly<Record<string, readonly Letter[]>> = {
   etcd: ['E'],
   sql: [],
 };
-/** Each plays one of its variants, another one each day; `npm run faults` plays all. */
+/** Selects a different variant of each scenario every day. `npm run faults -- --runs N` covers the others. */
 const DAY = Math.floor(Date.now() / 86_400_000);
-/** What no machine excuses, however busy: two at once, and an unhandled rejection. */
+/** The invariants that load cannot excuse: mutual exclusion, and no unhandled rejection. */
 const SAFETY = /^I[127] /;
 const LIMIT_MS = 1_800_000;
 
@@ -40,12 +40,12 @@ describe('the fault matrix', () => {
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => name);
 
-  it('has a world for each backend that is built', () => {
+  it('has a topology for each backend', () => {
     const built = folders.flatMap<string>((folder) => LETTERS[folder] ?? [folder]);
     expect(new Set(Object.keys(WORLDS))).toEqual(new Set(built));
   });
 
-  it('has a cell for each fault that a backend can meet', () => {
+  it('has a cell for each fault that applies to a backend', () => {
     const applicable = FAULTS.flatMap(({ number, on }) =>
       on.filter((letter) => letter in WORLDS).map((letter) => `${number}${letter}`),
     );
@@ -59,20 +59,20 @@ describe('the fault matrix', () => {
   });
 
   it(
-    '[6, 14, 16, 21, 22, 24, 25, 33, 37, 47] breaks no promise in any of its cells',
+    '[6, 14, 16, 21, 22, 24, 25, 33, 37, 47] violates no invariant in any cell',
     async () => {
       const seed = Date.now() % 1_000_000;
       const cells = IS_SAMPLED ? sampleCells() : CELLS;
-      const runs: Run[] = await play({ cells, runs: 1, first: DAY, seed });
+      const runs: Run[] = await runMatrix({ cells, runs: 1, first: DAY, seed });
       expect(runs).toHaveLength(cells.length);
       const unsafe = runs.flatMap((run) =>
         run.violations.filter((text) => SAFETY.test(text)).map((text) => `${run.cell.name}: ${text}`),
       );
       expect({ seed, unsafe }).toEqual({ seed, unsafe: [] });
 
-      // a busy machine may be too late once; a defect is so again
+      // Load may cause one missed deadline, but a defect repeats it.
       const late = CELLS.filter((cell) => runs.some((run) => run.cell === cell && run.violations.length > 0));
-      const again = late.length > 0 ? await play({ cells: late, runs: 2, first: DAY, seed }) : [];
+      const again = late.length > 0 ? await runMatrix({ cells: late, runs: 2, first: DAY, seed }) : [];
       const violations = again.some((run) => run.violations.length > 0) ? rowsOf([...runs, ...again]) : [];
       expect({ seed, violations: violations.flatMap((row) => row.violations) }).toEqual({
         seed,

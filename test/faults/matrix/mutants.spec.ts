@@ -4,13 +4,13 @@ import { LookaheadRunner } from '../../../lib/testing/contract/lookahead-runner.
 import { MUTANTS } from './mutants.js';
 import { ROOT } from './resource.js';
 
-/** A rig that finds a planted bug less often than once in so many runs proves little. */
+/** Each mutant must be detected within this many runs. */
 const RUNS = '20';
-/** Most of a run is waiting, and the rig allows for a busy machine. */
-const SIDE_BY_SIDE = 3;
+/** Runs mostly wait, and the checks allow for a busy machine. */
+const CONCURRENCY = 3;
 
-/** What `npm run faults` prints. */
-function play(mutant: string, cell: string): Promise<string> {
+/** Returns the output of `npm run faults`. */
+function runMutant(mutant: string, cell: string): Promise<string> {
   const program = ['--import', './scripts/ts.mjs', 'test/faults/matrix/main.ts'];
   const args = [...program, '--mutant', mutant, '--cells', cell, '--runs', RUNS];
   const env = { ...process.env, NODE_OPTIONS: '' };
@@ -22,8 +22,8 @@ function play(mutant: string, cell: string): Promise<string> {
 }
 
 async function find(mutant: string, cell: string): Promise<void> {
-  const printed = await play(mutant, cell);
-  // broken promises, not a library that is broken altogether
+  const printed = await runMutant(mutant, cell);
+  // Expect a violated invariant, not a library that fails to run.
   expect(printed).toMatch(new RegExp(`^${cell} run \\d+: I\\d `, 'm'));
   expect(printed).not.toContain('could not be played');
 }
@@ -35,10 +35,10 @@ describe('the fault matrix', () => {
         () =>
           find(name, cells[0]),
     ),
-    SIDE_BY_SIDE,
+    CONCURRENCY,
   );
   it.each(MUTANTS.map(({ name, cells }, nth) => ({ name, cell: cells[0], nth })))(
-    'finds this in $cell, when it is planted: $name',
+    'detects a mutant in $cell: $name',
     ({ nth }) => searches.result(nth),
   );
 });

@@ -1,16 +1,16 @@
 import type { Patch } from '../patching.js';
 
-/** A bug that a lock library may have, planted into the actors to see that the matrix finds it. */
+/** A plausible bug, injected into the actors to verify that the matrix detects it. */
 export interface Mutant {
   readonly name: string;
-  /** Those that find it fastest; the first runs in `npm run test:all`. */
+  /** The cells that detect it fastest; the first runs in `npm run test:all`. */
   readonly cells: readonly [string, ...string[]];
   readonly patches: readonly Patch[];
 }
 
 const SCRIPTS = 'backends/redis/scripts/scripts.generated.ts';
 
-/** Those of the positive controls that need real servers, processes or a network, and some more. */
+/** Mostly bugs that only real servers, processes or networks expose. */
 export const MUTANTS: readonly Mutant[] = [
   {
     name: 'release without compare',

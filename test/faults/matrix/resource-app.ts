@@ -1,11 +1,11 @@
 /**
- * What the locks guard, as a process of its own: counters that are read, raised and written back by whoever holds the
- * lock. A request is refused when a higher fence was seen before. It tells its port, and ends with its input.
+ * The guarded resource: a process with counters that lock holders read, increment and write back. It rejects a request
+ * once it has seen a higher fencing token. Prints its port, and exits when stdin closes.
  */
 import { createServer } from 'node:net';
 import { readLines, writeLine } from './json-lines.js';
 
-/** `fence` is null where a lock has none: then nothing can be refused. */
+/** `fence` is null for libraries without fencing tokens, whose requests are always accepted. */
 export type ResourceRequest = { readonly id: number; readonly key: string } & (
   | { readonly do: 'read'; readonly fence: string | null }
   | { readonly do: 'write'; readonly fence: string | null; readonly value: number }
@@ -33,7 +33,7 @@ function answer(request: ResourceRequest): ResourceReply {
   counters.set(request.key, counter);
   const fence = request.do === 'audit' || request.fence === null ? counter.highest : BigInt(request.fence);
   const accepted = fence >= counter.highest;
-  // a read leaves its fence behind too, else a stale write could slip in between it and the write that follows
+  // A read records its token too, or a stale write could land between it and the following write.
   if (accepted) counter.highest = fence;
   if (accepted && request.do === 'write') {
     counter.value = request.value;

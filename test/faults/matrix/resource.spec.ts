@@ -8,7 +8,7 @@ const AUDIT = { key: 'any', do: 'audit' } as const;
 test.each<[string, (socket: Socket) => void]>([
   ['reset', (socket) => socket.resetAndDestroy()],
   ['closed', (socket) => socket.end().resume()],
-])('what the locks guard outlives a connection that is %s in the middle of a request', async (_how, end) => {
+])('the guarded resource survives a connection that is %s during a request', async (_how, end) => {
   await using resource = await Resource.start();
   const socket = createConnection(resource.port, '127.0.0.1');
   await once(socket, 'connect');
@@ -20,7 +20,7 @@ test.each<[string, (socket: Socket) => void]>([
   for (let id = 0; id < 10; id++) expect(await resource.client.ask(AUDIT)).toMatchObject({ accepted: true });
 });
 
-test('nobody waits for the answer of a resource that has ended', async () => {
+test('requests reject once the resource has exited', async () => {
   await using resource = await Resource.start();
   resource.child.kill('SIGKILL');
   await expect(resource.client.ask(AUDIT)).rejects.toThrow('is gone');

@@ -8,9 +8,9 @@ import type { ResourceReply, ResourceRequest } from './resource-app.js';
 
 export const ROOT = join(import.meta.dirname, '..', '..', '..');
 
-type Wish<T> = T extends unknown ? Omit<T, 'id'> : never;
+type WithoutId<T> = T extends unknown ? Omit<T, 'id'> : never;
 
-interface Asker {
+interface PendingRequest {
   resolve(reply: ResourceReply): void;
   reject(error: Error): void;
 }
@@ -19,7 +19,7 @@ const GONE = 'The guarded resource is gone.';
 
 /** A connection to the guarded resource. */
 export class ResourceClient {
-  private readonly open = new Map<number, Asker>();
+  private readonly open = new Map<number, PendingRequest>();
   private asked = 0;
 
   private constructor(private readonly socket: Socket) {
@@ -28,7 +28,7 @@ export class ResourceClient {
       this.open.delete(reply.id);
     });
     socket.on('close', () => {
-      for (const asker of this.open.values()) asker.reject(new Error(GONE));
+      for (const pending of this.open.values()) pending.reject(new Error(GONE));
       this.open.clear();
     });
   }
@@ -39,12 +39,12 @@ export class ResourceClient {
     return new ResourceClient(socket);
   }
 
-  ask(wish: Wish<ResourceRequest>): Promise<ResourceReply> {
+  ask(request: WithoutId<ResourceRequest>): Promise<ResourceReply> {
     if (this.socket.destroyed) return Promise.reject(new Error(GONE));
     const id = ++this.asked;
     return new Promise((resolve, reject) => {
       this.open.set(id, { resolve, reject });
-      writeLine(this.socket, { id, ...wish });
+      writeLine(this.socket, { id, ...request });
     });
   }
 
@@ -53,7 +53,7 @@ export class ResourceClient {
   }
 }
 
-/** The process that keeps what the locks guard. */
+/** Controls the process of the guarded resource. */
 export class Resource implements AsyncDisposable {
   private constructor(
     readonly child: ChildProcess,

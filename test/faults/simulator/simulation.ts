@@ -1,7 +1,7 @@
 import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import { worstOverlap, type Belief } from '../judges/belief.js';
-import { fencedViolation, type FencedHold } from '../judges/fenced-holds.js';
+import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
+import { fencedViolation, type FencedHold } from '../checkers/fenced-holds.js';
 import { Caller, type CallerObserver } from './caller.js';
 import type { LeaseRecord } from './lease-record.js';
 import { Host } from './host.js';
@@ -265,7 +265,7 @@ export class Simulation implements CallerObserver {
 
   private checkInvariants(): void {
     this.problems.push(...this.resource.violations);
-    const beliefs: Belief[] = [];
+    const beliefs: PerceivedHold[] = [];
     const holds = new Map<string, FencedHold[]>();
     for (const { host, records } of this.processes) {
       for (const record of records) {

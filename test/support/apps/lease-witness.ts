@@ -1,8 +1,8 @@
 import type { Lease } from '../../../lib/core/lease/lease.js';
-import { fallenFences, overlapsOf, type Belief } from '../../faults/judges/belief.js';
-import { EXCLUSIVE, type Share } from '../../faults/judges/share.js';
+import { fenceRegressions, overlapsOf, type PerceivedHold } from '../../faults/checkers/overlaps.js';
+import { EXCLUSIVE, type Share } from '../../faults/checkers/share.js';
 
-interface Seen extends Belief {
+interface Seen extends PerceivedHold {
   readonly lease: Lease;
   untilMs: number;
 }
@@ -20,7 +20,7 @@ export class LeaseWitness {
   /** Describes each violation of mutual exclusion or fencing token order. */
   get violations(): string[] {
     const doubles = overlapsOf(this.beliefs).map(({ key, who }) => `${key}: ${who.join(' together with ')}`);
-    return [...doubles, ...fallenFences(this.beliefs)];
+    return [...doubles, ...fenceRegressions(this.beliefs)];
   }
 
   /** Records an acquisition. */

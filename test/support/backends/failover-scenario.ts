@@ -5,8 +5,8 @@ import { SystemClock } from '../../../lib/common/clock.js';
 import { LockLostError } from '../../../lib/common/errors.js';
 import type { Lease } from '../../../lib/core/lease/lease.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
-import { fallenFences, overlapsOf, type Belief } from '../../faults/judges/belief.js';
-import { EXCLUSIVE } from '../../faults/judges/share.js';
+import { fenceRegressions, overlapsOf, type PerceivedHold } from '../../faults/checkers/overlaps.js';
+import { EXCLUSIVE } from '../../faults/checkers/share.js';
 import { Ledger } from '../apps/ledger.js';
 import { EventLoopMonitor } from '../event-loop-monitor.js';
 import { until } from '../until.js';
@@ -70,7 +70,7 @@ interface Loss {
 
 interface Holding {
   readonly lease: Lease;
-  readonly belief: Belief & { untilMs: number };
+  readonly belief: PerceivedHold & { untilMs: number };
 }
 
 const HOLDERS = 50;
@@ -96,7 +96,7 @@ const STALL_WINDOW_MS = 100;
 export class FailoverScenario {
   private readonly clock = new SystemClock();
   private readonly ledger = new Ledger(this.clock);
-  private readonly beliefs: Belief[] = [];
+  private readonly beliefs: PerceivedHold[] = [];
   private readonly violations: string[] = [];
   private readonly losses: Loss[] = [];
   private readonly holdings: Holding[] = [];
@@ -297,7 +297,7 @@ export class FailoverScenario {
     }
     if (Number.isNaN(this.recoveredAtMs))
       violations.push(`no acquisition works to the end: ${this.lastError}`);
-    violations.push(...fallenFences(beliefs));
+    violations.push(...fenceRegressions(beliefs));
     assert(beliefs.length > HOLDERS, 'there is something to judge');
     const overlaps = overlapsOf(beliefs);
     const reasons = [...new Set(['gone', 'silent', ...losses.map(({ why }) => why)])];

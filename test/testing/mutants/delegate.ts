@@ -10,7 +10,7 @@ import type {
   RenewOutcome,
 } from '../../../lib/spi/lock-backend.js';
 
-/** A backend that does what another one does; a mutant overrides what it does wrong. */
+/** Delegates to another backend. Each mutant overrides the methods that it breaks. */
 export class Delegate implements LockBackend {
   readonly traits: BackendTraits;
   readonly stay?: (claims: readonly Claim[]) => Promise<readonly boolean[]>;
@@ -65,7 +65,7 @@ export class Delegate implements LockBackend {
   }
 }
 
-/** Asks by `ask` at each retry as well; hints go through `onHint`. */
+/** Wraps a queue entry so that retries call `ask` and notifications go through `onHint`. */
 export function placeOf(
   inner: Place,
   ask: () => Promise<Grant | Place>,

@@ -93,7 +93,7 @@ class RenewsTheWholeKey extends Delegate {
   }
 }
 
-/** Sends a point in time by its own clock instead of a length. */
+/** Sends an expiry time from its own clock instead of a duration. */
 class TrustsItsClock extends Delegate {
   private skewMs = 0;
 
@@ -141,7 +141,7 @@ class RefusesItsOwnHolder extends Delegate {
   }
 }
 
-/** Turns the fences of the inner backend into others. */
+/** Maps the fencing tokens of the inner backend. */
 class Refences extends Delegate {
   constructor(
     inner: LockBackend,

@@ -13,7 +13,7 @@ import { mutant, type Mutant, type Mutation } from './mutant.js';
 const LOCK_DELAY_MS = 400;
 const MODES = ['exclusive', 'shared', 'permits'];
 
-class OnlySaysSo extends Delegate {
+class IgnoresDelay extends Delegate {
   override readonly traits: BackendTraits;
 
   constructor(inner: LockBackend) {
@@ -66,7 +66,7 @@ class HidesTheDelay extends Delegate {
   }
 }
 
-class SaysNotUntilWhen extends Delegate {
+class OmitsRemainingDelay extends Delegate {
   override async claim(claim: Claim): Promise<Grant | Place> {
     return this.vague(claim, await this.inner.claim(claim));
   }
@@ -96,7 +96,7 @@ export const lockDelayMutants: readonly Mutant[] = [
   delayed(
     'a lockDelay that is promised and not kept',
     [...inAllModes('delay-closes'), 'delay-readers', 'delay-permits', 'delay-line'],
-    (inner) => new OnlySaysSo(inner),
+    (inner) => new IgnoresDelay(inner),
     0,
   ),
   delayed(
@@ -124,6 +124,6 @@ export const lockDelayMutants: readonly Mutant[] = [
   delayed(
     'no word of when a closed key opens',
     inAllModes('delay-closes'),
-    (inner) => new SaysNotUntilWhen(inner),
+    (inner) => new OmitsRemainingDelay(inner),
   ),
 ];

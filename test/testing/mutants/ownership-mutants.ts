@@ -36,7 +36,7 @@ class LingersForTheTtl extends Delegate {
   }
 }
 
-/** Lets one in too many, now and then. */
+/** Occasionally admits a second holder. */
 class LetsTwoIn extends Delegate {
   private refused = 0;
 

@@ -4,27 +4,27 @@ import { mutant, type Mutant } from './mutant.js';
 
 const MODES = ['exclusive', 'shared', 'permits'];
 
-class TellsNobodyToAsk extends Delegate {
+class NeverRequestsRetry extends Delegate {
   protected override async showLife(claims: readonly Claim[]): Promise<readonly boolean[]> {
     return (await super.showLife(claims)).map(() => false);
   }
 }
 
-class TellsAllToAsk extends Delegate {
+class AlwaysRequestsRetry extends Delegate {
   protected override async showLife(claims: readonly Claim[]): Promise<readonly boolean[]> {
     const answers = await super.showLife(claims);
     return answers.map(() => answers.includes(true));
   }
 }
 
-class ShowsNoLife extends Delegate {
+class DropsHeartbeats extends Delegate {
   protected override async showLife(claims: readonly Claim[]): Promise<readonly boolean[]> {
     const snapshots = await Promise.all(claims.map(({ key }) => this.inner.inspect(key)));
     return snapshots.map((snapshot) => snapshot === null || snapshot.holders.length === 0);
   }
 }
 
-class ShowsLifeOfTheFirstAlone extends Delegate {
+class HeartbeatsOnlyFirstClaim extends Delegate {
   protected override async showLife(claims: readonly Claim[]): Promise<readonly boolean[]> {
     const [answer = true] = await super.showLife(claims.slice(0, 1));
     return claims.map(() => answer);
@@ -46,18 +46,18 @@ export const stayMutants: readonly Mutant[] = [
   mutant(
     'signs of life that never tell anybody to ask',
     [...inAllModes('stay-free'), ...inAllModes('stay-expiry'), 'stay-lost', 'stay-dead-head'],
-    (inner) => new TellsNobodyToAsk(inner),
+    (inner) => new NeverRequestsRetry(inner),
   ),
   mutant(
     'signs of life that wake all when one may come in',
     inAllModes('stay-free'),
-    (inner) => new TellsAllToAsk(inner),
+    (inner) => new AlwaysRequestsRetry(inner),
   ),
-  mutant('signs of life that show none', inAllModes('stay-keeps'), (inner) => new ShowsNoLife(inner)),
+  mutant('signs of life that show none', inAllModes('stay-keeps'), (inner) => new DropsHeartbeats(inner)),
   mutant(
     'signs of life for the first of a batch alone',
     inAllModes('stay-keeps'),
-    (inner) => new ShowsLifeOfTheFirstAlone(inner),
+    (inner) => new HeartbeatsOnlyFirstClaim(inner),
   ),
   mutant(
     'signs of life that take the key, or a new place',

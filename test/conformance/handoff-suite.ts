@@ -1,0 +1,221 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Claim, Grant, LockBackend, Place } from '../../lib/spi/lock-backend.js';
+import type { Duration } from '../../lib/common/duration.js';
+import { Locks } from '../../lib/core/locks.js';
+import { retryOnOverload } from '../../lib/testing/contract/overload-detector.js';
+import type { BackendFixture } from '../support/backends/backend-fixture.js';
+import { busy, granted, listenTo, until, waitFor } from '../support/backends/redis-fixture.js';
+
+/** How long a queue entry survives its last heartbeat. */
+const SILENCE_MS = 1_000;
+
+/** The server and the client round time differently. */
+const ROUNDING_MS = 5;
+/** Allows for a slow machine, but is below a claim's default TTL. */
+const SLACK_MS = 10_000;
+
+/** No timer fires meanwhile, and no socket is read. */
+function blockEventLoop(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** A server and the backends under test. */
+export interface HandoffFixture {
+  readonly trial: BackendFixture;
+  make(options?: { readonly lockDelay?: Duration }): LockBackend;
+  close(): Promise<void>;
+}
+
+/** Tests direct handoff, in which a wake-up notification carries the grant. */
+export function handoffSuite(open: () => Promise<HandoffFixture>): void {
+  describe('a release with a waiter of another process at the head of the queue', () => {
+    let stage: HandoffFixture;
+    let here: LockBackend;
+    let there: LockBackend;
+    let key: string;
+    let nth = 0;
+    beforeAll(async () => {
+      stage = await open();
+    });
+    beforeEach(() => {
+      key = `trial:${++nth}`;
+    });
+    /** Retried under overload, because a queue entry expires after a second without heartbeats. */
+    const scenario = (title: string, body: () => Promise<void>): void =>
+      it(title, () =>
+        retryOnOverload(async () => {
+          await stage.trial.stopAll();
+          key = `trial:${++nth}`;
+          await body();
+        }),
+      );
+    afterEach(() => stage.trial.stopAll());
+    afterAll(() => stage.close());
+
+    async function begin(overrides: Partial<Claim> = {}, options = {}): Promise<[Grant, Place, Claim]> {
+      here = (await stage.trial.start(stage.make(options))).backend;
+      there = (await stage.trial.start(stage.make(options))).backend;
+      const claim = stage.trial.claim({ key, queue: true, ...overrides });
+      return [await granted(here, stage.trial.claim({ key })), await busy(there, claim), claim];
+    }
+
+    /** Releases the lock, waits for the notification, and returns the grant that it carried, if any. */
+    async function release(holder: Grant, place: Place): Promise<Grant | undefined> {
+      const ear = listenTo(place);
+      await here.release(holder);
+      await until(() => ear.hints > 0, 'the hint');
+      return place.takeOver?.();
+    }
+
+    const holders = async (): Promise<readonly object[]> => (await here.inspect(key))?.holders ?? [];
+    const remainingMs = async (): Promise<number> => (await here.inspect(key))?.holders[0]?.expiresInMs ?? 0;
+
+    scenario('[15] brings the lock with the hint, so that the one who waits sends nothing', async () => {
+      const [holder, place, claim] = await begin();
+      const grant = await release(holder, place);
+      expect(grant).toMatchObject({ claim, cameAtMs: expect.any(Number) });
+      expect(grant && grant.fence > holder.fence).toBe(true);
+      expect(await here.inspect(key)).toMatchObject({
+        holders: [{ owner: claim.owner, fence: grant?.fence }],
+        waiting: 0,
+      });
+    });
+
+    scenario(
+      '[26] has a lease that the waiter counts from its last sign of life, and the server from the release',
+      async () => {
+        const { clock } = stage.trial;
+        const [holder, place, claim] = await begin();
+        listenTo(place);
+        await sleep(400);
+        const beforeMs = clock.now();
+        expect(await there.stay?.([claim])).toEqual([false]);
+        const stoodAtMs = clock.now();
+        await sleep(300);
+        const releasedAtMs = clock.now();
+        const grant = await release(holder, place);
+        if (!grant) throw new Error('no lock came with the hint');
+        expect(grant.sentAtMs).toBeGreaterThanOrEqual(beforeMs);
+        expect(grant.sentAtMs).toBeLessThanOrEqual(stoodAtMs);
+        const leftMs = await remainingMs();
+        expect(leftMs + clock.now() - releasedAtMs).toBeGreaterThan(claim.ttlMs - ROUNDING_MS);
+      },
+    );
+
+    scenario('[26] is asked about when half of its ttl is over since that sign of life', async () => {
+      const [holder, place] = await begin({ ttlMs: SILENCE_MS });
+      await sleep(SILENCE_MS / 2 + 50);
+      expect(await release(holder, place)).toBeUndefined();
+      expect(await holders()).toHaveLength(1);
+      const beforeMs = stage.trial.clock.now();
+      expect(((await place.retry()) as Grant).sentAtMs).toBeGreaterThanOrEqual(beforeMs);
+    });
+
+    scenario('[37] hands nothing to a process that does not hear of it', async () => {
+      const [holder] = await begin();
+      await there.stop();
+      await sleep(100); // let the server notice
+      await here.release(holder);
+      expect(await here.inspect(key)).toMatchObject({ holders: [], waiting: 1 });
+    });
+
+    it.each([
+      ['is not going to be renewed', { firm: true }],
+      ['is shorter than that of a place', { ttlMs: SILENCE_MS - 1 }],
+    ])('notifies without a handoff if the lease %s', async (_why, overrides) => {
+      const [holder, place] = await begin(overrides);
+      await here.release(holder);
+      expect(await holders()).toEqual([]);
+      expect(((await place.retry()) as Grant).cameAtMs).toBeUndefined();
+    });
+
+    scenario('only hints where a lockDelay would be for one who never knew', async () => {
+      const [holder] = await begin({}, { lockDelay: '1s' });
+      await here.release(holder);
+      expect(await holders()).toEqual([]);
+    });
+
+    scenario(
+      '[37] holds up the next, by one who dies with the message under way, as by any holder that died',
+      async () => {
+        const [holder, dead] = await begin({ ttlMs: 2 * SILENCE_MS });
+        const next = waitFor(here, stage.trial.claim({ key, queue: true }));
+        listenTo(dead);
+        await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
+        await here.release(holder);
+        const fromMs = performance.now();
+        expect((await next).fence).toBeGreaterThan(holder.fence + 1n);
+        expect(performance.now() - fromMs).toBeLessThan(2 * SILENCE_MS + SLACK_MS);
+      },
+    );
+
+    scenario('[11] gives a lock back that came for one who had given up', async () => {
+      const [holder, , claim] = await begin();
+      const next = waitFor(here, stage.trial.claim({ key, queue: true }));
+      await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
+      await here.release(holder);
+      expect(await holders()).toMatchObject([{ owner: claim.owner }]);
+      await there.abandon(claim);
+      expect(await next).toHaveProperty('fence');
+    });
+
+    scenario('[27] lasts for its ttl at once, whether it is renewed or not', async () => {
+      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      try {
+        for (const renew of [true, false]) {
+          const first = await holder.acquire(key);
+          const second = waiter.acquire(key, { ttl: '1m', renew });
+          await until(async () => (await holder.inspect(key))?.waiting === 1, 'a place');
+          await sleep(100); // let the waiter notice
+          await first.release();
+          const lease = await second;
+          expect(lease.expiresInMs).toBeGreaterThan(50_000);
+          expect(await lease.release()).toBe(true);
+        }
+      } finally {
+        await Promise.all([holder.stop(), waiter.stop()]);
+      }
+    });
+
+    scenario('[25] stays with one whose work begins by blocking the event loop', async () => {
+      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      const losses: string[] = [];
+      waiter.events$.subscribe(({ type }) => type === 'lost' && losses.push(type));
+      try {
+        const first = await holder.acquire(key);
+        const second = waiter.acquire(key).then((lease) => {
+          blockEventLoop(SILENCE_MS + 300);
+          return lease;
+        });
+        await until(async () => (await holder.inspect(key))?.waiting === 1, 'a place');
+        await sleep(100); // let the waiter notice
+        await first.release();
+        const lease = await second;
+        expect(await holder.inspect(key)).toMatchObject({ holders: [{ fence: lease.fence }] });
+        expect(losses).toEqual([]);
+        expect(await lease.release()).toBe(true);
+      } finally {
+        await Promise.all([holder.stop(), waiter.stop()]);
+      }
+    });
+
+    scenario('[54] counts minHold from when the waiter had it', async () => {
+      const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
+      try {
+        const first = await holder.acquire(key);
+        const second = waiter.acquire(key, { minHold: '10s' });
+        await sleep(400);
+        const releasedAtMs = performance.now();
+        await first.release();
+        await (await second).release();
+        const [lingering] = (await holder.inspect(key))?.holders ?? [];
+        expect(lingering).toMatchObject({ state: 'lingering' });
+        const sinceMs = performance.now() - releasedAtMs;
+        expect((lingering?.expiresInMs ?? 0) + sinceMs).toBeGreaterThan(10_000 - ROUNDING_MS);
+      } finally {
+        await Promise.all([holder.stop(), waiter.stop()]);
+      }
+    });
+  });
+}

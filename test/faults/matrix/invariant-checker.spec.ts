@@ -1,0 +1,46 @@
+import { describe, expect, it } from '@jest/globals';
+import type { ActorPool } from './actor-pool.js';
+import type { Resource } from './resource.js';
+import { Stage } from './run-context.js';
+import type { StarvationMonitor } from './starvation-monitor.js';
+import { checkInvariants } from './invariant-checker.js';
+import type { World } from './topology.js';
+
+/** Checks a holder whose lease ends at 1,000 ms and that starts its release at `atMs` without a loss notification. */
+async function violationsOf(
+  release: { atMs: number; answer: boolean },
+  frozen?: [number, number],
+): Promise<string[]> {
+  const world = { pids: () => [] } as unknown as World;
+  const starvation = { stolenMs: () => 0 } as unknown as StarvationMonitor;
+  const resource = { client: { ask: async () => ({ value: 0, writes: 0 }) } } as unknown as Resource;
+  const stage = new Stage(world, { library: 'interlock' } as ActorPool, starvation, 'run', 0, 1);
+  const { history } = stage;
+  const lock = { id: 'a', key: 'run:key', fence: '1', ttlMs: 1_000 };
+  const { atMs, answer } = release;
+  history.record('one', { ...lock, log: 'proof', sentMs: 0, heardMs: 1 });
+  history.record('one', { ...lock, log: 'granted', invMs: 0, retMs: 1, waitMs: 0 });
+  if (frozen) history.pauses.push({ actor: 'one', fromMs: frozen[0], toMs: frozen[1] });
+  history.record('one', { log: 'releasing', id: 'a', atMs });
+  history.record('one', { log: 'released', id: 'a', invMs: atMs, retMs: atMs + 1, answer });
+  await checkInvariants(stage, resource);
+  return stage.violations.map(({ invariant }) => invariant);
+}
+
+describe('a lock loss that only the release can report', () => {
+  it('is timely if the holder was paused until just before the release', async () => {
+    expect(await violationsOf({ atMs: 1_201, answer: false }, [2, 1_200])).toEqual([]);
+  });
+
+  it('is late if the holder resumed well before the release', async () => {
+    expect(await violationsOf({ atMs: 1_500, answer: false }, [2, 1_200])).toEqual(['I3']);
+  });
+
+  it('is late if the holder was never paused', async () => {
+    expect(await violationsOf({ atMs: 1_001, answer: false })).toEqual(['I3']);
+  });
+
+  it('is missed if the release reports success', async () => {
+    expect(await violationsOf({ atMs: 1_201, answer: true }, [2, 1_200])).toEqual(['I3']);
+  });
+});

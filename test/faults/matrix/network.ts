@@ -1,0 +1,49 @@
+import type { StoppedReply } from '../../support/network/fault-proxy.js';
+
+export type Verb = 'claim' | 'renew' | 'release';
+
+/** The network between one actor and the servers, into which faults can be injected. */
+export interface Road {
+  /** The connection options of the actor's backend. */
+  readonly target: unknown;
+  /** The same for the service called `careful`, where there is one. */
+  readonly careful?: unknown;
+  /** Holds all traffic without closing connections. */
+  partition(): void;
+  /** Drops all connections, but accepts new ones. */
+  cut(): void;
+  dropNotifications(): void;
+  /** Forwards requests but holds their responses until `heal`. */
+  holdReplies(): void;
+  /** Sets or removes a listener that sees response bytes before the actor does. */
+  watchReplies(listener: ((chunk: Buffer) => void) | undefined): void;
+  /** Holds notifications on dedicated connections until `heal`. */
+  holdMessages?(): void;
+  readonly messagesHeld?: number;
+  slow(by: { latencyMs: number; jitterMs: number; sliceBytes: number }): void;
+  /** Executes the next such request but loses its response. */
+  loseReply(verb: Verb): StoppedReply;
+  /** Ends the actor's sessions, on servers that have them. */
+  endSessions?(): Promise<void>;
+  /** Removes all faults. */
+  heal(): void;
+  close(): Promise<void>;
+}
+
+/** For the in-process backend. */
+export const NO_ROAD: Road = {
+  target: undefined,
+  partition: unsupported,
+  cut: unsupported,
+  dropNotifications: unsupported,
+  holdReplies: unsupported,
+  watchReplies: unsupported,
+  slow: unsupported,
+  loseReply: unsupported,
+  heal: () => undefined,
+  close: async () => undefined,
+};
+
+function unsupported(): never {
+  throw new Error('There is no road that could break.');
+}

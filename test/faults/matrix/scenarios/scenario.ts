@@ -1,0 +1,12 @@
+import type { Stage } from '../run-context.js';
+
+/** Injects a fault and drives the actors through it. The history is checked afterwards. */
+export interface FaultScenario {
+  /** The number of actors required. */
+  readonly actors: number;
+  /** The topology cannot be reused afterwards. */
+  readonly discardsTopology?: boolean;
+  /** The number of variants, which successive runs cycle through. Default 1. */
+  readonly variants?: number;
+  run(stage: Stage): Promise<void>;
+}

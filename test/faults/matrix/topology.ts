@@ -1,0 +1,98 @@
+import type { Ensemble } from '../../support/servers/zookeeper-ensemble.js';
+import type { Letter } from './fault-table.js';
+import type { Road } from './network.js';
+
+/** A server state in which requests are rejected. */
+export interface Denial {
+  readonly name: string;
+  /** The expected error; undefined if the library recovers transparently. */
+  readonly error?: RegExp;
+  /** Whether releases still succeed. */
+  readonly releases?: boolean;
+  begin(): Promise<void>;
+  end(): Promise<void>;
+}
+
+/** A Redlock node. */
+export interface Voter {
+  freeze(): void;
+  thaw(): void;
+  kill(): Promise<void>;
+  restart(): Promise<void>;
+  /** Restarts without its data. */
+  restartEmpty(): Promise<void>;
+}
+
+/** The faults that can be injected into a topology's servers. `nth` selects a variant. */
+export interface Servers {
+  freeze(): Promise<void>;
+  thaw(): Promise<void>;
+  /** Kills the server and restarts it after `downMs` with all acknowledged writes. */
+  crash(key: string, downMs: number): Promise<void>;
+  /** Deletes one lock or all locks. */
+  wipe(key: string, nth: number): Promise<void>;
+  /** Loses everything: restarts without data, or drops all tables and routines. */
+  erase(): Promise<void>;
+  /** Takes a backup, and returns a function that restarts the servers from it. */
+  backUp(): Promise<() => Promise<void>>;
+  /** Closes all client connections from the server side. */
+  disconnectAll(): Promise<void>;
+  /** Blocks the server for `ms`, and resolves afterwards. */
+  keepBusy(key: string, ms: number, nth: number): Promise<void>;
+  readonly denials: readonly Denial[];
+  /** Sets the offset of the servers' wall clock. */
+  shiftClock?(ms: number): Promise<void>;
+  /** Enables eviction, runs `ready`, then exhausts the memory limit. */
+  evict?(ready: () => Promise<void>): Promise<void>;
+  /** Triggers a failover. */
+  failOver?(key: string, nth: number): Promise<void>;
+  readonly voters?: readonly Voter[];
+  /** A network for an actor whose Redlock backend quarantines restarted nodes. */
+  quarantiningNetwork?(): Promise<Road>;
+  /** A network through a transaction-mode connection pooler. */
+  pooledRoad?(): Promise<Road>;
+  /** A network on which notifications use dedicated connections. */
+  resp2Network?(): Promise<Road>;
+  /** A network to the consensus cluster that `ensemble` returns. */
+  ensembleRoad?(): Promise<Road>;
+  ensemble?(): Promise<Ensemble>;
+  /** Transfers the cluster's leadership while all members are up. */
+  moveLeader?(): Promise<void>;
+  /** Compacts the event history up to the current revision. */
+  compact?(): Promise<void>;
+  /** The number of lock requests executed since the start. */
+  requests(): Promise<number>;
+}
+
+/** The real servers of one backend, with the means to connect, inject faults and inspect leftovers. */
+export interface World {
+  readonly letter: Letter;
+  /** The name of the actors' backend. */
+  readonly kind: string;
+  /** Creates the network for one actor. */
+  road(): Promise<Road>;
+  /** True if all contenders share one process. */
+  readonly isOneProcess: boolean;
+  readonly servers: Servers;
+  /** True if waiters poll instead of being notified. */
+  readonly isPolled: boolean;
+  /** How long a crashed holder's key may outlast its TTL. Default 0. */
+  readonly lateMs?: number;
+  /** True if the backend creates tables and routines. */
+  readonly hasSchema?: boolean;
+  /** True if fencing tokens come from a counter alone, so that data loss sets them back. */
+  readonly countsFences?: boolean;
+  /** A TTL too long for a session, at which clients remove expired locks themselves. */
+  readonly sessionlessTtlMs?: number;
+  /** The maximum number of connections per actor, including lazy ones. */
+  readonly connections: number;
+  /** The maximum number of timers of idle connections. */
+  readonly idleTimers: number;
+  /** The process ids of the servers. */
+  pids(): readonly number[];
+  /** The data of locks whose keys contain `stem`, excluding fencing tokens and tombstones. */
+  leftovers(stem: string): Promise<string[]>;
+  /** Resolves when all servers are healthy again. */
+  heal(): Promise<void>;
+  stop(): Promise<void>;
+}
