@@ -33,29 +33,19 @@ function notifyListeners(this: AbortSignal): void {
  */
 export class CombinedSignal {
   private readonly controller = new AbortController();
-  private readonly listeners: readonly (() => void)[];
+  readonly signal = this.controller.signal;
+  private readonly listeners = new Map<() => void, AbortSignal>();
 
-  constructor(private readonly sources: readonly AbortSignal[]) {
+  constructor(sources: readonly AbortSignal[]) {
     const aborted = sources.find((source) => source.aborted);
     if (aborted) this.controller.abort(aborted.reason);
-    this.listeners = sources.map((source) => () => this.controller.abort(source.reason));
-    if (!aborted) this.each(onceAborted);
-  }
-
-  get signal(): AbortSignal {
-    return this.controller.signal;
+    else for (const source of sources) this.listeners.set(() => this.controller.abort(source.reason), source);
+    this.listeners.forEach(onceAborted);
   }
 
   /** Detaches from the sources. */
   end(): void {
-    this.each(forgetAbort);
-  }
-
-  private each(act: (source: AbortSignal, listener: () => void) => void): void {
-    this.sources.forEach((source, index) => {
-      const listener = this.listeners[index];
-      if (listener) act(source, listener);
-    });
+    this.listeners.forEach(forgetAbort);
   }
 }
 

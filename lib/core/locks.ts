@@ -164,7 +164,8 @@ export class Locks {
     return rejecting(() => {
       if (typeof body !== 'function')
         throw new LockConfigurationError('using has nothing to run; pass a function as its last argument.');
-      return this.obtainFor(keys, this.terms(options), body);
+      const terms = this.terms(options);
+      return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
     });
   }
 
@@ -360,14 +361,6 @@ export class Locks {
   /** @internal Like `obtain`, for hot paths: the promise does not retain the result. */
   protected request(keys: Keys, terms: ResolvedLockOptions): Promise<AcquireReply> {
     return this.admission.obtain(keys, terms);
-  }
-
-  private obtainFor<T>(
-    keys: Keys,
-    terms: ResolvedLockOptions,
-    body: (lease: Lease) => Promise<T> | T,
-  ): Promise<T> {
-    return this.request(keys, terms).then((reply) => this.guard(leaseOf(reply), terms, body));
   }
 
   private lifeOf(backend: LockBackend): BackendLifecycle {

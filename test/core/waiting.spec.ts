@@ -20,7 +20,8 @@ function withOnHint(inner: LockBackend, onHint: () => unknown): LockBackend {
 
 /** The service's local wait queues, by key. */
 function waitQueuesOf(locks: Locks): ReadonlyMap<string, unknown> {
-  return (locks as unknown as { acquirer: { lines: { byKey: Map<string, unknown> } } }).acquirer.lines.byKey;
+  return (locks as unknown as { acquirer: { waitQueues: { byKey: Map<string, unknown> } } }).acquirer
+    .waitQueues.byKey;
 }
 
 describe('waiting', () => {

@@ -1,43 +1,42 @@
 /*
- * The lease protocol with fences, for Spin: clients that may be stopped at any point for any time, a server that
- * counts a ttl, requests and replies that take any time or are lost, and a resource that remembers the highest fence
- * that it has seen. Time is discrete and passes at any moment.
+ * A Spin model of leases with fencing tokens. Clients may pause anywhere for any time, messages may be delayed or lost,
+ * the server expires leases, and a resource remembers the highest token. Time is discrete and may advance at any step.
  *
- * Checked over all interleavings within the bounds below:
- *   resource  nobody writes to the resource what he read before somebody else did
- *   belief    no two clients believe in their leases at the same time, each by a look at the clock
+ * Properties, checked over all interleavings within the bounds below:
+ *   resource  no update of the resource is lost
+ *   belief    no two clients consider their leases valid at the same time
  *
- * Mutants, of which each has to fail:
- *   -DNO_FENCE        the resource accepts every write: `resource` fails, since a client may be stopped between its
- *                     look at the clock and the write, though `belief` holds
- *   -DFROM_THE_REPLY  a lease counts from its reply instead of from its request: `belief` fails, though `resource`,
- *                     which trusts no clock, holds
- *   -DNO_BLOCKS       the server does not keep the fences that a client gives out by itself, to callers of its own:
- *                     `resource` fails, since another client gets the same one
+ * Mutants, each of which must fail:
+ *   -DNO_FENCE        the resource accepts every write. `belief` holds but `resource` fails, because a client may pause
+ *                     between its lease check and its write
+ *   -DFROM_THE_REPLY  a lease counts from the response instead of the request. `belief` fails but `resource`, which
+ *                     relies on no clock, holds
+ *   -DNO_BLOCKS       the server does not reserve the tokens of local handoffs. `resource` fails, because another
+ *                     client gets the same token
  */
 
 #ifndef CLIENTS
 #define CLIENTS 2
 #endif
 #define TTL 2
-#define MOST_TIME 4
-/* a client passes its lease on to so many callers of its own, one after another, without the server; one that does so is enough */
+#define MAX_TIME 4
+/* callers that share one lease through local handoff; it suffices that one client hands off */
 #define TURNS 2
-#define NOBODY 255
+#define NONE 255
 
 byte now = 0;
 
 /* the server: one step at a time, each atomic */
-byte holder = NOBODY;
+byte holder = NONE;
 byte expiresAt = 0;
 byte lastFence = 0;
 byte firstFence = 0; /* of the holder */
 
 /* the resource */
 byte highestFence = 0;
-byte reader = NOBODY; /* who has read, and has not written yet */
+byte reader = NONE; /* the client between its read and its write */
 
-/* what clients believe */
+/* the clients' view of their leases */
 byte validUntil[CLIENTS];
 bool holds[CLIENTS];
 
@@ -45,14 +44,14 @@ bool lostUpdate = false;
 
 #define BELIEVES(c) (holds[c] && now < validUntil[c])
 
-/* one request and one reply may be under way for each client; both take as long as they like */
+/* one request and one reply may be in flight per client, with unbounded delay */
 chan request[CLIENTS] = [1] of { byte }; /* the time at which it was sent */
 chan reply[CLIENTS] = [1] of { byte, byte, byte }; /* granted?, its fence, when the request was sent */
 
 active proctype Time() {
   do
-  :: now < MOST_TIME -> now++
-  :: now == MOST_TIME -> break
+  :: now < MAX_TIME -> now++
+  :: now == MAX_TIME -> break
   od
 }
 
@@ -69,7 +68,7 @@ end:
 #endif
        fi;
        if
-       :: holder == NOBODY || now >= expiresAt ->
+       :: holder == NONE || now >= expiresAt ->
             firstFence = lastFence + 1;
 #ifdef NO_BLOCKS
             lastFence++;
@@ -80,7 +79,7 @@ end:
             expiresAt = now + TTL;
             granted = 1
        :: holder == client && now < expiresAt ->
-            /* a claim that was sent again, or a renewal: the same fence, the lease counted anew */
+            /* a resent claim or a renewal restarts the lease with the same token */
             expiresAt = now + TTL;
             granted = 1
        :: else -> granted = 0
@@ -97,7 +96,7 @@ end:
 
 proctype Client(byte me) {
   byte fence, first, granted, sentAt;
-  byte left = 2; /* so many requests */
+  byte left = 2; /* remaining requests */
   do
   :: left > 0 ->
        left--;
@@ -107,9 +106,9 @@ proctype Client(byte me) {
          :: true -> skip /* it is lost */
          fi
        };
-       /* here it may be stopped for any time, and so may the reply */
+       /* the client may pause here, and the reply may be delayed */
        if
-       :: true -> skip /* enough of waiting: that says nothing about the lease */
+       :: true -> skip /* timeout: the outcome is unknown */
        :: atomic { reply[me]?granted, first, sentAt ->
 #ifdef FROM_THE_REPLY
          sentAt = now;
@@ -120,7 +119,7 @@ proctype Client(byte me) {
          fi;
          if
          :: first > fence -> fence = first
-         :: else -> skip /* the same lease, which may have been passed on */
+         :: else -> skip /* the same lease, which may have been handed off */
          fi;
          sentAt = 0; granted = 0
        }
@@ -128,7 +127,7 @@ proctype Client(byte me) {
        if
        :: holds[me] ->
 turn:
-            /* it looks at the clock, and may be stopped between that look and the resource */
+            /* checks the lease, and may pause before the read */
             if
             :: BELIEVES(me) ->
                  atomic {
@@ -141,7 +140,7 @@ turn:
 #endif
                    fi
                  };
-                 /* stopped again, and now without another look */
+                 /* may pause again, and writes without another check */
                  atomic {
                    if
 #ifdef NO_FENCE
@@ -156,11 +155,11 @@ turn:
             fi;
             if
             :: true -> skip /* keeps the lease, and renews it by the next request */
-            :: me == 0 && BELIEVES(me) && fence < first + TURNS - 1 -> fence++; goto turn /* the next caller has it */
-            :: true -> atomic { /* gives it back, if it is still its own */
+            :: me == 0 && BELIEVES(me) && fence < first + TURNS - 1 -> fence++; goto turn /* local handoff */
+            :: true -> atomic { /* releases the lock if it still holds it */
                  holds[me] = false;
                  if
-                 :: holder == me && now < expiresAt && firstFence == first -> holder = NOBODY
+                 :: holder == me && now < expiresAt && firstFence == first -> holder = NONE
                  :: else -> skip
                  fi
                }

@@ -1,5 +1,5 @@
 /** Acquires one or more keys, all or nothing. */
-import type { Claim, LockBackend } from '../../spi/lock-backend.js';
+import type { LockBackend } from '../../spi/lock-backend.js';
 import type { KeyList, NamedKey } from '../../common/key.js';
 import { censusOf, type Census } from '../census.js';
 import type { LockEvents } from '../events.js';
@@ -81,8 +81,12 @@ export class Acquirer {
         backend.traits.fence === 'none'
           ? undefined
           : new FenceMonitor((error) => events.alert({ type: 'backend-error', error })),
-      claimOf: (key, options, queue, sinceMs) =>
-        claimOf(key, this.owners.next(options.identity), options, queue, sinceMs),
+      claimOf: (key, options, queue, sinceMs) => {
+        const { mode, take, of, ttlMs, renew, lasting, keyAgeMs } = options;
+        const owner = this.owners.next(options.identity);
+        const claim = { key, owner, mode, take, of, ttlMs, queue, firm: !renew || lasting === true, sinceMs };
+        return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
+      },
       abandon: (name, claim) => cleanups.schedule(name, claim.key, claim.ttlMs, () => backend.abandon(claim)),
       onWaiting: ({ name: key, mode, pattern, options }) => {
         options.onQueued?.();
@@ -276,26 +280,4 @@ class SingleKeyListener implements AcquireListener {
         : acquirer.fail([], result, options).then(replyOf),
     );
   }
-}
-
-function claimOf(
-  key: string,
-  owner: string,
-  options: ResolvedLockOptions,
-  queue: boolean,
-  sinceMs: number,
-): Claim {
-  const { mode, take: acquireKey, of, ttlMs, renew, lasting, keyAgeMs } = options;
-  const claim = {
-    key,
-    owner,
-    mode,
-    take: acquireKey,
-    of,
-    ttlMs,
-    queue,
-    firm: !renew || lasting === true,
-    sinceMs,
-  };
-  return keyAgeMs === undefined ? claim : { ...claim, keyAgeMs };
 }

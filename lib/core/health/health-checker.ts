@@ -109,7 +109,7 @@ export class HealthChecker {
     // A check that joins a query may have a shorter timeout than the one that started it.
     const outcome = await outcomeOf(clock, resolved.timeoutMs, () => result);
     if (outcome.ok) return outcome.value;
-    return this.down(timeoutMessage(resolved.timeoutMs), clock.now() - startMs);
+    return this.down(`The health check timed out after ${resolved.timeoutMs} ms.`, clock.now() - startMs);
   }
 
   /** Acquires a private key, one at a time and at most once per `maxAgeMs`. Never rejects. */
@@ -207,10 +207,6 @@ function describeDownNodes(nodes: readonly NodeHealth[], missing: readonly NodeH
   const list = missing.map(({ node, role, error = 'it is down' }) => `${node} (${role}): ${error}`);
   const count = `${missing.length} of ${nodes.length} ${nodes.length === 1 ? 'server is' : 'servers are'}`;
   return sentence(nodes.length === 1 ? (list[0] ?? '') : `${count} down. ${list.join('; ')}`);
-}
-
-function timeoutMessage(timeoutMs: number): string {
-  return `The health check timed out after ${Math.round(timeoutMs)} ms.`;
 }
 
 function sentence(text: string): string {

@@ -86,6 +86,7 @@ export interface LeaseHost {
 /** Aborts when any lock is lost, the limit aborts or an enclosing lease does. */
 class JoinedSignal {
   private readonly controller = new AbortController();
+  readonly signal = this.controller.signal;
   private readonly abortIfEnded = (): void => {
     const loss = this.holds.find((hold) => hold.loss)?.loss;
     const end = [this.limit, ...this.enclosing].find((signal) => signal?.aborted);
@@ -102,10 +103,6 @@ class JoinedSignal {
     for (const hold of holds) hold.onLoss(this.abortIfEnded);
     for (const signal of enclosing) onceAborted(signal, this.abortIfEnded);
     if (limit) onceAborted(limit, this.abortIfEnded);
-  }
-
-  get signal(): AbortSignal {
-    return this.controller.signal;
   }
 
   /** Detaches from everything that may outlive the lease. The limit ends with the lease. */

@@ -173,17 +173,12 @@ export class Releaser implements ReleaseHost {
 
   private handOff(hold: HeldLock, done: (release: ReleaseResult) => void): void {
     this.renewer.remove(hold);
-    this.handoff.handOff(
-      hold,
-      () => this.onHandedOff(hold, done),
-      () => this.sendAfterRenewal(hold, done),
-    );
-  }
-
-  private onHandedOff(hold: HeldLock, done: (release: ReleaseResult) => void): void {
-    this.emitReleased(hold, true);
-    this.noteSettled();
-    done(true);
+    const onHandedOff = (): void => {
+      this.emitReleased(hold, true);
+      this.noteSettled();
+      done(true);
+    };
+    this.handoff.handOff(hold, onHandedOff, () => this.sendAfterRenewal(hold, done));
   }
 
   private noteSettled(): void {

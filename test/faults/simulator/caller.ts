@@ -101,7 +101,7 @@ export class Caller {
   private async useOnce(): Promise<void> {
     const request = this.request();
     const { locks, host } = this.process;
-    const outcome = new Error('what the body came to');
+    const outcome = new Error('the outcome of the body');
     const fails = this.random.chance(0.3);
     let bodyEndedAtMs: number | undefined;
     const body = async (lease: Lease): Promise<object> => {
@@ -122,12 +122,12 @@ export class Caller {
     this.process.calling--;
     if (bodyEndedAtMs === undefined) {
       if (!(result instanceof LockError))
-        this.observer.reportViolation(`I8: using came to ${String(result)}`);
+        this.observer.reportViolation(`I8: using ended with ${String(result)}`);
       else this.recordFailure('using', this.calledAtMs, result);
       return;
     }
     if (result !== outcome)
-      this.observer.reportViolation(`I8: using masked what its body came to by ${String(result)}`);
+      this.observer.reportViolation(`I8: using masked the outcome of its body with ${String(result)}`);
     const limitMs = 2 * this.plan.callTimeoutMs + this.queueingMs(bodyEndedAtMs);
     this.checkLatency('the end of using', bodyEndedAtMs, limitMs);
   }
@@ -277,8 +277,8 @@ export class Caller {
     } catch (error) {
       if (error instanceof LockTimeoutError) this.endWait(true);
       if (!(error instanceof LockError))
-        this.observer.reportViolation(`I8: ${what} came to ${String(error)}`);
-      this.observer.trace(`${this.process.name}: ${what} came to ${String(error)}`);
+        this.observer.reportViolation(`I8: ${what} ended with ${String(error)}`);
+      this.observer.trace(`${this.process.name}: ${what} ended with ${String(error)}`);
       if (isThrottled) this.recordFailure(what, calledAtMs, error);
       return undefined;
     } finally {

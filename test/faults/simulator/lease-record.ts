@@ -82,7 +82,7 @@ export class LeaseRecord {
     this.untilMs = Math.min(this.untilMs, nowMs);
     const lateMs = nowMs - this.confirmedUntilMs;
     if (lateMs > 0 && !this.wasDisturbed) {
-      this.violation = `I3: ${this.host.name} was told of the loss of ${this.lease.key} (fence ${this.lease.fence}) ${lateMs.toFixed(3)} ms after its ttl`;
+      this.violation = `I3: ${this.host.name} was notified of the loss of ${this.lease.key} (fence ${this.lease.fence}) ${lateMs.toFixed(3)} ms after its ttl`;
     }
   }
 

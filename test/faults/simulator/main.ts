@@ -32,7 +32,7 @@ async function countSteps(processes: number): Promise<void> {
   for (const count of [Math.round(processes / 10), processes]) {
     for (const server of ['plain', 'memory'] as const) {
       const { perHandoff, perWaiterSecond } = await measureContention(count, server);
-      const steps = `${perHandoff.toFixed(2)} steps a hand-off, ${perWaiterSecond.toFixed(2)} a second for each that waits`;
+      const steps = `${perHandoff.toFixed(2)} operations per handoff, ${perWaiterSecond.toFixed(2)} per waiter and second`;
       console.log(`${count} processes, ${server} server: ${steps}`);
     }
   }
@@ -43,7 +43,7 @@ async function runOne(seed: number): Promise<number> {
   const { runSeed } = await import('./run-seed.js');
   const { trace, problems, acquired } = await runSeed(seed, flaws, true);
   for (const line of trace) console.log(line);
-  console.log(problems.length > 0 ? `\n${problems.join('\n')}` : `\n${acquired} leases, nothing wrong`);
+  console.log(problems.length > 0 ? `\n${problems.join('\n')}` : `\n${acquired} leases, no violations`);
   return problems.length > 0 ? 1 : 0;
 }
 
@@ -62,13 +62,13 @@ async function runMany(): Promise<number> {
         console.log(formatFailure(summary.failures[shown] as Failure));
       if (performance.now() - loggedAtMs < 10_000) return;
       loggedAtMs = performance.now();
-      console.log(`${summary.seeds} worlds, ${summary.failures.length} with problems`);
+      console.log(`${summary.seeds} simulations, ${summary.failures.length} with problems`);
     },
   });
   const seconds = ((performance.now() - startMs) / 1_000).toFixed(1);
   const each = (cpuMs / Math.max(1, seeds)).toFixed(2);
   console.log(
-    `${seeds} worlds in ${seconds} s (${each} ms of one core each): ${acquired} leases, ${writes} guarded writes, ${failures.length} worlds with problems`,
+    `${seeds} simulations in ${seconds} s (${each} ms of one core each): ${acquired} leases, ${writes} guarded writes, ${failures.length} simulations with problems`,
   );
   return failures.length > 0 ? 1 : 0;
 }

@@ -262,7 +262,7 @@ export class NetworkLink implements LockBackend {
     const sentAtMs = this.client.now();
     const reallySentAtMs = this.time.nowMs;
     if (!this.observer.wants(unprefixed(claim.key))) {
-      this.observer.reportViolation(`I8: ${what} ${nameOf(claim)} was sent for somebody who had given up`);
+      this.observer.reportViolation(`I8: ${what} ${nameOf(claim)} was sent for a caller that had given up`);
     }
     const answer = await this.trackProgress(
       this.exchange(`${what} ${nameOf(claim)}`, async () => this.register(claim, await step())),
@@ -315,7 +315,7 @@ export class NetworkLink implements LockBackend {
     if (!subscription) return;
     subscription.notified = true;
     this.observer.trace?.(
-      `${this.client.name} hears a hint for ${short(owner)}${handedOver ? `, with fence ${handedOver.fence}` : ''}`,
+      `${this.client.name} receives a notification for ${short(owner)}${handedOver ? `, with fence ${handedOver.fence}` : ''}`,
     );
     subscription.place?.notify(handedOver);
   }
@@ -338,7 +338,7 @@ export class NetworkLink implements LockBackend {
     const faults = this.drawFaults();
     if (this.random.chance(this.network.pausesAtSend)) this.client.pause(this.random.between(5, 400));
     this.observer.trace?.(
-      `${this.client.name} sends ${what}${show(faults)}${this.isPartitioned ? ', cut off' : ''}`,
+      `${this.client.name} sends ${what}${show(faults)}${this.isPartitioned ? ', partitioned' : ''}`,
     );
     return new Promise<T>((resolve, reject) => {
       const settle = (done: () => void): void => {

@@ -14,7 +14,7 @@ export async function runSeed(seed: number, flaws: Flaws = {}, traces = false): 
     setImmediate(resolve);
   });
   if (unhandled.length === 0) return result;
-  const problems = unhandled.map((what) => `I7: nobody handled ${what}`);
+  const problems = unhandled.map((what) => `I7: unhandled rejection: ${what}`);
   return { ...result, problems: [...result.problems, ...problems] };
 }
 

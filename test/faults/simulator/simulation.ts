@@ -118,7 +118,7 @@ export class Simulation implements CallerObserver {
 
   unavailable(what: string, calledAtMs: number, error: Error): void {
     if (calledAtMs < this.recoveredAtMs || this.plan.faults.evictions > 0) return;
-    this.reportViolation(`I6: ${what} came to this, though nothing was wrong: ${error.message}`);
+    this.reportViolation(`I6: ${what} failed without a fault: ${error.message}`);
   }
 
   waitEnds(key: string, caller: Caller, timedOut: boolean): void {
@@ -164,7 +164,7 @@ export class Simulation implements CallerObserver {
     this.scheduleFaults();
     this.scheduleBursts();
     this.sample();
-    await this.until('all callers have come to an end', () => this.callersAreDone);
+    await this.until('all callers have finished', () => this.callersAreDone);
     await this.shutDown();
     this.checkInvariants();
   }
@@ -197,7 +197,7 @@ export class Simulation implements CallerObserver {
 
   private async until(what: string, isDone: () => boolean): Promise<void> {
     if (await this.time.run(isDone, MAX_STEPS)) return;
-    this.reportViolation(`I8: it never came to this: ${what}`);
+    this.reportViolation(`I8: condition never reached: ${what}`);
   }
 
   private async shutDown(): Promise<void> {
@@ -219,7 +219,7 @@ export class Simulation implements CallerObserver {
     await this.expectNothingLeft('at the end');
     for (const { host, locks } of this.alive) {
       if (host.pendingTimers > 0) this.reportViolation(`I5: ${host.name} left ${host.pendingTimers} timers`);
-      if (locks.unsent > 0) this.reportViolation(`I5: ${host.name} left ${locks.unsent} steps unsent`);
+      if (locks.unsent > 0) this.reportViolation(`I5: ${host.name} left ${locks.unsent} requests unsent`);
     }
   }
 
@@ -271,10 +271,10 @@ export class Simulation implements CallerObserver {
       for (const record of records) {
         if (record.violation !== undefined) this.reportViolation(record.violation);
         if (!record.isOver && !host.isDead) {
-          this.reportViolation(`I3: ${host.name} was never told of the loss of ${record.lease.key}`);
+          this.reportViolation(`I3: ${host.name} was never notified of the loss of ${record.lease.key}`);
         }
         if (this.plan.healAtMs === 0 && record.isLostEarly) {
-          this.reportViolation(`I6: ${host.name} lost ${record.lease.key}, though nothing was wrong`);
+          this.reportViolation(`I6: ${host.name} lost ${record.lease.key} without a fault`);
         }
         for (const [key, fence] of record.lease.fences) {
           const evictedAtMs = this.evictedAtMs.get(`${key} ${fence}`) ?? Infinity;
@@ -289,7 +289,7 @@ export class Simulation implements CallerObserver {
     if (overlap) {
       const { key, who, us, atMs } = overlap;
       this.reportViolation(
-        `I2: ${who.join(' and ')} believed in ${key} together, ${us} µs from ${atMs.toFixed(3)} ms on`,
+        `I2: ${who.join(' and ')} held ${key} concurrently, ${us} µs from ${atMs.toFixed(3)} ms on`,
       );
     }
     for (const [key, ofKey] of holds) {
@@ -337,7 +337,7 @@ export class Simulation implements CallerObserver {
     const limitMs = PROMPT_MS + 6 * network.maxMs + (network.lostHints + network.lateHints > 0 ? pollsMs : 0);
     if (nowMs - sinceMs > limitMs) {
       this.reportViolation(
-        `I4: ${key} was free for ${Math.round(nowMs - sinceMs)} ms while somebody waited, instead of ${Math.round(limitMs)} ms`,
+        `I4: ${key} was free for ${Math.round(nowMs - sinceMs)} ms despite waiters, instead of ${Math.round(limitMs)} ms`,
       );
     }
   }
@@ -374,12 +374,12 @@ export class Simulation implements CallerObserver {
             (!isOver || (lease.keys.length > 1 && endedAtMs === undefined)) &&
             this.ownerOf(unprefixed(claim.key), lease.fences.get(unprefixed(claim.key))) === claim.owner,
         );
-        if (!isKnown) this.reportViolation(`I5: nobody in ${process.name} knows of ${name} on the server`);
+        if (!isKnown) this.reportViolation(`I5: ${process.name} orphaned ${name} on the server`);
       }
       const isOurs = ({ owner }: Claim): boolean =>
         owner.startsWith(`${process.name}~`) && !this.handedOver.has(owner);
       if (waiters.some(isOurs)) {
-        this.reportViolation(`I5: nobody in ${process.name} knows of its place in the line`);
+        this.reportViolation(`I5: ${process.name} left an orphaned queue entry`);
       }
     }
   }
@@ -401,7 +401,7 @@ export class Simulation implements CallerObserver {
     const named =
       (what: string, act: (process: Process, forMs: number) => void) =>
       (process: Process, forMs: number): void => {
-        this.trace(`trouble: ${what} (${process.name}, ${forMs.toFixed(1)} ms)`);
+        this.trace(`fault: ${what} (${process.name}, ${forMs.toFixed(1)} ms)`);
         act(process, forMs);
       };
     some(

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigurationError, LockKeyError } from '../../lib/common/errors.js';
-import { canonicalKey, checkPrefix, KeyResolver } from '../../lib/common/key.js';
-import { HOSTILE_KEYS } from '../support/backends/hostile-keys.js';
-import { setUp } from '../support/apps/rig.js';
+import { LockConfigurationError, LockKeyError } from './errors.js';
+import { canonicalKey, checkPrefix, KeyResolver } from './key.js';
+import { HOSTILE_KEYS } from '../../test/support/backends/hostile-keys.js';
+import { setUp } from '../../test/support/apps/rig.js';
 
 describe('keys', () => {
   it('[4] distinct keys stay distinct, whatever a server does with case, Unicode forms and length', () => {

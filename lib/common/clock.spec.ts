@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { SystemClock } from '../../lib/common/clock.js';
+import { SystemClock } from './clock.js';
 
 const HOUR_MS = 3_600_000;
 
