@@ -17,7 +17,7 @@ function withNodes(nodes: () => Promise<readonly NodeHealth[]>): Rig & Replica &
         },
       }),
   });
-  return Object.assign(rig, { asked: () => queries });
+  return Object.assign(rig, { queries: () => queries });
 }
 
 const up = (node: string, more: Partial<NodeHealth> = {}): NodeHealth => ({

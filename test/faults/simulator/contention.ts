@@ -53,7 +53,7 @@ export async function measureContention(processes: number, kind: Plan['server'])
   });
   for (let n = 0; n < processes; n++) {
     const host = new Host(`p${n}`, time, random, 1, 0);
-    const observer = { complain: reportViolation, wants: () => true, trace: undefined };
+    const observer = { reportViolation, wants: () => true, trace: undefined };
     const link = new NetworkLink(
       time,
       random,

@@ -420,7 +420,7 @@ export class NetworkLink implements LockBackend {
     const { owner, ttlMs } = grant.claim;
     const confirmation = { owner, sentAtMs, untilMs: sentAtMs + ttlMs };
     // Updated in place, because several tokens may share it.
-    if (known) Object.assign(known, confirmation, { isGiven: false });
+    if (known) Object.assign(known, confirmation, { isHandoff: false });
     else this.confirmations.set(name, confirmation);
   }
 

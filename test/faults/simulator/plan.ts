@@ -94,8 +94,8 @@ export function planOf(seed: number): Plan {
     ? { sideBySide: random.integer(1, 8), bursts: random.integer(1, 2), burstKeys: BURST_KEYS }
     : { sideBySide: Infinity, bursts: 0, burstKeys: [] };
   // By design, local handoffs may continue briefly after an eviction.
-  const hasEvictions = plan.troubles.evictions + plan.troubles.wipes > 0;
-  const disablesHandoff = random.chance(plan.handsOver ? 0.85 : 0.6) || hasEvictions;
+  const hasEvictions = plan.faults.evictions + plan.faults.wipes > 0;
+  const disablesHandoff = random.chance(plan.directHandoff ? 0.85 : 0.6) || hasEvictions;
   const turnsMs = disablesHandoff ? 0 : random.pick([5, 30, 100]);
   return { ...plan, ...contention, turnsMs };
 }

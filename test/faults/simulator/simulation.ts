@@ -542,7 +542,7 @@ export class Simulation implements CallerObserver {
     const reportViolation = (problem: string): void => this.reportViolation(problem);
     const inner = this.backend();
     const wants = (key: string): boolean => client.wants(key);
-    const observer = { complain: reportViolation, trace, wants };
+    const observer = { reportViolation, trace, wants };
     const link = new NetworkLink(
       time,
       random,

@@ -21,7 +21,7 @@ export class VirtualTime {
   private readonly onceSettled: (() => void)[] = [];
 
   at(atMs: number, run: () => void): ScheduledEvent {
-    const event = { atMs: Math.max(atMs, this.nowMs), order: this.order++, run, isOff: false };
+    const event = { atMs: Math.max(atMs, this.nowMs), order: this.order++, run, isCancelled: false };
     this.siftUp(this.heap.push(event) - 1, event);
     return event;
   }
