@@ -30,7 +30,7 @@ import {
 } from '../../stored-format.js';
 import { scripts } from './scripts.generated.js';
 
-const pushScript = [scripts.pushOne, scripts.state, scripts.step, scripts.push].join('\n');
+const pushScript = [scripts.state, scripts.step, scripts.push].join('\n');
 const receiveScript = [
   scripts.drain,
   scripts.state,
