@@ -1,5 +1,5 @@
 /** Store access, retries and shutdown for the latch, barrier and counter services. */
-import { pause } from '../common/timeouts.js';
+import { retry } from '../common/retry.js';
 import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
 import type { ServerAccess } from '../core/server-access.js';
@@ -11,7 +11,6 @@ import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';
 import { canonicalKey } from '../common/key.js';
 import { TopicEmitter } from './topic-emitter.js';
 import { openStore } from './open-steps.js';
-import { causeOf, isPassing } from './passing.js';
 import type { LatchStore } from './latch-store.js';
 import type { WaitOptions } from './wait-options.js';
 import type { WaitLimits } from './state-poller.js';
@@ -20,8 +19,7 @@ import type { WaitLimits } from './state-poller.js';
 const RETRY_TIMEOUTS = 10;
 /** Stays well within the minute for which the server recognizes a request id. */
 const MAX_RETRY_MS = 30_000;
-const FIRST_PAUSE_MS = 50;
-const LONGEST_PAUSE_MS = 500;
+const BACKOFF = { initialMs: 50, maxMs: 500 };
 const TIMEOUT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 
 const runtimes = new WeakMap<LockService, LatchRuntime>();
@@ -121,21 +119,9 @@ export class LatchRuntime {
   }
 
   /** Retries an idempotent operation, so that the caller does not notice a short outage. */
-  async requestWithRetry<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
-    const { clock } = this;
-    const { callTimeoutMs } = this.server.settings;
-    const untilMs = clock.now() + Math.min(RETRY_TIMEOUTS * callTimeoutMs, MAX_RETRY_MS);
-    let unknown: unknown;
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-      try {
-        return await this.request(what, operation);
-      } catch (error) {
-        // one that may have been done is not undone by one that was refused
-        if (causeOf(error)?.certainty === 'unknown') unknown = error;
-        if (!isPassing(error) || clock.now() + pauseMs >= untilMs) throw unknown ?? error;
-      }
-      await pause(clock, pauseMs);
-    }
+  requestWithRetry<T>(what: string, operation: (store: LatchStore) => Promise<T>): Promise<T> {
+    const budgetMs = Math.min(RETRY_TIMEOUTS * this.server.settings.callTimeoutMs, MAX_RETRY_MS);
+    return retry({ clock: this.clock, backoff: BACKOFF, budgetMs }, () => this.request(what, operation));
   }
 }
 

@@ -2,7 +2,7 @@
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import type { Clock, Timer } from '../common/clock.js';
 import type { TopicEmitter } from './topic-emitter.js';
-import { isPassing } from './passing.js';
+import { isRetryable } from '../common/retry.js';
 
 export type PollResult<S> = { readonly state: S } | { readonly error: unknown };
 
@@ -60,7 +60,7 @@ export class StatePoller<S> {
       };
       const waiter = (result: PollResult<S>): void => {
         last = result;
-        const isOver = 'state' in result ? isSatisfied(result.state) : !isPassing(result.error);
+        const isOver = 'state' in result ? isSatisfied(result.state) : !isRetryable(result.error);
         if (isOver || isTimedOut) settle(() => resolve(result));
       };
       const aborts = signals.map((signal) => () => settle(() => reject(signal.reason as Error)));

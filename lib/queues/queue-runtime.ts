@@ -1,5 +1,6 @@
 /** Opens the queue store and holds the per-queue state of a running service. */
-import { pause, settledWithin } from '../common/timeouts.js';
+import { retry } from '../common/retry.js';
+import { settledWithin } from '../common/timeouts.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import type { QueueSample } from '../nest/queue-telemetry.js';
 import { BackendError } from '../spi/backend-error.js';
@@ -16,7 +17,7 @@ import { RedisQueueStore } from './stores/redis/redis-queue-store.js';
 import type { QueueContext } from './request-sender.js';
 import { SqlQueueStore } from './stores/sql/sql-queue-store.js';
 
-const PAUSE_MS = 100;
+const OPEN_BACKOFF = { initialMs: 100, maxMs: 100 };
 
 /** Idle handles are evicted beyond this number. */
 const MAX_HANDLES = 1_000;
@@ -103,18 +104,13 @@ export class QueueRuntime {
   }
 
   /** Retries, so that a brief outage does not fail startup. */
-  private async prepare(limitMs: number): Promise<void> {
-    const { store, context } = this;
-    const untilMs = context.clock.now() + limitMs;
-    for (;;) {
-      try {
-        return await store.open?.();
-      } catch (error) {
-        const mayWork = error instanceof BackendError && error.certainty === 'unknown';
-        if (!mayWork || context.closed.aborted || context.clock.now() + PAUSE_MS >= untilMs) throw error;
-        await pause(context.clock, PAUSE_MS, context.closed);
-      }
-    }
+  private prepare(budgetMs: number): Promise<void> {
+    const { clock, closed } = this.context;
+    return retry(
+      { clock, backoff: OPEN_BACKOFF, budgetMs, signal: closed },
+      async () => this.store.open?.(),
+      (error) => error instanceof BackendError && error.certainty === 'unknown',
+    );
   }
 
   of(queue: ResolvedQueue): QueueHandle {

@@ -1,12 +1,11 @@
 /** Numbers and retries the requests to a queue store. */
 import type { AsyncResource } from 'node:async_hooks';
-import { pause } from '../common/timeouts.js';
+import { retryOutcome } from '../common/retry.js';
 import type { CallRunner, Outcome } from '../core/outcome.js';
 import type { Clock } from '../common/clock.js';
 import type { RequestId } from './queue-store.js';
 
-const FIRST_PAUSE_MS = 10;
-const LONGEST_PAUSE_MS = 250;
+const BACKOFF = { initialMs: 10, maxMs: 250 };
 
 /** Dependencies shared by all queues of a service. */
 export interface QueueContext {
@@ -31,24 +30,15 @@ export class RequestSender {
   ) {}
 
   /** @param limitMs the time limit of one attempt */
-  async send<T>(
+  send<T>(
     request: (requestId: RequestId) => Promise<T>,
     limitMs = this.context.calls.limitMs,
   ): Promise<Outcome<T>> {
     const { clock, calls, closed } = this.context;
-    if (closed.aborted) return { ok: false, certainty: 'denied', error: closed.reason as Error };
+    if (closed.aborted)
+      return Promise.resolve({ ok: false, certainty: 'denied', error: closed.reason as Error });
     const requestId = { sender: this.name, number: ++this.requests };
-    let nowMs = clock.now();
-    const untilMs = nowMs + 2 * limitMs;
-    let isUnknown = false;
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-      const outcome = await calls.outcome(() => request(requestId), limitMs, nowMs);
-      if (outcome.ok) return outcome;
-      isUnknown ||= outcome.certainty === 'unknown';
-      const isOver = outcome.isFinal || closed.aborted || clock.now() + pauseMs >= untilMs;
-      if (isOver) return isUnknown ? { ...outcome, certainty: 'unknown' } : outcome;
-      await pause(clock, pauseMs, closed);
-      nowMs = clock.now();
-    }
+    const policy = { clock, backoff: BACKOFF, budgetMs: 2 * limitMs, signal: closed };
+    return retryOutcome(policy, () => calls.outcome(() => request(requestId), limitMs));
   }
 }

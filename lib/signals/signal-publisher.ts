@@ -1,17 +1,17 @@
 /** Publishes signals and collects their acknowledgements. */
 import { randomBytes } from 'node:crypto';
+import { backoffMs } from '../common/backoff.js';
+import { retry } from '../common/retry.js';
 import { pause } from '../common/timeouts.js';
-import { RetryBackoff } from '../core/acquire/retry-backoff.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { quote } from '../common/errors.js';
-import { isHopeless } from './hopeless.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';
+import { RETRY_BACKOFF } from './signal-store.js';
 
 /** Polling for acknowledgements, on stores without notifications. */
-const FIRST_PAUSE_MS = 20;
-const LONGEST_PAUSE_MS = 100;
+const ACK_POLLING = { initialMs: 20, maxMs: 100 };
 
 /** An unclaimed unicast is withdrawn at the timeout, so busy subscribers get more time. */
 const UNICAST_TIMEOUT_FACTOR = 3;
@@ -95,7 +95,7 @@ export class SignalPublisher {
       const id = this.newId();
       const collector = await this.send(id, signal, true);
       if (collector.reached > 0) return true;
-      if (!collector.wasReturned) return this.isClaimed(id, signal.name);
+      if (!collector.wasReturned) return this.withdraw(id, signal.name);
       if (this.clock.now() >= endMs) return false;
     }
   }
@@ -105,7 +105,7 @@ export class SignalPublisher {
   }
 
   /** Withdraws a unicast by claiming it. Returns true if a listener claimed it first. */
-  private async isClaimed(id: string, name: string): Promise<boolean> {
+  private async withdraw(id: string, name: string): Promise<boolean> {
     const sender = this.newId();
     return this.requestWithRetry(`withdraw the signal ${quote(name)}`, async (store) => {
       return (await store.claim(id, sender)) === 'gone';
@@ -157,8 +157,8 @@ export class SignalPublisher {
     const controller = new AbortController();
     const end = controller.signal;
     void done.then(() => controller.abort());
-    for (let pauseMs = FIRST_PAUSE_MS; !end.aborted; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-      await pause(this.clock, pauseMs, end);
+    for (let polls = 0; !end.aborted; polls++) {
+      await pause(this.clock, backoffMs(ACK_POLLING, polls), end);
       if (end.aborted) return;
       const texts = await this.callStore(
         'read signal acknowledgements',
@@ -172,18 +172,8 @@ export class SignalPublisher {
   }
 
   /** Retrying is safe because the signal id makes each operation idempotent. */
-  private async requestWithRetry<T>(what: string, operation: StoreOperation<T>): Promise<T> {
-    const { clock } = this;
-    const endMs = clock.now() + this.ackTimeoutMs;
-    const pace = new RetryBackoff();
-    for (;;) {
-      try {
-        return await this.callStore(what, operation);
-      } catch (error) {
-        const pauseMs = pace.afterFailureMs();
-        if (isHopeless(error) || clock.now() + pauseMs >= endMs) throw error;
-        await pause(clock, pauseMs);
-      }
-    }
+  private requestWithRetry<T>(what: string, operation: StoreOperation<T>): Promise<T> {
+    const policy = { clock: this.clock, backoff: RETRY_BACKOFF, budgetMs: this.ackTimeoutMs };
+    return retry(policy, () => this.callStore(what, operation));
   }
 }

@@ -61,3 +61,6 @@ export interface SignalStore {
 export const MAX_UNACKED_BYTES = 4 * 1024 * 1024;
 /** How long the claimant of a unicast is recorded. */
 export const CLAIM_TTL_MS = 60_000;
+
+/** The delays between attempts of a failed store operation. */
+export const RETRY_BACKOFF = { initialMs: 25, maxMs: 1_000 };

@@ -1,13 +1,13 @@
 /** Synchronizes this process's signal subscriptions with the server. */
+import { Backoff } from '../common/backoff.js';
+import { isRetryable } from '../common/retry.js';
 import { nextTick, queueMicrotask } from '../common/native-scheduling.js';
-import { RetryBackoff } from '../core/acquire/retry-backoff.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { asError, LockUnavailableError, quote } from '../common/errors.js';
 import type { SubscriberRegistry, SignalSubscriber } from './subscriber-registry.js';
 import { Inbox, type OutgoingAck, type StoreCaller } from './inbox.js';
-import { isHopeless } from './hopeless.js';
 import { decodeEnvelope } from './signal-envelope.js';
-import type { SyncResponse, SyncRequest } from './signal-store.js';
+import { RETRY_BACKOFF, type SyncRequest, type SyncResponse } from './signal-store.js';
 
 /** The maximum number of retained signals replayed to a persistent subscriber. */
 const MAX_REPLAYED = 100;
@@ -40,7 +40,7 @@ export class SubscriptionManager {
   private state: 'idle' | 'busy' | 'closed' = 'idle';
   /** Resolves when the current sync ends. */
   private syncing: Promise<void> = Promise.resolve();
-  private pace = new RetryBackoff();
+  private readonly backoff = new Backoff(RETRY_BACKOFF);
   private timer: Timer | undefined;
 
   /** @param listener a globally unique id */
@@ -96,7 +96,7 @@ export class SubscriptionManager {
     this.timer?.clear();
     await this.syncing;
     // otherwise its lease expires
-    if (!this.lastError) await this.visit();
+    if (!this.lastError) await this.sync();
   }
 
   /** Defers the sync until pending continuations have run, because a woken waiter may subscribe again. */
@@ -107,20 +107,20 @@ export class SubscriptionManager {
     const settled = new Promise<void>((resolve) => {
       queueMicrotask(() => nextTick(resolve));
     });
-    this.syncing = settled.then(() => this.visit()).then((pauseMs) => this.scheduleNext(pauseMs));
+    this.syncing = settled.then(() => this.sync()).then((pauseMs) => this.scheduleNext(pauseMs));
   }
 
   /** @returns the retry delay after a failure */
-  private async visit(): Promise<number | undefined> {
+  private async sync(): Promise<number | undefined> {
     const { unsynced } = this;
-    const visit = this.nextRequest();
-    if (!visit) return undefined;
+    const request = this.nextRequest();
+    if (!request) return undefined;
     try {
-      const response = await this.callStore('wait for signals', (store) => store.sync(visit));
-      return this.onSynced(visit, response, unsynced) ? undefined : this.pace.afterFailureMs();
+      const response = await this.callStore('wait for signals', (store) => store.sync(request));
+      return this.onSynced(request, response, unsynced) ? undefined : this.backoff.nextMs();
     } catch (error) {
-      this.onSyncFailed(visit, unsynced, asError(error));
-      return this.pace.afterFailureMs();
+      this.onSyncFailed(request, unsynced, asError(error));
+      return this.backoff.nextMs();
     }
   }
 
@@ -153,7 +153,7 @@ export class SubscriptionManager {
 
   /** @returns false if the server had lost this listener; backing off then prevents a hot loop */
   private onSynced(
-    visit: SyncRequest,
+    request: SyncRequest,
     response: SyncResponse,
     unsynced: ReadonlySet<SignalSubscriber>,
   ): boolean {
@@ -162,19 +162,19 @@ export class SubscriptionManager {
     this.lastError = undefined;
     this.syncedAtMs = this.clock.now();
     const wasDropped = this.isRegistered && !wasKnown;
-    if (!wasDropped) this.pace = new RetryBackoff();
-    this.isRegistered = visit.leaseMs > 0;
-    const lost = visit.added.filter(({ name }, index) => found[index]?.isNew && this.registered.get(name));
+    if (!wasDropped) this.backoff.reset();
+    this.isRegistered = request.leaseMs > 0;
+    const lost = request.added.filter(({ name }, index) => found[index]?.isNew && this.registered.get(name));
     if (wasDropped || lost.length > 0) {
       const names = new Set(wasDropped ? this.registered.keys() : lost.map(({ name }) => name));
       this.reportMissed(names, unsynced);
     }
-    for (const name of visit.removed) this.registered.delete(name);
-    for (const { name } of visit.added) {
+    for (const name of request.removed) this.registered.delete(name);
+    for (const { name } of request.added) {
       this.registered.set(name, true);
       if (!this.subscribers.hasPattern(name)) this.removed.add(name);
     }
-    const retained = new Map(visit.added.map(({ name }, index) => [name, found[index]?.retained ?? []]));
+    const retained = new Map(request.added.map(({ name }, index) => [name, found[index]?.retained ?? []]));
     for (const subscriber of unsynced)
       if (this.subscribers.has(subscriber))
         replayRetained(subscriber, retained.get(subscriber.pattern) ?? []);
@@ -210,7 +210,7 @@ export class SubscriptionManager {
       if (!this.subscribers.hasPattern(name)) this.removed.add(name);
     for (const subscriber of unsynced) {
       if (!this.subscribers.has(subscriber)) continue;
-      if (!subscriber.isPersistent && isHopeless(error)) {
+      if (!subscriber.isPersistent && !isRetryable(error)) {
         subscriber.fail(error);
         continue;
       }
