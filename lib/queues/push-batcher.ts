@@ -1,5 +1,5 @@
 /** Combines the pushes to one queue into ordered requests of bounded size. */
-import { nextTick } from '../common/native-scheduling.js';
+import { Batcher } from '../common/batcher.js';
 import type { Failure, Outcome } from '../core/outcome.js';
 import { LockConfigurationError, LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
@@ -21,16 +21,19 @@ interface PendingPush {
   readonly results: PushReceipt[];
   /** Undefined if it was sent immediately. */
   readonly queuedAtMs: number | undefined;
-  resolve(result: PushResult): void;
-  reject(error: Error): void;
 }
 
 /** Sends the pushes to one queue in order, one request at a time. Pushes made meanwhile share the next request. */
 export class PushBatcher {
   private readonly sender: RequestSender;
-  private pending: PendingPush[] = [];
   private readonly idleListeners: (() => void)[] = [];
-  private isBusy = false;
+  private readonly batcher: Batcher<PendingPush, PushResult> = new Batcher({
+    batchSize: (pending) => this.requestFor(pending).batches.length,
+    send: (pushes) => this.context.root.runInAsyncScope(() => this.send(pushes)),
+    onIdle: () => {
+      while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
+    },
+  });
 
   constructor(
     private readonly store: QueueStore,
@@ -48,11 +51,8 @@ export class PushBatcher {
    * @throws LockUnavailableError if the server did not confirm all of them
    */
   push(messages: readonly NewMessage[]): Promise<PushResult> {
-    return new Promise((resolve, reject) => {
-      const queuedAtMs = this.isBusy ? this.context.clock.now() : undefined;
-      this.pending.push({ messages, results: [], queuedAtMs, resolve, reject });
-      if (!this.isBusy) this.work();
-    });
+    const queuedAtMs = this.isIdle ? undefined : this.context.clock.now();
+    return this.batcher.add({ messages, results: [], queuedAtMs });
   }
 
   /** Runs on the caller's connection, so it is neither batched nor retried and has no deadline of its own. */
@@ -70,47 +70,41 @@ export class PushBatcher {
   }
 
   get isIdle(): boolean {
-    return !this.isBusy;
+    return this.batcher.isIdle;
   }
 
   /** Resolves when no push is pending; undefined if none is now. */
   flush(): Promise<void> | undefined {
-    if (!this.isBusy) return undefined;
+    if (this.isIdle) return undefined;
     return new Promise((resolve) => {
       this.idleListeners.push(resolve);
     });
   }
 
-  private readonly work = (): void => {
-    this.isBusy = this.pending.length > 0;
-    if (this.isBusy) void this.context.root.runInAsyncScope(this.send, this);
-    else while (this.idleListeners.length > 0) this.idleListeners.pop()?.();
-  };
-
-  private async send(): Promise<void> {
-    const { batches, bytes } = this.nextRequest();
+  private async send(pushes: readonly PendingPush[]): Promise<(PushResult | Promise<PushResult>)[]> {
+    const { batches, bytes } = this.requestFor(pushes);
     const limitMs = this.context.calls.limitMs * Math.ceil(bytes / BYTES_PER_TIMEOUT);
     const outcome = await this.sender.send(
       (requestId) => this.store.push(requestId, this.queue, batches),
       limitMs,
     );
-    const sent = this.pending.splice(0, batches.length);
-    sent.forEach((push, nth) => this.settle(push, outcome, nth));
-    if (!outcome.ok) this.failQueued(sent, outcome);
-    // after the callers' continuations, which may push more
-    nextTick(this.work);
+    if (!outcome.ok) this.failQueued(pushes, outcome);
+    return pushes.map((push, nth) => this.resultOf(push, outcome, nth));
   }
 
-  private settle(push: PendingPush, outcome: Outcome<readonly PushResult[]>, nth: number): void {
+  private resultOf(
+    push: PendingPush,
+    outcome: Outcome<readonly PushResult[]>,
+    nth: number,
+  ): PushResult | Promise<PushResult> {
     const { messages, results } = push;
     const result = outcome.ok ? outcome.value[nth] : undefined;
     if (!result?.length) {
       const rest = results.length === 0 ? '' : ` after the first ${results.length} messages`;
-      return push.reject(unavailable(`push to the queue ${this.queue.name}${rest}`, outcome));
+      return Promise.reject(unavailable(`push to the queue ${this.queue.name}${rest}`, outcome));
     }
-    if (result === 'full' || result.length === messages.length) return push.resolve(result);
-    if (results.push(...result) < messages.length) this.pending.unshift(push);
-    else push.resolve(results);
+    if (result === 'full' || result.length === messages.length) return result;
+    return results.push(...result) < messages.length ? this.batcher.addFirst(push) : results;
   }
 
   /**
@@ -122,22 +116,24 @@ export class PushBatcher {
     const overdueMs = clock.now() - calls.limitMs;
     const keys = new Set(failed.flatMap(keysOf));
     const unsent = { ok: false, certainty: 'denied', error } as const;
-    this.pending = this.pending.filter((push) => {
+    this.batcher.rejectPending((push) => {
       const own = keysOf(push);
-      if ((push.queuedAtMs ?? Infinity) > overdueMs && !own.some((key) => keys.has(key))) return true;
+      if ((push.queuedAtMs ?? Infinity) > overdueMs && !own.some((key) => keys.has(key))) return undefined;
       for (const key of own) keys.add(key);
-      push.reject(unavailable(`push to the queue ${this.queue.name}`, unsent));
-      return false;
+      return unavailable(`push to the queue ${this.queue.name}`, unsent);
     });
   }
 
   /** One batch for each of the first pending pushes. Only the last can be partial. */
-  private nextRequest(): { readonly batches: readonly (readonly NewMessage[])[]; readonly bytes: number } {
+  private requestFor(pending: Iterable<PendingPush>): {
+    readonly batches: readonly (readonly NewMessage[])[];
+    readonly bytes: number;
+  } {
     const isAtomic = this.queue.maxLength < Infinity;
     const batches: NewMessage[][] = [];
     let count = 0;
     let bytes = 0;
-    for (const { messages, results } of this.pending) {
+    for (const { messages, results } of pending) {
       const batch: NewMessage[] = [];
       for (let at = results.length, next = messages[at]; next; next = messages[++at]) {
         const size = sizeOf(next);
