@@ -14,9 +14,8 @@ import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { BarrierBrokenError } from './latch-errors.js';
 import { barrierServiceToken } from './latch.tokens.js';
 import type { Arrival, BarrierStatus } from './latch-store.js';
-import type { WaitOptions } from './wait-options.js';
 import { StatePoller, type PollResult } from './state-poller.js';
-import { checkInteger } from './whole-number.js';
+import { checkInteger, type WaitOptions } from './options.js';
 
 /** Options of `BarrierService.wait`. */
 export interface BarrierOptions extends WaitOptions {
@@ -54,7 +53,7 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
    * The latest rounds known to have ended, kept while a server that lost that fact could still count a party as
    * arrived.
    */
-  private readonly over = new Map<string, { readonly round: number; readonly untilMs: number }>();
+  private readonly endedRounds = new Map<string, { readonly round: number; readonly untilMs: number }>();
 
   /** @internal */
   constructor(locks: LockService) {
@@ -93,8 +92,8 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
       options.ttl === undefined ? Math.max(runtime.ttlMs, TTL.minMs) : durationMs('ttl', options.ttl, TTL);
     const parties = checkInteger('parties', options.parties, 1, MAX_PARTIES);
     const startedAtMs = runtime.clock.now();
-    const over = this.over.get(key)?.round ?? 0;
-    let arrival: Arrival = { id: runtime.nextId(), parties, ttlMs, round: 0, endedRound: over };
+    const endedRound = this.endedRounds.get(key)?.round ?? 0;
+    let arrival: Arrival = { id: runtime.nextId(), parties, ttlMs, round: 0, endedRound };
     const { pollMs } = await runtime.start();
     const topic = `barrier:${key}`;
     const poll = async (): Promise<BarrierStatus> => {
@@ -148,11 +147,11 @@ export class BarrierService implements OnModuleInit, BeforeApplicationShutdown, 
 
   private recordEndedRound(key: string, round: number, ttlMs: number): void {
     const nowMs = this.runtime.clock.now();
-    this.over.delete(key);
-    this.over.set(key, { round, untilMs: nowMs + ttlMs });
-    for (const [oldest, { untilMs }] of this.over) {
+    this.endedRounds.delete(key);
+    this.endedRounds.set(key, { round, untilMs: nowMs + ttlMs });
+    for (const [oldest, { untilMs }] of this.endedRounds) {
       if (untilMs > nowMs) break;
-      this.over.delete(oldest);
+      this.endedRounds.delete(oldest);
     }
   }
 }

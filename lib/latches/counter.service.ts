@@ -8,7 +8,7 @@ import type { LockService } from '../locks/lock.service.js';
 import { LockConfigurationError, LockUnavailableError, quote, show } from '../common/errors.js';
 import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { counterServiceToken } from './latch.tokens.js';
-import { checkInteger } from './whole-number.js';
+import { checkInteger } from './options.js';
 
 /** A range of unique ids, from `first` to `last` inclusive. */
 export interface IdBlock {

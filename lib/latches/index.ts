@@ -7,5 +7,5 @@ export { CounterService, type AddOptions, type IdBlock } from './counter.service
 export { BarrierBrokenError, LatchNotOpenError } from './latch-errors.js';
 export { barrierServiceToken, counterServiceToken, latchServiceToken } from './latch.tokens.js';
 export type { LatchState } from './latch-store.js';
-export type { WaitOptions } from './wait-options.js';
+export type { WaitOptions } from './options.js';
 export type { FeatureExtras } from '../locks/feature-module.js';

@@ -1,4 +1,5 @@
 /** Store access, retries and shutdown for the latch, barrier and counter services. */
+import { Lazy } from '../common/lazy.js';
 import { retry } from '../common/retry.js';
 import { checkSignal } from '../core/options.js';
 import { OwnerIds } from '../core/owner.js';
@@ -10,10 +11,15 @@ import { durationMs } from '../common/duration.js';
 import { LockKeyError, LockUnavailableError, show } from '../common/errors.js';
 import { canonicalKey } from '../common/key.js';
 import { TopicEmitter } from './topic-emitter.js';
-import { openStore } from './open-steps.js';
 import type { LatchStore } from './latch-store.js';
-import type { WaitOptions } from './wait-options.js';
+import type { WaitOptions } from './options.js';
 import type { WaitLimits } from './state-poller.js';
+import { DocumentLatchStore } from './stores/documents/document-latch-store.js';
+import { MemoryDocumentStore } from './stores/memory/memory-document-store.js';
+import { RedisLatchStore } from './stores/redis/redis-latch-store.js';
+import { SqlDocumentStore } from './stores/sql/sql-document-store.js';
+
+export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
 
 /** An idempotent request is retried for this many `callTimeout`s, which covers a failover. */
 const RETRY_TIMEOUTS = 10;
@@ -36,7 +42,7 @@ export class LatchRuntime {
   private readonly ids: OwnerIds;
   private end = new AbortController();
   private maxWaitMs = Infinity;
-  private opening: Promise<LatchStore> | undefined;
+  private readonly store = new Lazy(() => openStore(this.server, this.topics));
 
   constructor(private readonly server: ServerAccess) {
     this.ids = new OwnerIds(server.settings.identity);
@@ -57,11 +63,7 @@ export class LatchRuntime {
 
   /** @throws LockConfigurationError if the backend does not support latches */
   start(): Promise<LatchStore> {
-    this.opening ??= openStore(this.server, this.topics).catch((error: unknown) => {
-      this.opening = undefined;
-      throw error;
-    });
-    return this.opening;
+    return this.store.get();
   }
 
   /**
@@ -79,7 +81,7 @@ export class LatchRuntime {
   close(): void {
     if (this.end.signal.aborted) return;
     this.end.abort(shutdownError());
-    this.opening?.then(
+    this.store.current?.then(
       (store) => store.close(),
       () => undefined,
     );
@@ -127,4 +129,20 @@ export class LatchRuntime {
 
 function shutdownError(): LockUnavailableError {
   return new LockUnavailableError('The wait was cancelled because the application is shutting down.');
+}
+
+/** @throws LockConfigurationError if the backend does not support latches */
+async function openStore(server: ServerAccess, topics: TopicEmitter): Promise<LatchStore> {
+  const link = await server.link('Latches, barriers and counters', KINDS);
+  switch (link.kind) {
+    case 'memory': {
+      const documents = new MemoryDocumentStore(link, topics);
+      return new DocumentLatchStore(link.intercept?.(documents) ?? documents);
+    }
+    case 'redis':
+      return new RedisLatchStore(link, topics);
+    case 'postgres':
+    case 'mysql':
+      return new DocumentLatchStore(await SqlDocumentStore.open(link, server.settings.clock, topics));
+  }
 }

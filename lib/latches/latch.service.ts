@@ -15,9 +15,8 @@ import { runtimeOf, type LatchRuntime } from './latch-runtime.js';
 import { LatchNotOpenError } from './latch-errors.js';
 import { latchServiceToken } from './latch.tokens.js';
 import type { LatchState } from './latch-store.js';
-import type { WaitOptions } from './wait-options.js';
 import { StatePoller } from './state-poller.js';
-import { checkInteger } from './whole-number.js';
+import { checkInteger, type WaitOptions } from './options.js';
 
 /** Options of `LatchService.open`. */
 export interface LatchOptions {

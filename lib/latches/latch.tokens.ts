@@ -1,24 +1,19 @@
-import { checkName } from '../nest/tokens/lock.tokens.js';
-
-function tokenOf(service: string, name: string | undefined): symbol {
-  const token = `nestjs-interlock.${service}`;
-  return Symbol.for(name === undefined ? token : `${token}:${checkName(name)}`);
-}
+import { serviceToken } from '../nest/tokens/lock.tokens.js';
 
 /**
  * Returns the injection token of the `LatchService` for the lock service `name`. The unnamed one can also be
  * injected by class.
  */
 export function latchServiceToken(name?: string): symbol {
-  return tokenOf('latches', name);
+  return serviceToken('latches', name);
 }
 
 /** Like {@link latchServiceToken}, for `BarrierService`. */
 export function barrierServiceToken(name?: string): symbol {
-  return tokenOf('barriers', name);
+  return serviceToken('barriers', name);
 }
 
 /** Like {@link latchServiceToken}, for `CounterService`. */
 export function counterServiceToken(name?: string): symbol {
-  return tokenOf('counters', name);
+  return serviceToken('counters', name);
 }

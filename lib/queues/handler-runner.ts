@@ -1,3 +1,4 @@
+import { backoffMs } from '../common/backoff.js';
 import { settledWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/events.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
@@ -7,8 +8,7 @@ import { errorMessage, LockError, quote } from '../common/errors.js';
 import type { Consumer } from './consumes.decorator.js';
 import type { Message } from './message.js';
 
-const FIRST_BACKOFF_MS = 1_000;
-const MAX_BACKOFF_MS = 3_600_000;
+const REDELIVERY_BACKOFF = { initialMs: 1_000, maxMs: 3_600_000 };
 
 type Outcome = Extract<LockEvent, { type: 'message-handled' }>['outcome'];
 
@@ -114,7 +114,7 @@ export class HandlerRunner {
       message.requeue();
       return undefined;
     }
-    const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (message.deliveries - 1), MAX_BACKOFF_MS);
-    return message.settle('nack', Math.round(this.runner.spread(backoffMs)), error);
+    const delayMs = backoffMs(REDELIVERY_BACKOFF, message.deliveries - 1);
+    return message.settle('nack', Math.round(this.runner.spread(delayMs)), error);
   }
 }

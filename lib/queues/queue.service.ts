@@ -7,6 +7,7 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
+import { Lazy } from '../common/lazy.js';
 import { pause } from '../common/timeouts.js';
 import { CallRunner } from '../core/outcome.js';
 import { assertKnownKeys } from '../core/options.js';
@@ -101,7 +102,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   private readonly context: QueueContext;
   private readonly consumers: Consumers;
   private runtime: QueueRuntime | undefined;
-  private starting: Promise<QueueRuntime> | undefined;
+  private readonly opening = new Lazy(() => this.open());
   private pushed = 0;
 
   /** @internal */
@@ -224,7 +225,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
 
   /** @internal Lists the queues in pages. */
   async *names(): AsyncGenerator<readonly string[]> {
-    const { store } = this.runtime ?? (await this.start());
+    const { store } = this.runtime ?? (await this.opening.get());
     const pages = store.names()[Symbol.asyncIterator]();
     for (;;) {
       const page = await this.runner.server.ask('list the queues', () => pages.next());
@@ -304,7 +305,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
    * @throws LockConfigurationError if the lock backend does not support queues, which fails application startup
    */
   async onModuleInit(): Promise<void> {
-    await this.start();
+    await this.opening.get();
   }
 
   onApplicationBootstrap(): void {
@@ -352,7 +353,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     batch: readonly NewMessage[],
     transaction: QueueTransaction | undefined,
   ): Promise<readonly Pushed[]> {
-    const runtime = this.runtime ?? (await this.start());
+    const runtime = this.runtime ?? (await this.opening.get());
     const { pushes } = runtime.of(rules);
     const pushed = await (transaction === undefined
       ? pushes.push(batch)
@@ -384,7 +385,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
       throw new LockConfigurationError(`renew is ${show(renew)}; expected true or false.`);
     if (signal !== undefined && !(signal instanceof AbortSignal))
       throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
-    const runtime = this.runtime ?? (await this.start());
+    const runtime = this.runtime ?? (await this.opening.get());
     const { signal: closing } = this.closing;
     if (closing.aborted)
       throw unavailable(`take from the queue ${queue}`, {
@@ -416,7 +417,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     operation: (runtime: QueueRuntime) => Promise<T>,
   ): Promise<T> {
     this.resolver.of(queue);
-    const runtime = this.runtime ?? (await this.start());
+    const runtime = this.runtime ?? (await this.opening.get());
     return this.runner.server.ask(what, () => operation(runtime));
   }
 
@@ -424,23 +425,16 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     return `${this.nonce}-${(++this.pushed).toString(36)}`;
   }
 
-  private start(): Promise<QueueRuntime> {
-    const open = async (): Promise<QueueRuntime> => {
-      this.closing.signal.throwIfAborted();
-      const { runner, context, nonce } = this;
-      const runtime = await QueueRuntime.open(runner, context, nonce);
-      if (this.closure) runtime.close();
-      else {
-        runner.features.closers.add(this.close);
-        runner.queueTelemetry.samplers.add(runtime.sample);
-      }
-      return (this.runtime = runtime);
-    };
-    this.starting ??= open().catch((error: unknown) => {
-      this.starting = undefined;
-      throw error;
-    });
-    return this.starting;
+  private async open(): Promise<QueueRuntime> {
+    this.closing.signal.throwIfAborted();
+    const { runner, context, nonce } = this;
+    const runtime = await QueueRuntime.open(runner, context, nonce);
+    if (this.closure) runtime.close();
+    else {
+      runner.features.closers.add(this.close);
+      runner.queueTelemetry.samplers.add(runtime.sample);
+    }
+    return (this.runtime = runtime);
   }
 
   private readonly close = (): Promise<void> => (this.closure ??= this.closeNow());

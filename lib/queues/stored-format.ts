@@ -4,6 +4,7 @@ import {
   type NewMessage,
   type DeadLettered,
   type Death,
+  type PushReceipt,
   type Settlement,
   type StoredDeadLetter,
   type StoredDeadLetterPage,
@@ -116,4 +117,25 @@ export function withinBytes<T>(
   let bytes = 0;
   const end = items.findIndex((item, nth) => (bytes += sizeOf(item)) > maxBytes && nth > 0);
   return end === -1 ? items : items.slice(0, end);
+}
+
+/** @param response lists only duplicates and refused batches, by message index: `3 <id> 7 full` */
+export function decodePushResults(
+  response: string,
+  batches: readonly (readonly NewMessage[])[],
+): (readonly PushReceipt[] | 'full')[] {
+  if (response === '') return batches.map((batch) => batch.map(({ id }) => ({ id, duplicate: false })));
+  const exceptions = new Map<number, string>();
+  const words = response.split(' ');
+  for (let at = 0; at < words.length; at += 2) exceptions.set(Number(words[at]), words[at + 1] ?? '');
+  let first = 0;
+  return batches.map((batch) => {
+    const from = first;
+    first += batch.length;
+    if (exceptions.get(from) === 'full') return 'full';
+    return batch.map(({ id }, nth) => {
+      const earlier = exceptions.get(from + nth);
+      return { id: earlier ?? id, duplicate: earlier !== undefined };
+    });
+  });
 }

@@ -1,4 +1,5 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
+import { evictOldest } from '../common/evict-oldest.js';
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
 import type { SignalStore, SyncRequest } from './signal-store.js';
@@ -73,10 +74,6 @@ export class Inbox {
 
   private record(id: string, reached: number | undefined): void {
     this.seen.set(id, reached);
-    if (this.seen.size <= MAX_SEEN) return;
-    for (const oldest of this.seen.keys()) {
-      this.seen.delete(oldest);
-      return;
-    }
+    evictOldest(this.seen, MAX_SEEN);
   }
 }

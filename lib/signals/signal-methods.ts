@@ -1,5 +1,6 @@
 /** Subscribes and invokes `@OnSignal` methods. */
 import { AsyncResource } from 'node:async_hooks';
+import { evictOldest } from '../common/evict-oldest.js';
 import type { GuardRunner } from '../nest/invocation/guard-runner.js';
 import { markedMethods, type MarkedMethod } from '../nest/discovery/marked-method.js';
 import type { NestProviders } from '../nest/discovery/nest-providers.js';
@@ -94,7 +95,7 @@ class SignalMethod implements SignalSubscriber {
       return false;
     }
     this.seen.add(envelope.id);
-    if (this.seen.size > MAX_SEEN) this.seen.delete(this.seen.values().next().value ?? '');
+    evictOldest(this.seen, MAX_SEEN);
     if (this.buffered) this.buffered.push(envelope);
     else this.dispatch(envelope);
     return true;

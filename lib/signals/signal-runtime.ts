@@ -1,5 +1,6 @@
 /** Opens the signal store and connects it to the subscriptions and the publisher of one service. */
 import { randomBytes } from 'node:crypto';
+import { Lazy } from '../common/lazy.js';
 import { RootClock } from '../common/root-clock.js';
 import type { ServerAccess } from '../core/server-access.js';
 import { LockUnavailableError } from '../common/errors.js';
@@ -9,9 +10,13 @@ import { SubscriberRegistry, type SignalSubscriber } from './subscriber-registry
 import { SignalPublisher, type OutgoingSignal } from './signal-publisher.js';
 import type { StoreOperation } from './inbox.js';
 import { decodeAck } from './signal-envelope.js';
-import { KINDS, openStore } from './open-server.js';
 import type { SignalStore } from './signal-store.js';
 import { waitFor, type Signal, type WaitLimits } from './wait.js';
+import { MemorySignalStore } from './stores/memory/memory-signal-store.js';
+import { RedisSignalStore } from './stores/redis/redis-signal-store.js';
+import { SqlSignalStore } from './stores/sql/sql-signal-store.js';
+
+export const KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
 
 /** Applies however short the lock TTL is, because an expired listener misses signals. */
 const MIN_LEASE_MS = 1_000;
@@ -20,7 +25,7 @@ export class SignalRuntime {
   private readonly subscribers = new SubscriberRegistry();
   private readonly subscriptions: SubscriptionManager;
   private readonly publisher: SignalPublisher;
-  private opening: Promise<SignalStore> | undefined;
+  private readonly store = new Lazy(() => this.connect());
   private closing: Promise<void> | undefined;
   private isClosed = false;
 
@@ -37,13 +42,13 @@ export class SignalRuntime {
 
   /** @throws LockConfigurationError if the backend does not support signals */
   async open(): Promise<void> {
-    await this.store();
+    await this.store.get();
   }
 
   /** @throws synchronously if the signal has aborted or the application is closing */
   wait(patterns: readonly string[], needsAll: boolean, limits: WaitLimits): Promise<readonly Signal[]> {
     if (limits.signal?.aborted) throw limits.signal.reason;
-    this.assertOpen();
+    if (this.closing) throw closed();
     return waitFor(patterns, needsAll, limits, this.subscriptions, this.access.settings.clock);
   }
 
@@ -81,30 +86,17 @@ export class SignalRuntime {
   /** Releases the notification channel after shutdown, because a shared backend may outlive this service. */
   private closeStoreIfIdle(): void {
     if (!this.isClosed || !this.publisher.isIdle) return;
-    this.opening?.then(
+    this.store.current?.then(
       (store) => store.close(),
       () => undefined,
     );
     // a later publish reopens the store for its duration
-    this.opening = undefined;
-  }
-
-  private assertOpen(): void {
-    if (this.closing) throw closed();
+    this.store.reset();
   }
 
   private async callStore<T>(what: string, operation: StoreOperation<T>): Promise<T> {
-    const store = await this.store();
+    const store = await this.store.get();
     return this.access.ask(what, () => operation(store));
-  }
-
-  private store(): Promise<SignalStore> {
-    this.opening ??= this.connect().catch((error: unknown) => {
-      // the next one tries again
-      this.opening = undefined;
-      throw error;
-    });
-    return this.opening;
   }
 
   private async connect(): Promise<SignalStore> {
@@ -118,7 +110,10 @@ export class SignalRuntime {
       },
       missed: () => this.subscriptions.missed(),
     };
-    return openStore(link, prefix, clock, listener);
+    if (link.kind === 'redis') return new RedisSignalStore(link, prefix, clock, listener);
+    if (link.kind !== 'memory') return SqlSignalStore.open(link, prefix, clock, listener);
+    const store = new MemorySignalStore(link, prefix, listener);
+    return link.intercept?.(store) ?? store;
   }
 }
 

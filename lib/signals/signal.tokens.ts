@@ -1,11 +1,9 @@
-import { checkName } from '../nest/tokens/lock.tokens.js';
-
-const SIGNALS = 'nestjs-interlock.signals';
+import { serviceToken } from '../nest/tokens/lock.tokens.js';
 
 /**
  * Returns the injection token of the `SignalService` for the lock service `name`. The unnamed one can also be
  * injected by class.
  */
 export function signalServiceToken(name?: string): symbol {
-  return Symbol.for(name === undefined ? SIGNALS : `${SIGNALS}:${checkName(name)}`);
+  return serviceToken('signals', name);
 }

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { KINDS } from '../../../lib/latches/open-steps.js';
+import { KINDS } from '../../../lib/latches/latch-runtime.js';
 
 /** What a suite is called, and the world that it has to start. */
 type Suite = readonly [file: string, title: string, world: string];

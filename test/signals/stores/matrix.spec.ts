@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { KINDS } from '../../../lib/signals/open-server.js';
+import { KINDS } from '../../../lib/signals/signal-runtime.js';
 
 /** The file and the title of a suite, and how its server begins. */
 type Combination = readonly [file: string, title: string, server: string];

@@ -44,8 +44,8 @@ export class MemoryQueue {
   private readonly inFlight = new MessageHeap();
   /** Per ordering key: the deliverable message and those blocked behind it. */
   private readonly keyGroups = new Map<string, { head: StoredMessage; readonly rest: MessageHeap }>();
-  private readonly once = new Map<string, { readonly id: string; readonly expiresAtMs: number }>();
-  private sweeper = this.once.entries();
+  private readonly dedupeRecords = new Map<string, { readonly id: string; readonly expiresAtMs: number }>();
+  private sweeper = this.dedupeRecords.entries();
   private readonly consumers: WaitingConsumers;
   private readonly responses: ResponseCache;
   private last = 0;
@@ -323,7 +323,7 @@ export class MemoryQueue {
     const { id, key, dedupe, delayMs, priority, ttlMs } = message;
     const first = dedupe && this.findDuplicate(dedupe.id);
     if (first !== undefined) return { id: first, duplicate: true };
-    if (dedupe) this.once.set(dedupe.id, { id, expiresAtMs: this.nowMs + dedupe.ttlMs });
+    if (dedupe) this.dedupeRecords.set(dedupe.id, { id, expiresAtMs: this.nowMs + dedupe.ttlMs });
     const sequence = this.nextSequence();
     const dueUs = Math.max(sequence, Math.floor((this.nowMs + delayMs) * 1_000));
     const place = priority * PRIORITY + dueUs * (newestFirst ? -1 : 1);
@@ -339,12 +339,12 @@ export class MemoryQueue {
     for (let checked = 0; checked < SWEEP_BATCH; checked++) {
       const { value, done } = this.sweeper.next();
       if (done) {
-        this.sweeper = this.once.entries();
+        this.sweeper = this.dedupeRecords.entries();
         break;
       }
-      if (value[1].expiresAtMs <= this.nowMs) this.once.delete(value[0]);
+      if (value[1].expiresAtMs <= this.nowMs) this.dedupeRecords.delete(value[0]);
     }
-    const record = this.once.get(dedupeId);
+    const record = this.dedupeRecords.get(dedupeId);
     return record && record.expiresAtMs > this.nowMs ? record.id : undefined;
   }
 

@@ -25,6 +25,7 @@ import {
   decodeDeadLettered,
   decodeDeath,
   decodePayload,
+  decodePushResults,
   encodeCause,
   encodePayload,
 } from '../../stored-format.js';
@@ -51,18 +52,18 @@ const deleteDeadScript = [deadLetterPrelude, scripts.deleteDead].join('\n');
 const FIELDS_PER_DELIVERY = 5;
 
 export class RedisQueueStore implements QueueStore {
-  private readonly letters: ChannelSubscription;
+  private readonly subscription: ChannelSubscription;
   /** Cached, because consecutive requests usually address the same queue. */
   private latest: { readonly queue: string; readonly keys: readonly string[] } = { queue: '', keys: [] };
 
   constructor(
     private readonly link: RedisLink,
     private readonly prefix: string,
-    ear: QueueListener,
+    listener: QueueListener,
   ) {
-    this.letters = link.listen({
-      receive: (message) => this.onNotification(message, ear),
-      missed: () => ear.wakeAll(),
+    this.subscription = link.listen({
+      receive: (message) => this.onNotification(message, listener),
+      missed: () => listener.wakeAll(),
     });
   }
 
@@ -87,7 +88,7 @@ export class RedisQueueStore implements QueueStore {
       tells: true,
     });
     refuseLate(response);
-    return arrivedBy(String(response), batches);
+    return decodePushResults(String(response), batches);
   }
 
   async receive(
@@ -98,7 +99,7 @@ export class RedisQueueStore implements QueueStore {
     const { settlements, take, visibilityMs, waits, pollMs, acceptsDirect, seenFence, unsubscribes } =
       request;
     const { name } = rules;
-    const ear = `${this.letters.channel}|${this.letters.mark}${name}`;
+    const subscriber = `${this.subscription.channel}|${this.subscription.mark}${name}`;
     // no direct delivery in a cluster, which broadcasts published messages to all nodes
     const directSuffix = acceptsDirect && !this.link.isDivided ? `#${sender}|${visibilityMs}` : '';
     const args = [
@@ -109,7 +110,7 @@ export class RedisQueueStore implements QueueStore {
       limit(rules.keepDeadMs),
       String(take),
       String(visibilityMs),
-      waits || unsubscribes ? ear + directSuffix : '',
+      waits || unsubscribes ? subscriber + directSuffix : '',
       unsubscribes ? '' : String(pollMs),
       seenFence,
       limit(request.maxBytes ?? Infinity),
@@ -200,21 +201,21 @@ export class RedisQueueStore implements QueueStore {
   }
 
   close(): void {
-    this.letters.close();
+    this.subscription.close();
   }
 
   /** @param message `name#…` for a wake-up, or `name#=visibility|fence|id|…` for a direct delivery */
-  private onNotification(message: string, ear: QueueListener): void {
+  private onNotification(message: string, listener: QueueListener): void {
     const end = message.indexOf('#');
     const queue = message.slice(0, end);
-    if (message[end + 1] !== '=') return ear.wake(queue);
+    if (message[end + 1] !== '=') return listener.wake(queue);
     const visibilityEnd = message.indexOf('|', end);
     const fenceEnd = message.indexOf('|', visibilityEnd + 1);
     const idEnd = message.indexOf('|', fenceEnd + 1);
     const fence = message.slice(visibilityEnd + 1, fenceEnd);
     const id = message.slice(fenceEnd + 1, idEnd);
     const delivery = deliveryOf(id, fence, '1', '', message.slice(idEnd + 1), 0);
-    ear.deliver(queue, delivery, Number(message.slice(end + 2, visibilityEnd)));
+    listener.deliver(queue, delivery, Number(message.slice(end + 2, visibilityEnd)));
   }
 
   private run(
@@ -262,7 +263,7 @@ function refuseLate(response: unknown): void {
 }
 
 /** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
-function arrivedBy(
+function decodePushResults(
   response: string,
   batches: readonly (readonly NewMessage[])[],
 ): (readonly PushReceipt[] | 'full')[] {
