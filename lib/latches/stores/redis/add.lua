@@ -10,6 +10,6 @@ if not isRepeated(ARGV[1]) then
   if fence ~= '' then
     call('HSET', key, 'fence', fence)
   end
-  remember(ARGV[1])
+  recordRequest(ARGV[1])
 end
 return { 1, call('HGET', key, 'value') or '0' }

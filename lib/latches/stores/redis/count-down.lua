@@ -7,7 +7,7 @@ end
 if left < 0 then
   return left
 end
-remember(ARGV[1])
+recordRequest(ARGV[1])
 if ARGV[2] ~= '' then
   local isNew = call('HSET', key .. ':parts', ARGV[2], '') == 1
   call('PEXPIRE', key .. ':parts', call('PTTL', key))
@@ -20,6 +20,6 @@ if left == 0 then
 end
 left = call('HINCRBY', key, 'left', '-1')
 if left == 0 then
-  tell()
+  notify()
 end
 return left

@@ -16,16 +16,16 @@ const POLL_MS = 1_000;
 
 const script = (...parts: string[]): string => parts.join('\n');
 const SCRIPTS = {
-  openLatch: script(scripts.time, scripts.openLatch),
-  countDown: script(scripts.time, scripts.countDown),
-  lookAtLatch: script(scripts.time, scripts.lookAtLatch),
-  arrive: script(scripts.time, scripts.barrier, scripts.arrive),
-  leave: script(scripts.time, scripts.barrier, scripts.leave),
-  reset: script(scripts.time, scripts.reset),
-  add: script(scripts.time, scripts.add),
-  value: script(scripts.time, scripts.value),
-  remove: script(scripts.time, scripts.remove),
-  reserve: script(scripts.time, scripts.reserve),
+  openLatch: script(scripts.prelude, scripts.openLatch),
+  countDown: script(scripts.prelude, scripts.countDown),
+  readLatch: script(scripts.prelude, scripts.readLatch),
+  arrive: script(scripts.prelude, scripts.barrier, scripts.arrive),
+  leave: script(scripts.prelude, scripts.barrier, scripts.leave),
+  reset: script(scripts.prelude, scripts.reset),
+  add: script(scripts.prelude, scripts.add),
+  value: script(scripts.prelude, scripts.value),
+  remove: script(scripts.prelude, scripts.remove),
+  reserve: script(scripts.prelude, scripts.reserve),
 };
 
 type Kind = 'latch' | 'barrier' | 'count' | 'ids';
@@ -59,7 +59,7 @@ export class RedisLatchStore implements LatchStore {
   }
 
   async readLatch(key: string, topic: string): Promise<LatchState | undefined> {
-    const [count, left] = await this.run('lookAtLatch', 'latch', key, this.subscriberOf(topic));
+    const [count, left] = await this.run('readLatch', 'latch', key, this.subscriberOf(topic));
     return count === undefined ? undefined : { count: Number(count), left: Number(left) };
   }
 
@@ -126,7 +126,7 @@ export class RedisLatchStore implements LatchStore {
 const DESCRIPTIONS: Readonly<Record<keyof typeof SCRIPTS, string>> = {
   openLatch: 'open the latch',
   countDown: 'count down the latch',
-  lookAtLatch: 'read the latch',
+  readLatch: 'read the latch',
   arrive: 'arrive at the barrier',
   leave: 'leave the barrier',
   reset: 'reset the barrier',

@@ -3,6 +3,6 @@ if ARGV[1] == '1' then
   call('HSET', queue, 'paused', '1')
 else
   call('HDEL', queue, 'paused')
-  wake(ears)
+  wake(subscribers)
 end
 return '1'

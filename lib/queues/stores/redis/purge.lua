@@ -22,7 +22,7 @@ for _, from in ipairs({ ready, queue .. ':delayed', ready }) do
       local _, _, _, key = readState(known[nth] or '0|0||')
       -- a delayed message may not be the head of its key
       if key ~= '' and call('HGET', queue .. ':heads', key) == id then
-        follow(key)
+        advanceKey(key)
       end
     end
     removed = removed + #ids

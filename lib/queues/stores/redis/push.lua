@@ -3,12 +3,12 @@
 -- id, options ('' or priority|delayMs|ttlMs|dedupeMs|dedupeId|key), data.
 -- Returns space-separated pairs: the index of each duplicate with the original's id, and the first index of each
 -- refused batch with 'full'.
-if answer then
-  return answer
+if response then
+  return response
 end
-local most, order = tonumber(ARGV[3]), ARGV[4]
-local inside = most and call('HLEN', messages)
-local records, places, notes = {}, {}, ''
+local limit, order = tonumber(ARGV[3]), ARGV[4]
+local length = limit and call('HLEN', messages)
+local records, places, exceptions = {}, {}, ''
 local at, nth, woken, soonestMs = 5, 0, false, nil
 
 while ARGV[at] do
@@ -16,33 +16,33 @@ while ARGV[at] do
   local ends = at + 3 * size
   -- duplicates do not count towards maxLength
   local fresh = size
-  for i = at + 2, most and ends or at, 3 do
-    local once = string.match(ARGV[i], '^[^|]*|%d*|%d*|%d*|([^|]+)|')
-    if once and call('EXISTS', queue .. ':once:' .. once) == 1 then
+  for i = at + 2, limit and ends or at, 3 do
+    local dedupeId = string.match(ARGV[i], '^[^|]*|%d*|%d*|%d*|([^|]+)|')
+    if dedupeId and call('EXISTS', queue .. ':once:' .. dedupeId) == 1 then
       fresh = fresh - 1
     end
   end
-  if most and fresh > 0 and inside + fresh > most then
-    notes = notes .. ' ' .. nth .. ' full'
+  if limit and fresh > 0 and length + fresh > limit then
+    exceptions = exceptions .. ' ' .. nth .. ' full'
     nth = nth + size
   else
     for i = at + 1, ends, 3 do
       local id, options = ARGV[i], ARGV[i + 1]
-      local priority, delayMs, ttlMs, onceMs, once, key = 0, '', '', '', '', ''
+      local priority, delayMs, ttlMs, dedupeMs, dedupeId, key = 0, '', '', '', '', ''
       if options ~= '' then
-        priority, delayMs, ttlMs, onceMs, once, key =
+        priority, delayMs, ttlMs, dedupeMs, dedupeId, key =
           string.match(options, '^([^|]*)|(%d*)|(%d*)|(%d*)|([^|]*)|(.*)$')
       end
-      if once ~= '' and not call('SET', queue .. ':once:' .. once, id, 'PX', onceMs, 'NX') then
-        notes = notes .. ' ' .. nth .. ' ' .. call('GET', queue .. ':once:' .. once)
+      if dedupeId ~= '' and not call('SET', queue .. ':once:' .. dedupeId, id, 'PX', dedupeMs, 'NX') then
+        exceptions = exceptions .. ' ' .. nth .. ' ' .. call('GET', queue .. ':once:' .. dedupeId)
       else
-        inside = most and inside + 1
-        local comes = nextNumber()
+        length = limit and length + 1
+        local sequence = nextNumber()
         if delayMs ~= '' then
-          comes = comes + delayMs * 1000
+          sequence = sequence + delayMs * 1000
         end
         -- the distance between priorities exceeds any timestamp
-        local place = text(priority * 4000000000000000 + (order == '-' and -comes or comes))
+        local place = text(priority * 4000000000000000 + (order == '-' and -sequence or sequence))
         records[#records + 1] = id
         records[#records + 1] = (ttlMs == '' and '' or text(nowMs + ttlMs)) .. '||' .. ARGV[i + 2]
         if delayMs ~= '' or key ~= '' then
@@ -54,7 +54,7 @@ while ARGV[at] do
           call('ZADD', queue .. ':delayed', string.format('%.3f', (nowUs + nth) / 1000 + delayMs), id)
           soonestMs = math.min(soonestMs or dueMs, dueMs)
         elseif key ~= '' then
-          woken = enter(id, place, key) or woken
+          woken = enqueue(id, place, key) or woken
         else
           places[#places + 1] = place
           places[#places + 1] = id
@@ -70,14 +70,14 @@ end
 for from = 1, #records, 2000 do
   call('HSET', messages, unpack(records, from, math.min(from + 1999, #records)))
 end
-answer = string.sub(notes, 2)
+response = string.sub(exceptions, 2)
 
-local ear = (woken or #places > 0) and call('ZPOPMIN', ears) or {}
+local subscriber = (woken or #places > 0) and call('ZPOPMIN', subscribers) or {}
 -- Direct delivery: a single message at the front of the queue is published to the longest-waiting consumer, which saves
 -- a round trip. A consumer that has missed its poll does not qualify.
 local isAlone = #places == 2 and #records == 2 and #records[2] <= 4096
-if ear[1] and isAlone and not isPaused and tonumber(ear[2]) >= nowMs then
-  local channel, message, sender, visibilityMs = string.match(ear[1], '^([^|]*)|([^#]*)#([^|]*)|(%d+)$')
+if subscriber[1] and isAlone and not isPaused and tonumber(subscriber[2]) >= nowMs then
+  local channel, message, sender, visibilityMs = string.match(subscriber[1], '^([^|]*)|([^#]*)#([^|]*)|(%d+)$')
   local delayed = queue .. ':delayed'
   -- a message that is due comes before it
   local isFirst = call('EXISTS', ready, delayed) == 0
@@ -85,30 +85,30 @@ if ear[1] and isAlone and not isPaused and tonumber(ear[2]) >= nowMs then
   if sender and isFirst then
     local id, fence = records[1], text(nextNumber())
     local letter = message .. '#=' .. visibilityMs .. '|' .. fence .. '|' .. id .. '|' .. records[2]
-    local heard = redis.pcall('PUBLISH', channel, letter)
-    if type(heard) == 'number' and heard > 0 then
+    local receivers = redis.pcall('PUBLISH', channel, letter)
+    if type(receivers) == 'number' and receivers > 0 then
       local dueMs = nowMs + visibilityMs
       call('HSET', states, id, fence .. '|1|' .. places[1] .. '|')
       call('ZADD', queue .. ':flying', text(dueMs), id)
-      remember(answer, 'did:' .. sender .. '+', fence .. ' ' .. time[1] .. ' ' .. id)
+      saveResponse(response, 'did:' .. sender .. '+', fence .. ' ' .. time[1] .. ' ' .. id)
       -- all other consumers poll within this time anyway
       if dueMs < nowMs + 10000 then
-        remind(dueMs, ears)
+        wakeBefore(dueMs, subscribers)
       end
-      return answer
+      return response
     end
-    ear = nil
+    subscriber = nil
   end
 end
 
 for from = 1, #places, 2000 do
   call('ZADD', ready, unpack(places, from, math.min(from + 1999, #places)))
 end
-remember(answer)
+saveResponse(response)
 if woken or #places > 0 then
-  wake(ears, ear)
+  wake(subscribers, subscriber)
 end
 if soonestMs then
-  remind(soonestMs, ears)
+  wakeBefore(soonestMs, subscribers)
 end
-return answer
+return response

@@ -31,16 +31,16 @@ import {
 } from '../../stored-format.js';
 import { scripts } from './scripts.generated.js';
 
-const pushScript = [scripts.state, scripts.step, scripts.push].join('\n');
+const pushScript = [scripts.state, scripts.idempotency, scripts.push].join('\n');
 const receiveScript = [
   scripts.drain,
   scripts.state,
-  scripts.step,
+  scripts.idempotency,
   scripts.retention,
-  scripts.bury,
-  scripts.serve,
+  scripts.deadLetter,
+  scripts.receive,
 ].join('\n');
-const renewScript = [scripts.drain, scripts.state, scripts.keep].join('\n');
+const renewScript = [scripts.drain, scripts.state, scripts.renew].join('\n');
 const pauseScript = [scripts.drain, scripts.state, scripts.pause].join('\n');
 const countScript = [scripts.state, scripts.retention, scripts.count].join('\n');
 const purgeScript = [scripts.state, scripts.retention, scripts.purge].join('\n');

@@ -1,31 +1,29 @@
--- What the scripts of a queue share: it stands before each of them.
+-- Fragment shared by all queue scripts: the key layout and common functions.
 --
--- Format 1. One queue is these keys, all in one slot. `queue` is {prefix:name}:queue, or {prefix:name}:dead for its dead
--- letters, which are a queue as well.
---   queue            hash    last: the last number given out (places and fences, in µs since 1970); paused; did:SENDER: number,
---                            time in s and answer of the last step of that sender; did:SENDER+: fence, time in s and id of the
---                            last message that was handed to it while it waited; keep, of dead letters: their retention in ms
---   queue:messages   hash    id → until|death|data. A message is in the queue as long as it is in here; until: the end of its
---                            ttl in ms, or ''; death, of a dead letter: ms,deliveries,reason[,error]. In the source queue, death
---                            marks a message that waits for room among the dead letters
---   queue:states     hash    id → fence|deliveries|place|key, of those that have a key, or were delivered or delayed.
+-- Format 1. The keys of a queue share a slot. `queue` is {prefix:name}:queue, or {prefix:name}:dead for its dead letters.
+--   queue            hash    last: the last place or fence issued, in µs since 1970; paused; keep: dead-letter retention in ms;
+--                            did:SENDER: number, time in s and response of that sender's last request;
+--                            did:SENDER+: fence, time in s and id of the last direct delivery to it
+--   queue:messages   hash    id → until|death|data, for every message. until: the TTL expiry in ms, or ''.
+--                            death: ms,deliveries,reason[,error] of a dead letter, or of a message that waits to become one
+--   queue:states     hash    id → fence|deliveries|place|key, for keyed, delayed and delivered messages.
 --                            A leading zero in deliveries means that the previous attempt timed out
---   queue:ready      zset    id → place, of those that can be taken: the lowest first
---   queue:delayed    zset    id → when they come in, in ms
---   queue:flying     zset    id → until when their consumer has them, in ms
---   queue:heads      hash    key → id, of the message of that key whose turn it is
---   queue:line:KEY   zset    id → place, of those behind it
---   queue:once:ID    string  id of the message that was pushed with this `dedupe.id`
---   queue:ears       zset    channel|message → when that process, which waits, asks again by itself, in ms; one that takes
---                            what is handed to it has `#SENDER|visibility in ms` behind its message
+--   queue:ready      zset    id → place, for deliverable messages; lowest first
+--   queue:delayed    zset    id → due time in ms
+--   queue:flying     zset    id → end of the visibility timeout in ms
+--   queue:heads      hash    ordering key → id of its first message
+--   queue:line:KEY   zset    id → place, for the messages blocked behind it
+--   queue:once:ID    string  id of the message pushed with this `dedupe.id`
+--   queue:ears       zset    subscriber (channel|message) → time of its next poll in ms.
+--                            The suffix `#SENDER|visibility in ms` requests direct delivery
 --
--- Places are of the priority and the time of the push, so they are texts of 16 digits: Lua would round them by itself.
+-- A place is a sort position made of priority and push time. Lua would round its 16 digits, hence `text`.
 --
--- Each step makes all of these functions anew, and each local of the script that one captures costs about as much as a command
--- saves. So they name what is theirs by `redis.call` and KEYS, and capture what changes alone.
+-- Each call recreates these closures, and a captured local costs about as much as a command. They therefore use
+-- `redis.call` and KEYS directly, and capture only what varies.
 local call = redis.call
 local queue = KEYS[1]
-local messages, states, ready, ears = queue .. ':messages', queue .. ':states', queue .. ':ready', queue .. ':ears'
+local messages, states, ready, subscribers = queue .. ':messages', queue .. ':states', queue .. ':ready', queue .. ':ears'
 local time = call('TIME')
 local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
 local nowUs = time[1] * 1000000 + time[2]
@@ -47,29 +45,29 @@ local function nextNumber()
 end
 
 -- Returns whether the subscriber was listening. The timestamp distinguishes a new notification from a duplicate.
-local function tell(ear)
-  local channel, message = string.match(ear, '^([^|]*)|(.*)$')
+local function notify(subscriber)
+  local channel, message = string.match(subscriber, '^([^|]*)|(.*)$')
   return redis.pcall('PUBLISH', channel, message .. '#' .. text(nowUs)) ~= 0
 end
 
 -- Wakes the longest-waiting subscriber, skipping those that missed their poll. `first` is one already popped.
-local function wake(among, first)
-  local ABSENT_MS = 1000
-  local ear = first or redis.call('ZPOPMIN', among)
-  while ear[1] and (tonumber(ear[2]) < nowMs - ABSENT_MS or not tell(ear[1])) do
-    ear = redis.call('ZPOPMIN', among)
+local function wake(subscribersKey, first)
+  local POLL_GRACE_MS = 1000
+  local subscriber = first or redis.call('ZPOPMIN', subscribersKey)
+  while subscriber[1] and (tonumber(subscriber[2]) < nowMs - POLL_GRACE_MS or not notify(subscriber[1])) do
+    subscriber = redis.call('ZPOPMIN', subscribersKey)
   end
 end
 
 -- Wakes a subscriber that would otherwise poll after `dueMs`, so that it reschedules.
-local function remind(dueMs, among)
-  local latest = redis.call('ZREVRANGE', among, '0', '0', 'WITHSCORES')
+local function wakeBefore(dueMs, subscribersKey)
+  local latest = redis.call('ZREVRANGE', subscribersKey, '0', '0', 'WITHSCORES')
   while latest[1] and tonumber(latest[2]) > dueMs do
-    redis.call('ZREM', among, latest[1])
-    if tell(latest[1]) then
+    redis.call('ZREM', subscribersKey, latest[1])
+    if notify(latest[1]) then
       return
     end
-    latest = redis.call('ZREVRANGE', among, '0', '0', 'WITHSCORES')
+    latest = redis.call('ZREVRANGE', subscribersKey, '0', '0', 'WITHSCORES')
   end
 end
 
@@ -78,7 +76,7 @@ local function isDead()
 end
 
 -- Makes a message ready, or blocks it behind the others of its key. Dead letters keep their key only for a redrive.
-local function enter(id, place, key)
+local function enqueue(id, place, key)
   if key ~= '' and not isDead() then
     local heads = KEYS[1] .. ':heads'
     local head = redis.call('HGET', heads, key)
@@ -95,7 +93,7 @@ local function enter(id, place, key)
 end
 
 -- Unblocks the next message of a key whose head has left the queue.
-local function follow(key)
+local function advanceKey(key)
   if key == '' or isDead() then
     return
   end

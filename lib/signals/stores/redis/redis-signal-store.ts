@@ -58,7 +58,7 @@ export class RedisSignalStore implements SignalStore {
     args.push(String(removed.length));
     for (const name of removed) args.push(name);
     for (const { id, to, text } of acks) args.push(id, to.channel, to.mark + text);
-    const reply = await this.run({ what: 'wait for signals', script: scripts.attend, args });
+    const reply = await this.run({ what: 'wait for signals', script: scripts.sync, args });
     const [wasKnown, newFlags, envelopes, ...retained] = reply as [number, string, string[], ...string[][]];
     const found = retained.map((some, index) => ({ isNew: newFlags.charAt(index) === '1', retained: some }));
     return { wasKnown: Number(wasKnown) === 1, envelopes, found };
@@ -76,7 +76,7 @@ export class RedisSignalStore implements SignalStore {
     args.push(flag(this.link.isDivided), String(MAX_UNACKED_BYTES), ...names);
     return (await this.run({
       what: 'send a signal',
-      script: scripts.post,
+      script: scripts.publish,
       args,
       notifies: true,
     })) as string[];
@@ -84,7 +84,7 @@ export class RedisSignalStore implements SignalStore {
 
   async claim(id: string, claimant: string): Promise<'mine' | 'gone' | 'nobody'> {
     const reply = Number(
-      await this.run({ what: 'claim a signal', script: scripts.take, args: [id, claimant] }),
+      await this.run({ what: 'claim a signal', script: scripts.claim, args: [id, claimant] }),
     );
     if (reply < 0) return 'nobody';
     return reply === 1 ? 'mine' : 'gone';

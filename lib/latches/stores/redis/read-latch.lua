@@ -2,6 +2,6 @@
 -- Returns { count, left }, or {} if the latch is not open.
 local known = call('HMGET', key, 'count', 'left')
 if known[2] ~= '0' then
-  listen(ARGV[1])
+  subscribe(ARGV[1])
 end
 return known[1] and known or {}

@@ -3,14 +3,14 @@
 -- The number of messages that did not fit into the dead-letter queue.
 local stuck = 0
 -- `id,deliveries,cause;` of each new dead letter.
-local buried = ''
+local deadLettered = ''
 
 -- The caller must have removed the message from :ready, :delayed and :flying.
-local function bury(id, deliveries, cause, key)
+local function deadLetter(id, deliveries, cause, key)
   -- the retry delay while the dead-letter queue is full
   local STUCK_MS = 10000
   local call, queue = redis.call, KEYS[1]
-  local mostDead = tonumber(ARGV[4])
+  local maxDead = tonumber(ARGV[4])
   local dead = string.gsub(queue, ':queue$', ':dead')
   local deadMessages, deadReady = dead .. ':messages', dead .. ':ready'
   local message = call('HGET', queue .. ':messages', id)
@@ -18,14 +18,14 @@ local function bury(id, deliveries, cause, key)
     call('HDEL', queue .. ':states', id)
     return
   end
-  if stuck == 0 and buried == '' then
+  if stuck == 0 and deadLettered == '' then
     call('HSET', dead, 'keep', ARGV[5])
     expire(dead)
   end
   local ends, pending, data = string.match(message, '^(%d*)|([^|]*)|(.*)$')
   local failure = string.match(pending, ',(.*)') or text(deliveries) .. ',' .. cause
   local letter = '|' .. text(nowMs) .. ',' .. failure .. '|' .. data
-  if mostDead and call('HLEN', deadMessages) >= mostDead then
+  if maxDead and call('HLEN', deadMessages) >= maxDead then
     stuck = stuck + 1
     if pending == '' then
       call('HSET', queue .. ':messages', id, ends .. letter)
@@ -41,7 +41,7 @@ local function bury(id, deliveries, cause, key)
   call('ZADD', deadReady, place, id)
   call('HDEL', queue .. ':messages', id)
   call('HDEL', queue .. ':states', id)
-  buried = buried .. id .. ',' .. failure .. ';'
-  follow(key)
+  deadLettered = deadLettered .. id .. ',' .. failure .. ';'
+  advanceKey(key)
   wake(dead .. ':ears')
 end

@@ -10,17 +10,17 @@ local reply = { '', '', '0', text(nowMs), text(last), '', '' }
 -- as in push.lua
 local PRIORITY = 4000000000000000
 
-local delayed, flying = queue .. ':delayed', queue .. ':flying'
-local most, wanted, visibilityMs = tonumber(ARGV[3]), tonumber(ARGV[6]), tonumber(ARGV[7])
-local before, count, given = '', 0, ''
-if answer then
-  reply[1], reply[7], before = string.match(answer, '^(%d*) (%S*) (.*)$')
+local delayed, inFlight = queue .. ':delayed', queue .. ':flying'
+local limit, wanted, visibilityMs = tonumber(ARGV[3]), tonumber(ARGV[6]), tonumber(ARGV[7])
+local before, count, delivered = '', 0, ''
+if response then
+  reply[1], reply[7], before = string.match(response, '^(%d*) (%S*) (.*)$')
   reply[2], reply[6] = '0', wanted > 0 and '1' or ''
 end
 -- Repeats a lost direct delivery that is still in flight.
-local lostFence, lostId = string.match(handed or '', '^(%d+) %d+ (.*)$')
+local lostFence, lostId = string.match(lastDirect or '', '^(%d+) %d+ (.*)$')
 local isLost = lostFence and tonumber(lostFence) > tonumber(ARGV[10]) and not isPaused
-if isLost and not string.find(before, lostId, 1, true) and call('ZSCORE', flying, lostId) then
+if isLost and not string.find(before, lostId, 1, true) and call('ZSCORE', inFlight, lostId) then
   before = before .. ' ' .. lostId .. ' ' .. lostFence
 end
 for id, fence in string.gmatch(before, '(%S+) (%S+)') do
@@ -30,56 +30,56 @@ for id, fence in string.gmatch(before, '(%S+) (%S+)') do
     for _, value in ipairs({ id, fence, deliveries, key, message }) do
       reply[#reply + 1] = value
     end
-    if not answer then
-      call('ZADD', flying, text(nowMs + visibilityMs), id)
-      count, given = 1, ' ' .. id .. ' ' .. fence
+    if not response then
+      call('ZADD', inFlight, text(nowMs + visibilityMs), id)
+      count, delivered = 1, ' ' .. id .. ' ' .. fence
     end
   end
 end
-if answer then
+if response then
   return reply
 end
 
 -- A message without a state was deleted, or its delivery was lost in a failover.
-local ended, done = '', {}
+local settled, done = '', {}
 for at = 12, #ARGV, 4 do
-  local how, id, fence, more = ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3]
+  local action, id, fence, more = ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3]
   local state = call('HGET', states, id)
   local latest, deliveries, place, key = readState(state or '0|0||')
-  local counts = not done[id] and tonumber(latest) <= tonumber(fence) and (state or call('HEXISTS', messages, id) == 1)
-  ended = ended .. (counts and '1' or '0')
+  local applies = not done[id] and tonumber(latest) <= tonumber(fence) and (state or call('HEXISTS', messages, id) == 1)
+  settled = settled .. (applies and '1' or '0')
   -- after a failover, the message may still be behind another one of its key here
-  local isBehind = counts and latest ~= fence and key ~= '' and not isDead() and call('HGET', queue .. ':heads', key) ~= id
-  if counts and how == 'ack' then
+  local isBehind = applies and latest ~= fence and key ~= '' and not isDead() and call('HGET', queue .. ':heads', key) ~= id
+  if applies and action == 'ack' then
     done[#done + 1], done[id] = id, true
     if isBehind then
       call('ZREM', queue .. ':line:' .. key, id)
     elseif key ~= '' then
-      follow(key)
+      advanceKey(key)
     end
-  elseif counts and state and not isBehind then
-    if call('ZREM', flying, id) == 0 then
+  elseif applies and state and not isBehind then
+    if call('ZREM', inFlight, id) == 0 then
       -- the delivery had expired and the message was requeued
       call('ZREM', ready, id)
       call('ZREM', delayed, id)
     end
     local waitMs, cause = 0, more
-    if how == 'nack' then
+    if action == 'nack' then
       waitMs, cause = string.match(more, '^([^,]*),(.*)$')
     end
-    if how == 'return' then
+    if action == 'return' then
       deliveries = (string.match(deliveries, '^(0)%d') or '') .. text(math.max(deliveries - 1, 0))
     else
       deliveries = text(deliveries)
     end
-    if how ~= 'return' and not isDead() and (how == 'bury' or (most and tonumber(deliveries) >= most)) then
-      bury(id, deliveries, cause, key)
+    if action ~= 'return' and not isDead() and (action == 'bury' or (limit and tonumber(deliveries) >= limit)) then
+      deadLetter(id, deliveries, cause, key)
     else
       -- a new fence invalidates further settlements of this delivery
       call('HSET', states, id, text(nextNumber()) .. '|' .. deliveries .. '|' .. place .. '|' .. key)
       if tonumber(waitMs) > 0 then
         call('ZADD', delayed, text(nowMs + waitMs), id)
-        remind(nowMs + waitMs, ears)
+        wakeBefore(nowMs + waitMs, subscribers)
       else
         call('ZADD', ready, place, id)
       end
@@ -89,12 +89,12 @@ end
 if #done > 0 then
   call('HDEL', messages, unpack(done))
   call('HDEL', states, unpack(done))
-  if call('ZREM', flying, unpack(done)) < #done then
+  if call('ZREM', inFlight, unpack(done)) < #done then
     call('ZREM', ready, unpack(done))
     call('ZREM', delayed, unpack(done))
   end
 end
-reply[1] = ended
+reply[1] = settled
 
 -- Enqueues due messages and takes back expired deliveries. This follows the settlements, so that a late ack still counts.
 -- `pendingUs` is the due time of the first delayed message that is left for the next operation.
@@ -114,16 +114,16 @@ if wanted > 0 then
         call('HSET', queue .. ':heads', key, id)
       end
     end
-    enter(id, place, key)
+    enqueue(id, place, key)
   end
-  local overdue = call('ZRANGEBYSCORE', flying, '-inf', reply[4], 'LIMIT', '0', '100')
+  local overdue = call('ZRANGEBYSCORE', inFlight, '-inf', reply[4], 'LIMIT', '0', '100')
   hasBacklog = pendingUs or overdue[100]
   for _, id in ipairs(overdue) do
-    call('ZREM', flying, id)
+    call('ZREM', inFlight, id)
     local fence, deliveries, place, key = readState(call('HGET', states, id) or '0|0|0|')
     local message = call('HGET', messages, id)
-    if not message or not isDead() and (most and tonumber(deliveries) >= most or string.find(message, '^%d*|%d')) then
-      bury(id, deliveries, 'timeout', key)
+    if not message or not isDead() and (limit and tonumber(deliveries) >= limit or string.find(message, '^%d*|%d')) then
+      deadLetter(id, deliveries, 'timeout', key)
     else
       call('HSET', states, id, fence .. '|0' .. text(deliveries) .. '|' .. place .. '|' .. key)
       call('ZADD', ready, place, id)
@@ -142,8 +142,8 @@ end
 
 -- Pops further messages in place of expired ones, up to a work limit.
 local isOpen = wanted > 0 and not isPaused
-local mayHaveMore, looked, room, isCut = isOpen, 0, tonumber(ARGV[11]) or math.huge, false
-while mayHaveMore and count < wanted and looked < 200 and not isCut do
+local mayHaveMore, examined, room, isCut = isOpen, 0, tonumber(ARGV[11]) or math.huge, false
+while mayHaveMore and count < wanted and examined < 200 and not isCut do
   local first = call('ZPOPMIN', ready, wanted - count)
   mayHaveMore = #first / 2 == wanted - count
   local newStates, dues = {}, {}
@@ -151,7 +151,7 @@ while mayHaveMore and count < wanted and looked < 200 and not isCut do
     local id = first[at]
     local message, state = call('HGET', messages, id), call('HGET', states, id)
     local deliveries, key, putBackFrom = '0', '', nil
-    looked = looked + 1
+    examined = examined + 1
     if state then
       local _
       _, deliveries, _, key = readState(state)
@@ -162,7 +162,7 @@ while mayHaveMore and count < wanted and looked < 200 and not isCut do
       -- an earlier message of its key may be among those that are still to be enqueued
       putBackFrom, isCut = at, true
     elseif (death ~= '' or isNew and ends ~= '' and tonumber(ends) <= nowMs) and not isDead() then
-      bury(id, deliveries, 'expired', key)
+      deadLetter(id, deliveries, 'expired', key)
       mayHaveMore = true
       -- the next message of its key may precede the rest
       putBackFrom = key ~= '' and at + 2
@@ -176,7 +176,7 @@ while mayHaveMore and count < wanted and looked < 200 and not isCut do
       newStates[#newStates + 1] = fence .. '|' .. deliveries .. '|' .. first[at + 1] .. '|' .. key
       dues[#dues + 1] = text(nowMs + visibilityMs)
       dues[#dues + 1] = id
-      given = given .. ' ' .. id .. ' ' .. fence
+      delivered = delivered .. ' ' .. id .. ' ' .. fence
       count = count + 1
       reply[size + 1], reply[size + 2], reply[size + 3] = id, fence, deliveries
       reply[size + 4], reply[size + 5] = key, message
@@ -195,35 +195,35 @@ while mayHaveMore and count < wanted and looked < 200 and not isCut do
   end
   if #dues > 0 then
     call('HSET', states, unpack(newStates))
-    call('ZADD', flying, unpack(dues))
+    call('ZADD', inFlight, unpack(dues))
   end
 end
 local hasMore = isOpen and count < wanted and (isCut or mayHaveMore or hasBacklog)
-reply[3], reply[5], reply[6], reply[7] = text(stuck), text(last), hasMore and '1' or '', buried
-remember(ended .. ' ' .. buried .. ' ' .. string.sub(given, 2))
+reply[3], reply[5], reply[6], reply[7] = text(stuck), text(last), hasMore and '1' or '', deadLettered
+saveResponse(settled .. ' ' .. deadLettered .. ' ' .. string.sub(delivered, 2))
 
 if ARGV[9] == '' then
-  call('ZREM', ears, ARGV[8])
+  call('ZREM', subscribers, ARGV[8])
 elseif hasMore then
   reply[2] = '0'
 elseif ARGV[8] ~= '' and count < wanted then
   local nextMs
-  for _, from in ipairs({ delayed, flying }) do
+  for _, from in ipairs({ delayed, inFlight }) do
     local first = tonumber(call('ZRANGE', from, '0', '0', 'WITHSCORES')[2])
     nextMs = first and math.min(first, nextMs or first) or nextMs
   end
   reply[2] = nextMs and text(math.ceil(math.max(nextMs - nowUs / 1000, 0))) or ''
-  local looksMs = nowMs + ARGV[9]
-  call('ZADD', ears, text(math.min(nextMs or looksMs, looksMs)), ARGV[8])
+  local pollAtMs = nowMs + ARGV[9]
+  call('ZADD', subscribers, text(math.min(nextMs or pollAtMs, pollAtMs)), ARGV[8])
   -- by then the subscriber has certainly missed its poll
-  call('PEXPIRE', ears, text(2 * ARGV[9] + 1000))
+  call('PEXPIRE', subscribers, text(2 * ARGV[9] + 1000))
 end
-if call('EXISTS', ears) == 1 then
+if call('EXISTS', subscribers) == 1 then
   if (hasMore or isOpen and count == wanted or wanted == 0) and call('EXISTS', ready) == 1 then
-    wake(ears)
+    wake(subscribers)
   end
   if count > 0 then
-    remind(nowMs + visibilityMs, ears)
+    wakeBefore(nowMs + visibilityMs, subscribers)
   end
 end
 return reply
