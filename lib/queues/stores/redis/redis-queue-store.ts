@@ -262,27 +262,6 @@ function refuseLate(response: unknown): void {
     );
 }
 
-/** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
-function decodePushResults(
-  response: string,
-  batches: readonly (readonly NewMessage[])[],
-): (readonly PushReceipt[] | 'full')[] {
-  if (response === '') return batches.map((batch) => batch.map(({ id }) => ({ id, duplicate: false })));
-  const notes = new Map<number, string>();
-  const words = response.split(' ');
-  for (let at = 0; at < words.length; at += 2) notes.set(Number(words[at]), words[at + 1] ?? '');
-  let first = 0;
-  return batches.map((batch) => {
-    const from = first;
-    first += batch.length;
-    if (notes.get(from) === 'full') return 'full';
-    return batch.map(({ id }, nth) => {
-      const earlier = notes.get(from + nth);
-      return { id: earlier ?? id, duplicate: earlier !== undefined };
-    });
-  });
-}
-
 function decodeResponse(reply: readonly string[]): ReceiveResponse {
   const [settled = '', next = '', stuck = '0', now = '0', last = '0', more = '', deadLettered = ''] = reply;
   const taken: Delivery[] = [];
