@@ -1,7 +1,6 @@
 /** Creates and closes the ioredis clients that this library owns. */
 import { BackendError } from '../../../spi/backend-error.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
-import { Connector } from './connector.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
 
 /**
@@ -52,7 +51,6 @@ export async function createClient(
     connectTimeout: 5000,
     disconnectTimeout: DISCONNECT_TIMEOUT_MS,
     retryStrategy: reconnectDelayMs,
-    Connector,
     ...options,
     // CLIENT SETNAME has the same problem as SETINFO; the ready check detects the broken connection.
     enableReadyCheck: Boolean(options['connectionName']) || /[?&]connectionName=/.test(url ?? ''),
@@ -129,7 +127,6 @@ function createCluster(
       connectTimeout: 2000,
       disconnectTimeout: DISCONNECT_TIMEOUT_MS,
       enableReadyCheck: false,
-      Connector,
       ...NO_MAINTENANCE_NOTIFICATIONS,
       ...nodeOptions,
       ...NO_REPLAY,
