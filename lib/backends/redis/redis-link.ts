@@ -41,8 +41,8 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
         keys: (latest = latest.names === keys ? latest : new StepKeys(keys)),
         args: given,
         othersFirst: tells && breaksSilence(),
-        parse: (reply, repeated) => {
-          if (!repeated()) return reply;
+        parse: (reply, wasResent) => {
+          if (!wasResent()) return reply;
           throw new BackendError(
             `Redis may have executed the request twice (${what}): the first response was lost and the client resent it`,
             'unknown',

@@ -26,7 +26,7 @@ export function readVote(reply: unknown, wanted = 0): Vote {
   return { kind: 'yes', floor: fence, fence };
 }
 
-export function readReleaseAndVote(reply: unknown): readonly [isHis: boolean, vote: unknown] {
+export function readReleaseAndVote(reply: unknown): readonly [wasHeld: boolean, vote: unknown] {
   return Array.isArray(reply) && reply.length === 2 ? [false, reply[1]] : [true, reply];
 }
 

@@ -1,4 +1,5 @@
 import type { Clock } from '../../common/clock.js';
+import { evictOldest } from '../../common/evict-oldest.js';
 
 const MAX_PENDING = 10_000;
 
@@ -17,11 +18,7 @@ export class PendingNodeCleanups {
   add(name: string, ttlMs: number, run: () => Promise<unknown>): void {
     this.pending.delete(name);
     this.pending.set(name, { untilMs: this.clock.now() + ttlMs, run });
-    if (this.pending.size <= MAX_PENDING) return;
-    for (const oldest of this.pending.keys()) {
-      this.pending.delete(oldest);
-      return;
-    }
+    evictOldest(this.pending, MAX_PENDING);
   }
 
   /** Call after a reconnect. */

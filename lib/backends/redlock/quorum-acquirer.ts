@@ -10,6 +10,7 @@ import { noQuorum } from './no-quorum.js';
 import { QuorumRequest, type QuorumContext } from './quorum-request.js';
 import { QuorumWaiter } from './quorum-waiter.js';
 import type { VoteAttempt, Vote } from './voter.js';
+import { evictOldest } from '../../common/evict-oldest.js';
 
 /** Allowances for clock drift and timer granularity. */
 const DRIFT_RATE = 0.01;
@@ -149,9 +150,8 @@ export class QuorumAcquirer {
     const sinceMs = this.localSinceMs.get(release.owner) ?? nowMs;
     this.localSinceMs.delete(release.owner);
     if (nowMs < sinceMs + MAX_LOCAL_HANDOFF_MS) {
-      const [oldest = ''] = this.localSinceMs.size < MAX_TRACKED_HANDOFFS ? [] : this.localSinceMs.keys();
-      this.localSinceMs.delete(oldest);
       this.localSinceMs.set(claim.owner, sinceMs);
+      evictOldest(this.localSinceMs, MAX_TRACKED_HANDOFFS);
       return release;
     }
     // The releasing caller receives the error.

@@ -1,6 +1,7 @@
 import type { Grant, RenewOutcome } from '../../spi/lock-backend.js';
 import { noQuorum } from './no-quorum.js';
 import { QuorumRequest, type QuorumContext } from './quorum-request.js';
+import { describeBatch } from '../redis/operations/batches.js';
 
 /**
  * Renews leases by majority. A holder's missing votes are restored only after a majority has confirmed it without them,
@@ -63,15 +64,10 @@ function outcomesOf(
   const { voters, majority } = request.context.quorum;
   const received = request.responses.filter((response) => response !== undefined);
   if (request.isOver && received.length === 0)
-    throw noQuorum(`renew ${nameOf(grants)}`, request, () => 'renewed');
+    throw noQuorum(`renew ${describeBatch(grants.map(({ claim }) => claim.key))}`, request, () => 'renewed');
   return grants.map((_, index) => {
     const renewed = received.filter((response) => response[index]).length;
     if (renewed >= majority) return 'renewed';
     return renewed + voters.length - received.length < majority ? 'gone' : 'unknown';
   });
-}
-
-function nameOf(grants: readonly Grant[]): string {
-  const [first] = grants;
-  return first && grants.length === 1 ? first.claim.key : `${grants.length} locks`;
 }

@@ -5,14 +5,14 @@ import { handoffGrant } from '../shared/handoff.js';
 import type { Handoff } from '../shared/notification-router.js';
 import type { QuorumContext } from './quorum-request.js';
 import type { Refusal, Vote } from './voter.js';
+import { backoffMs } from '../../common/backoff.js';
 
 /** How long to wait for a majority of notifications after the first one. */
 const NOTIFICATION_GRACE_MS = 2;
 /** Delay after a split vote. The next waiter in the queue is notified sooner. */
-const FIRST_PAUSE_MS = 16;
+const SPLIT_BACKOFF = { initialMs: 16, maxMs: 256 };
 /** After this many consecutive split votes, nodes stop reserving the key for their queue head. */
 const MAX_COORDINATED_SPLITS = 3;
-const LONGEST_PAUSE_MS = 256;
 
 /** A node's last refusal: its own time, and the local time at which the request was sent. */
 interface RefusalTime {
@@ -134,7 +134,7 @@ export class QuorumWaiter implements Place {
 
   /** @internal */
   backOffAfterSplit(): this {
-    const maxDelayMs = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** this.splits++);
+    const maxDelayMs = backoffMs(SPLIT_BACKOFF, this.splits++);
     this.busy = { expiresInMs: ((1 + Math.random()) * maxDelayMs) / 2 };
     return this;
   }

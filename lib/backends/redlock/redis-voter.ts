@@ -4,16 +4,14 @@ import type { Clock } from '../../common/clock.js';
 import type { Claim, Grant, NodeHealth } from '../../spi/lock-backend.js';
 import { acceptsHandoff } from '../shared/handoff.js';
 import type { WakeupListener } from '../shared/notification-router.js';
-import { keyPrefixOf } from '../redis/client/redis-client.js';
 import type { RedisScript } from '../redis/scripts/redis-script.js';
 import { batchesOf } from '../redis/operations/batches.js';
 import type { ScriptRequest } from '../redis/operations/script-request.js';
 import { StepKeys } from '../redis/operations/step-keys.js';
 import { PendingNodeCleanups } from './pending-node-cleanups.js';
-import { voterHealth } from './voter-health.js';
 import { readReleaseAndVote, readNodeView, readVote } from './node-reply.js';
-import type { NodeSession } from './node-session.js';
-import { voteKey, voteName, votePattern } from './vote-names.js';
+import { voterHealth, type NodeSession } from './node-session.js';
+import { voteKey, voteName } from './vote-names.js';
 import {
   abandonScript,
   evictScript,
@@ -27,6 +25,7 @@ import {
   withdrawScript,
 } from './vote-scripts.js';
 import type { ReleaseAndVote, NodeView, VoteAttempt, Vote, Voter } from './voter.js';
+import { scanNames } from '../redis/operations/lock-scan.js';
 
 /** How long late requests are refused. Must match evict.lua; no tombstone may live longer. */
 const TOMBSTONE_TTL_MS = '60000';
@@ -211,17 +210,8 @@ export class RedisVoter implements Voter {
   }
 
   async *list(prefix: string): AsyncGenerator<readonly string[]> {
-    const { connection } = this.opened;
-    const clientPrefix = keyPrefixOf(connection.client);
-    const pattern = votePattern(clientPrefix, prefix);
-    for (const node of connection.servers.primaries()) {
-      let cursor = '0';
-      do {
-        const [next, names] = await connection.scan(node, cursor, pattern, PAGE);
-        cursor = next;
-        yield names.flatMap((name) => voteKey(name.slice(clientPrefix.length)) ?? []);
-      } while (cursor !== '0');
-    }
+    for await (const names of scanNames(this.opened.connection, `{${prefix}`, '}:vote', PAGE))
+      yield names.flatMap((name) => voteKey(name) ?? []);
   }
 
   health(limitMs?: number): Promise<NodeHealth> {

@@ -7,7 +7,3 @@ export function voteName(key: string): string {
 export function voteKey(name: string): string | undefined {
   return /^\{([^{}]+)\}:vote$/.exec(name)?.[1];
 }
-
-export function votePattern(clientPrefix: string, prefix: string): string {
-  return `${`${clientPrefix}{${prefix}`.replace(/[\\*?[\]]/g, '\\$&')}*}:vote`;
-}

@@ -1,7 +1,7 @@
 /** Creates and closes the ioredis clients that this library owns. */
-import { BackendError } from '../../../spi/backend-error.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { RedisAddress, RedisClient, RedisCluster, RedisNode, RedisOptions } from './redis-client.js';
+import { lazyDriver } from '../../shared/connection/lazy-driver.js';
 
 /**
  * ioredis 6.2 requests maintenance notifications, although a subscribed connection cannot be migrated. The extra write
@@ -20,6 +20,13 @@ interface RedisConstructor {
   new (settings: object, url?: string, more?: object): RedisNode;
   readonly Cluster: new (nodes: readonly RedisAddress[], settings: object) => RedisCluster;
 }
+
+const driver = lazyDriver('redis', 'ioredis', async () => {
+  const loaded: object = await import('ioredis');
+  // Early 5.x releases have no named export.
+  const { Redis, default: defaultExport } = loaded as { Redis?: RedisConstructor; default: RedisConstructor };
+  return Redis ?? defaultExport;
+});
 
 /** Bounds a graceful close, and how long a reconnecting client keeps the process alive. */
 export const DISCONNECT_TIMEOUT_MS = 500;
@@ -43,7 +50,7 @@ export async function createClient(
   options: RedisOptions = {},
   login: object = {},
 ): Promise<RedisClient> {
-  const Redis = await loadConstructor();
+  const Redis = await driver.get();
   const { cluster, ...others } = options;
   if (cluster) return createCluster(Redis, cluster, others);
   if (options.sentinels) return createSentinelClient(Redis, url, options, login);
@@ -155,23 +162,6 @@ function credentialsIn(nodes: readonly RedisAddress[]): object {
     ...(password && { password: decodeURIComponent(password) }),
     ...(protocol === 'rediss:' && { tls: {} }),
   };
-}
-
-/** Loaded lazily, because ioredis is not required with a user-supplied client. */
-async function loadConstructor(): Promise<RedisConstructor> {
-  try {
-    const client: object = await import('ioredis');
-    // Early 5.x releases have no named export.
-    const { Redis, default: defaultExport } = client as {
-      Redis?: RedisConstructor;
-      default: RedisConstructor;
-    };
-    return Redis ?? defaultExport;
-  } catch (cause) {
-    const message =
-      'nestjs-interlock/redis needs the package ioredis: install it with `npm install ioredis`.';
-    throw new BackendError(message, 'denied', { cause });
-  }
 }
 
 /** Resolves when the connection has closed, or after a timeout. */

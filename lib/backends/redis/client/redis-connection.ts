@@ -147,11 +147,11 @@ export class RedisConnection {
 
   private callByName<T>(client: RedisClient, request: ScriptRequest<T>): Promise<T> {
     const { script, keys, args, parse } = request;
-    const repeated = this.trackResend();
+    const wasResent = this.trackResend();
     const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...args);
     return reply.then(
-      (answer) => parse(answer, repeated),
-      (error: unknown) => this.recover(request, error, repeated),
+      (answer) => parse(answer, wasResent),
+      (error: unknown) => this.recover(request, error, wasResent),
     );
   }
 
@@ -180,16 +180,16 @@ export class RedisConnection {
   private readonly recover = async <T>(
     request: ScriptRequest<T>,
     failure: unknown,
-    repeated: WasResent,
+    wasResent: WasResent,
   ): Promise<T> => {
     const what = `${request.verb} ${request.key}`.trimEnd();
     const { client, servers } = this;
     if (isDemoted(failure)) this.leaveDemotedServer();
-    const wasRepeated = repeated();
-    if (!isMissingScript(failure)) throw redisError(what, servers.address, failure, wasRepeated);
+    const wasResentBefore = wasResent();
+    if (!isMissingScript(failure)) throw redisError(what, servers.address, failure, wasResentBefore);
     // Before a resend, another server that had the script may have executed it.
-    const again = this.trackResend();
-    const repeatedNow = (): boolean => wasRepeated || again();
+    const wasEvalResent = this.trackResend();
+    const wasEitherResent = (): boolean => wasResentBefore || wasEvalResent();
     let reply: unknown;
     try {
       const notSent = notWritableError(client);
@@ -197,9 +197,9 @@ export class RedisConnection {
       const { script, keys, args } = request;
       reply = await client.eval(script.source, keys.names.length, ...keys.names, ...args);
     } catch (error) {
-      throw redisError(what, servers.address, error, repeatedNow());
+      throw redisError(what, servers.address, error, wasEitherResent());
     }
-    return request.parse(reply, repeatedNow);
+    return request.parse(reply, wasEitherResent);
   };
 
   async scan(node: RedisNode, cursor: string, pattern: string, size: string): Promise<[string, string[]]> {

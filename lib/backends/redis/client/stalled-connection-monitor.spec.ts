@@ -39,9 +39,9 @@ async function simulateTraffic(
 }
 
 test.each([
-  ['a question that nobody answers', '01000000', '00000000'],
-  ['questions that nobody answers', '01111111', '00000000'],
-  ['a question after a long pause', '100000000100000', '100000000000000'],
+  ['an unanswered request', '01000000', '00000000'],
+  ['several unanswered requests', '01111111', '00000000'],
+  ['an unanswered request following a long idle period', '100000000100000', '100000000000000'],
 ])('closes the connection once after %s', async (_, sent, received) => {
   const { clock, client } = watched();
   const stream = client.stream as FakeStream;
@@ -51,10 +51,10 @@ test.each([
 });
 
 test.each([
-  ['one that is not used', '00000000', '00000000'],
-  ['one that answers', '01111111', '01111111'],
-  ['one that answers slowly', '0100000010000000', '0000010000001000'],
-  ['one that speaks, though not in answer', '0100000000', '0001000100'],
+  ['an idle connection', '00000000', '00000000'],
+  ['a responsive connection', '01111111', '01111111'],
+  ['a slow connection', '0100000010000000', '0000010000001000'],
+  ['a connection that receives only pushes', '0100000000', '0001000100'],
 ])('keeps %s', async (_, sent, received) => {
   const { clock, client } = watched();
   const stream = client.stream as FakeStream;

@@ -10,6 +10,7 @@ import {
   type Subscription,
   type Listener,
 } from './subscription.js';
+import { evictOldest } from '../../../common/evict-oldest.js';
 
 /** Copies of a message arrive within milliseconds of each other. */
 const DEDUPLICATION_WINDOW = 4_096;
@@ -34,11 +35,11 @@ export class ClusterSubscription implements Subscription {
   private isDenied = false;
   private closed = false;
   /** Recent messages, for deduplication. */
-  private readonly heard = new Set<string>();
+  private readonly recent = new Set<string>();
   private readonly onMessage = (channel: string, message: string): void => {
-    if (channel !== this.listener.channel || this.heard.has(message)) return;
-    this.heard.add(message);
-    if (this.heard.size > DEDUPLICATION_WINDOW) this.heard.delete(this.heard.values().next().value ?? '');
+    if (channel !== this.listener.channel || this.recent.has(message)) return;
+    this.recent.add(message);
+    evictOldest(this.recent, DEDUPLICATION_WINDOW);
     this.listener.receive(message);
   };
 

@@ -18,3 +18,8 @@ export function batchesOf<T>(items: readonly T[], slotOf: (item: T) => number): 
   }
   return batches;
 }
+
+/** Names a batch in messages. */
+export function describeBatch(keys: readonly string[]): string {
+  return keys.length === 1 ? (keys[0] ?? '') : `${keys.length} locks`;
+}

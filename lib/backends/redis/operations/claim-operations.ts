@@ -53,7 +53,7 @@ export class ClaimOperations {
       script: releaseScript,
       keys,
       args: lingerMs > 0 ? [owner, String(lingerMs)] : [owner],
-      parse: (reply, repeated) => releaseOutcome(reply, key, repeated()),
+      parse: (reply, wasResent) => releaseOutcome(reply, key, wasResent()),
       othersFirst: clock.now() - sentAtMs > SHORT_HOLD_MS,
     });
   }
@@ -157,11 +157,11 @@ export class ClaimOperations {
       script: releaseAndClaimScript,
       keys: this.lockAndFence.of(key),
       args,
-      parse: (reply, repeated): Grant | Promise<Grant | Place> => {
+      parse: (reply, wasResent): Grant | Promise<Grant | Place> => {
         isReleased = true;
         // Resume the new holder before the previous one.
         const isGranted = isClockFence(reply) || Number(reply) > 1;
-        void RESOLVED.then(() => nextTick(settleRelease, isGranted ? 1 : reply, repeated()));
+        void RESOLVED.then(() => nextTick(settleRelease, isGranted ? 1 : reply, wasResent()));
         if (isGranted) return this.toGrant(claim, reply, sentAtMs, place);
         // Released, but another waiter was first.
         connection.assertOpen();

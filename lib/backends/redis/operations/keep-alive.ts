@@ -4,7 +4,7 @@ import type { Heartbeat } from '../../shared/notification-router.js';
 import type { RedisConnection } from '../client/redis-connection.js';
 import { renewScript, heartbeatScript } from '../scripts/redis-script.js';
 import type { Replication } from '../servers/replication.js';
-import { batchesOf } from './batches.js';
+import { batchesOf, describeBatch } from './batches.js';
 import type { ClaimFormat } from './claim-format.js';
 import { lockName } from './key-names.js';
 import { StepKeys } from './step-keys.js';
@@ -66,7 +66,7 @@ export class KeepAlive {
     const names = grants.map(({ claim }) => lockName(claim.key));
     names.push(...grants.flatMap(({ claim }) => servers.migrationKeys(claim.key, claim.mode)));
     const leases = grants.flatMap(({ claim }) => [claim.owner, String(claim.ttlMs)]);
-    const what = nameOf(grants.map(({ claim }) => claim.key));
+    const what = describeBatch(grants.map(({ claim }) => claim.key));
     const outcomes = await connection.run({
       verb: 'renew',
       key: what,
@@ -87,7 +87,7 @@ export class KeepAlive {
     const sentAtMs = connection.clock.now();
     return connection.run({
       verb: 'refresh the wait queue entry for',
-      key: nameOf(claims.map(({ key }) => key)),
+      key: describeBatch(claims.map(({ key }) => key)),
       script: heartbeatScript,
       keys: new StepKeys(names),
       args: [String(Math.round(aliveForMs)), ...entries],
@@ -107,9 +107,4 @@ export class KeepAlive {
   private recordHeartbeat(claims: readonly Claim[], heartbeat: Heartbeat): void {
     for (const { owner } of claims) this.connection.notifications.recordHeartbeat(owner, heartbeat);
   }
-}
-
-/** Describes a batch for messages. */
-function nameOf(keys: readonly string[]): string {
-  return keys.length === 1 ? (keys[0] ?? '') : `${keys.length} locks`;
 }

@@ -9,7 +9,7 @@ export interface ScriptRequest<T = unknown> {
   readonly script: RedisScript;
   readonly keys: StepKeys;
   readonly args: readonly string[];
-  readonly parse: (reply: unknown, repeated: WasResent) => T | Promise<T>;
+  readonly parse: (reply: unknown, wasResent: WasResent) => T | Promise<T>;
   /** Asks the server to deliver the script's notifications before its reply, if the client allows it. */
   readonly othersFirst?: boolean;
 }

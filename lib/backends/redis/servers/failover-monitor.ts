@@ -2,9 +2,10 @@ import { peerOf } from '../client/supplied-client.js';
 import { closeClient } from '../client/create-client.js';
 import { isConnected, knownOptions, type RedisNode } from '../client/redis-client.js';
 import { sentinelConnection, sentinelsOf } from './sentinels.js';
+import { backoffMs } from '../../../common/backoff.js';
 
 const CHANNEL = '+switch-master';
-const SLOWEST_RETRY_MS = 5000;
+const RECONNECT_BACKOFF = { initialMs: 100, maxMs: 5000 };
 
 /**
  * Disconnects from the old primary as soon as any Sentinel announces a failover. The old primary keeps serving for
@@ -23,7 +24,7 @@ export class FailoverMonitor {
   constructor(private readonly client: RedisNode) {
     this.subscribers = sentinelsOf(client).map((address) =>
       sentinelConnection(client, address, {
-        retryStrategy: (attempt: number) => Math.min(SLOWEST_RETRY_MS, 100 * 2 ** Math.min(attempt, 10)),
+        retryStrategy: (attempt: number) => backoffMs(RECONNECT_BACKOFF, attempt),
       }),
     );
     for (const subscriber of this.subscribers) this.listen(subscriber);
