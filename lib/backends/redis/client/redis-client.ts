@@ -1,5 +1,6 @@
 import { LockConfigurationError } from '../../../common/errors.js';
 import type { RedisLockSettings } from '../redis-settings.js';
+import { seedNodesOf } from './driver-internals.js';
 
 /** The required subset of an ioredis 5 or 6 client, standalone or cluster. */
 interface Commands {
@@ -185,17 +186,6 @@ export function usesTls(client: RedisClient): boolean {
   return Boolean(tls ?? redisOptions?.tls);
 }
 
-export function usesResp3({ condition }: RedisNode): boolean {
-  return typeof condition === 'object' && condition !== null && 'protocol' in condition
-    ? condition.protocol === 3
-    : false;
-}
-
-export function databaseOf({ condition }: RedisNode): number {
-  const { select } = (condition ?? {}) as { readonly select?: number };
-  return select ?? 0;
-}
-
 /** The client applies this prefix to keys, but not to SCAN patterns. */
 export function keyPrefixOf(client: RedisClient): string {
   return String(knownOptions(client).keyPrefix ?? '');
@@ -203,10 +193,7 @@ export function keyPrefixOf(client: RedisClient): string {
 
 /** Returns the address for messages, without credentials. */
 export function addressOf(client: RedisClient): string {
-  if (isCluster(client)) {
-    const { startupNodes } = client as { startupNodes?: readonly unknown[] };
-    return (startupNodes ?? []).map(formatAddress).join(', ') || 'cluster';
-  }
+  if (isCluster(client)) return seedNodesOf(client).map(formatAddress).join(', ') || 'cluster';
   const { host, port, path, sentinels, name } = knownOptions(client);
   if (sentinels) return `${name ?? ''} (by the Sentinels ${sentinels.map(formatAddress).join(', ')})`;
   return path || `${host ?? 'localhost'}:${port ?? 6379}`;

@@ -10,6 +10,7 @@ import { NodeRedisAdapter } from './node-redis/node-redis-adapter.js';
 import { NodeRedisClusterAdapter } from './node-redis/cluster-adapter.js';
 import { NodeRedisSentinelAdapter } from './node-redis/sentinel-adapter.js';
 import { isRedisClient, type RedisClient, type RedisNode } from './redis-client.js';
+import { slotMapOf } from './driver-internals.js';
 
 /** A user-supplied ioredis or node-redis client. */
 export type SuppliedClient = RedisClient | NodeRedisClient;
@@ -27,7 +28,7 @@ export function assertSupportedVersion(client: SuppliedClient): void {
       'redis() supports `createSentinel` clients from redis 6 onwards: upgrade the package, or use redis({ sentinels, name }).',
     );
   }
-  if (isNodeRedisCluster(client) && !client._slots) {
+  if (isNodeRedisCluster(client) && !slotMapOf(client)) {
     throw new LockConfigurationError(
       'redis() supports `createCluster` clients from redis 5.1 onwards: upgrade the package, or use redis({ cluster: [address] }).',
     );

@@ -2,15 +2,15 @@
 import type { Clock, Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { closeClient } from '../client/create-client.js';
-import { usesResp3, type RedisCluster, type RedisNode } from '../client/redis-client.js';
+import type { RedisCluster, RedisNode } from '../client/redis-client.js';
 import {
-  forgetSubscription,
   unsubscribeQuietly,
   subscriberConnection,
   type Subscription,
   type Listener,
 } from './subscription.js';
 import { evictOldest } from '../../../common/evict-oldest.js';
+import { forgetSubscription, usesResp3 } from '../client/driver-internals.js';
 
 /** Copies of a message arrive within milliseconds of each other. */
 const DEDUPLICATION_WINDOW = 4_096;

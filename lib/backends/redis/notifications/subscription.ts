@@ -2,7 +2,8 @@
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import type { OutageReporter } from '../client/outage-reporter.js';
 import { MINIMAL_HANDSHAKE, closeClient, DISCONNECT_TIMEOUT_MS } from '../client/create-client.js';
-import { isConnected, usesResp3, type RedisNode } from '../client/redis-client.js';
+import { isConnected, type RedisNode } from '../client/redis-client.js';
+import { forgetSubscription, usesResp3 } from '../client/driver-internals.js';
 
 export interface Listener {
   readonly channel: string;
@@ -122,11 +123,4 @@ export function unsubscribeQuietly(connection: RedisNode, channel: string): Prom
     () => undefined,
     () => undefined,
   );
-}
-
-export function forgetSubscription({ condition }: RedisNode, channel: string): void {
-  const { subscriber } = (condition ?? {}) as {
-    subscriber?: false | { del?(kind: string, name: string): void };
-  };
-  if (subscriber) subscriber.del?.('subscribe', channel);
 }

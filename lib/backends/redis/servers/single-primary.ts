@@ -12,6 +12,7 @@ import { PROBE_KEY, canAccessTogether } from './key-access-probe.js';
 import { SlotFences } from './slot-fences.js';
 import { slotOf } from './slots.js';
 import { checkServer } from './start-check.js';
+import { failedCommandOf } from '../client/driver-internals.js';
 
 /** The topology with one primary at a time: a fixed address, or the server that the Sentinels name. */
 export class SinglePrimary implements RedisServers {
@@ -36,7 +37,7 @@ export class SinglePrimary implements RedisServers {
 
   /** If SELECT fails after a reconnect, the client would silently continue in database 0. */
   private readonly onError = (error: Error): void => {
-    if (isSelectError(error)) this.client.stream?.destroy(error);
+    if (failedCommandOf(error) === 'select') this.client.stream?.destroy(error);
   };
 
   constructor(
@@ -140,8 +141,4 @@ export class SinglePrimary implements RedisServers {
     if (health.state === 'down') return health;
     return downStatus(address, new Error('it responds, but this process is still reconnecting'), health.role);
   }
-}
-
-function isSelectError(error: Error): boolean {
-  return 'command' in error && (error.command as { readonly name?: string }).name === 'select';
 }

@@ -1,11 +1,12 @@
 /** Checks a server's version, role, database, ACL and clock at startup. */
 import { BackendError } from '../../../spi/backend-error.js';
-import { databaseOf, type RedisNode } from '../client/redis-client.js';
+import type { RedisNode } from '../client/redis-client.js';
 import { codeOf, messageOf } from '../redis-error.js';
 import { checkAclScript, allScripts } from '../scripts/redis-script.js';
 import { lockName } from '../operations/key-names.js';
 import { PROBE_KEY } from './key-access-probe.js';
 import { assertUsable, warningsOf, parseInfo, type RedisMode } from './redis-server-info.js';
+import { databaseOf } from '../client/driver-internals.js';
 
 /** Generous, because the response may be delayed. */
 const CLOCK_TOLERANCE_MS = 10_000;

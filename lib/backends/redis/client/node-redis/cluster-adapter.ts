@@ -4,14 +4,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf, NotSent } from '../../redis-error.js';
 import { slotOf } from '../../servers/slots.js';
 import type { KnownOptions, RedisCluster } from '../redis-client.js';
-import {
-  optionsOf,
-  type NodeRedisCluster,
-  type NodeRedisClusterOptions,
-  type NodeRedisMember,
-  type NodeRedisSingle,
+import type {
+  NodeRedisCluster,
+  NodeRedisClusterOptions,
+  NodeRedisMember,
+  NodeRedisSingle,
 } from './node-redis-client.js';
 import { knownOptionsOf, NodeRedisAdapter, sendOptions } from './node-redis-adapter.js';
+import { optionsOf, slotMapOf } from '../driver-internals.js';
 
 /** The server did not execute the command, so it is safe to send again. */
 const REDIRECTION = /^(MOVED|ASK|TRYAGAIN) /;
@@ -168,7 +168,10 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
     const { client } = this;
     const informed = await this.findUpToDateNode();
     // The next refresh retries after a failure.
-    if (informed) await client._slots?.rediscover(informed).catch(() => undefined);
+    if (informed)
+      await slotMapOf(client)
+        ?.rediscover(informed)
+        .catch(() => undefined);
     await this.connectPrimaries().catch(() => undefined);
     const current = new Set([...client.masters, ...client.replicas].map((member) => member.client));
     for (const [gone, adapter] of this.adapters) {

@@ -52,14 +52,12 @@ export interface NodeRedisCluster extends NodeRedisClient {
     args: readonly string[],
     options: SendOptions,
   ): Promise<unknown>;
-  readonly _slots?: { rediscover(startWith: NodeRedisSingle): Promise<unknown> };
   on(event: string, listener: (error: Error) => void): unknown;
   off(event: string, listener: (error: Error) => void): unknown;
 }
 
 /** The result of `createSentinel`. */
 export interface NodeRedisSentinel extends NodeRedisClient {
-  _execute<T>(isReadonly: false, use: (primary: NodeRedisSingle) => Promise<T>): Promise<T>;
   on(event: string, listener: (error: Error) => void): unknown;
   off(event: string, listener: (error: Error) => void): unknown;
 }
@@ -119,15 +117,4 @@ export function isNodeRedisCluster(client: NodeRedisClient): client is NodeRedis
 
 export function isNodeRedisSentinel(client: NodeRedisClient): client is NodeRedisSentinel {
   return 'acquire' in client;
-}
-
-export function optionsOf(client: NodeRedisClient): object {
-  if (!('duplicate' in client)) return {};
-  let options: object = {};
-  const constructor = function (given: object): void {
-    options = given;
-  };
-  const likeIt = Object.create(client, { constructor: { value: constructor } }) as object;
-  (Object.create(likeIt) as { duplicate(): unknown }).duplicate();
-  return options;
 }

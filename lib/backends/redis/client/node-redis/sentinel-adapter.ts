@@ -1,12 +1,8 @@
 /** Adapts a node-redis Sentinel client to the ioredis interface. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  optionsOf,
-  type NodeRedisSentinel,
-  type NodeRedisSentinelOptions,
-  type NodeRedisSingle,
-} from './node-redis-client.js';
+import type { NodeRedisSentinel, NodeRedisSentinelOptions, NodeRedisSingle } from './node-redis-client.js';
 import { knownOptionsOf, NodeRedisAdapter, type DuplicateOptions } from './node-redis-adapter.js';
+import { optionsOf, primaryOf } from '../driver-internals.js';
 
 const RETRY_DELAY_MS = 50;
 /** Number of lookups that must return the former primary before it is accepted. */
@@ -79,7 +75,7 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     let rechecks = forceLookup ? MAX_RECHECKS : 0;
     let found: NodeRedisSingle | undefined;
     while (!this.isDetached && this.sentinels.isOpen) {
-      found = await this.primary(forceLookup).catch(() => undefined);
+      found = await primaryOf<NodeRedisSingle>(this.sentinels, forceLookup).catch(() => undefined);
       if (found && (found !== this.client || rechecks-- === 0)) break;
       await sleep(RETRY_DELAY_MS);
     }
@@ -88,15 +84,6 @@ export class NodeRedisSentinelAdapter extends NodeRedisAdapter {
     super.detach();
     this.attach(found);
     if (found.isReady) this.emit('ready');
-  }
-
-  private primary(forceLookup: boolean): Promise<NodeRedisSingle> {
-    let hasAsked = !forceLookup;
-    return this.sentinels._execute(false, async (client) => {
-      if (hasAsked) return client;
-      hasAsked = true;
-      throw new Error('READONLY');
-    });
   }
 }
 

@@ -1,0 +1,90 @@
+/** Canaries: each fails if a driver upgrade changes an undocumented API that the backend uses. */
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { Cluster, Redis } from 'ioredis';
+import { createCluster, createSentinel } from 'redis';
+import {
+  databaseOf,
+  failedCommandOf,
+  forgetSubscription,
+  optionsOf,
+  primaryOf,
+  seedNodesOf,
+  slotMapOf,
+  usesResp3,
+} from '../../../lib/backends/redis/client/driver-internals.js';
+import type { NodeRedisSingle } from '../../../lib/backends/redis/client/node-redis/node-redis-client.js';
+import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+
+let server: RedisServer;
+beforeAll(async () => {
+  server = await RedisServer.start();
+});
+afterAll(() => server.stop());
+
+describe('ioredis', () => {
+  const clients: Redis[] = [];
+  afterEach(() => clients.splice(0).forEach((client) => client.disconnect()));
+
+  async function connect(options: object = {}): Promise<Redis> {
+    const client = new Redis({ port: server.port, lazyConnect: true, ...options });
+    clients.push(client);
+    await client.connect();
+    return client;
+  }
+
+  it.each([2, 3])('exposes that RESP%i was negotiated', async (protocol) => {
+    expect(usesResp3(await connect({ protocol }))).toBe(protocol === 3);
+  });
+
+  it('exposes the selected database', async () => {
+    expect(databaseOf(await connect({ db: 2 }))).toBe(2);
+  });
+
+  it('does not resubscribe to a forgotten channel', async () => {
+    const client = await connect();
+    await client.subscribe('kept', 'forgotten');
+    forgetSubscription(client, 'forgotten');
+    client.disconnect(true);
+    await once(client, 'ready');
+    await client.ping();
+    expect(await server.call('PUBSUB', 'CHANNELS')).toEqual(['kept']);
+  });
+
+  it('attaches the failed command to a reply error', async () => {
+    const client = await connect();
+    expect(await client.select(9999).catch(failedCommandOf)).toBe('select');
+  });
+
+  it("exposes a cluster's seed nodes", () => {
+    expect(seedNodesOf(new Cluster([server.url], { lazyConnect: true }))).toEqual([server.url]);
+  });
+});
+
+describe('node-redis', () => {
+  it("exposes a cluster's options and slot rediscovery", () => {
+    const options = { rootNodes: [{ url: server.url }] };
+    const cluster = createCluster(options);
+    expect(optionsOf(cluster)).toMatchObject(options);
+    expect(typeof slotMapOf(cluster)?.rediscover).toBe('function');
+  });
+
+  it("exposes a Sentinel client's options and primary, also after a forced lookup", async () => {
+    const deployment = await RedisSentinelWorld.start();
+    const client = createSentinel({ name: deployment.name, sentinelRootNodes: [...deployment.sentinels] });
+    client.on('error', () => undefined);
+    try {
+      await client.connect();
+      expect(optionsOf(client)).toMatchObject({ name: deployment.name });
+      const { port } = await deployment.primary();
+      for (const forceLookup of [false, true]) {
+        const primary = await primaryOf<NodeRedisSingle>(client, forceLookup);
+        expect(primary.options?.socket?.port).toBe(port);
+      }
+    } finally {
+      await client.destroy();
+      await deployment.stop();
+    }
+  });
+});
