@@ -14,7 +14,7 @@ import {
   usesResp3,
 } from '../../../lib/backends/redis/client/driver-internals.js';
 import type { NodeRedisSingle } from '../../../lib/backends/redis/client/node-redis/node-redis-client.js';
-import { RedisSentinelWorld } from '../../support/servers/redis-sentinel.js';
+import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 
 let server: RedisServer;
@@ -71,7 +71,7 @@ describe('node-redis', () => {
   });
 
   it("exposes a Sentinel client's options and primary, also after a forced lookup", async () => {
-    const deployment = await RedisSentinelWorld.start();
+    const deployment = await RedisSentinelTopology.start();
     const client = createSentinel({ name: deployment.name, sentinelRootNodes: [...deployment.sentinels] });
     client.on('error', () => undefined);
     try {

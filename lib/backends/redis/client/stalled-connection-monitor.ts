@@ -43,7 +43,7 @@ export class StalledConnectionMonitor {
     if (!stream) return;
     const sample = this.samples.get(connection);
     if (!sample || stream !== sample.stream || stream.bytesRead !== sample.read) {
-      const seen = { stream, read: stream.bytesRead, written: stream.bytesWritten, silentLooks: 0 };
+      const seen = { stream, read: stream.bytesRead, written: stream.bytesWritten, stalledChecks: 0 };
       this.samples.set(connection, seen);
     } else if (expectsReply(connection, sample) && ++sample.stalledChecks === MAX_STALLED_CHECKS) {
       stream.destroy(new Error('the server has not responded for five seconds'));
