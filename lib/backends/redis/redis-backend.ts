@@ -236,9 +236,9 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   }
 
   /** @internal */
-  takeOver(claim: Claim, fence: bigint, stoodAtMs: number): Grant | undefined {
+  takeOver(claim: Claim, fence: bigint, heartbeatAtMs: number): Grant | undefined {
     const connection = this.running?.connection;
-    const grant = connection && handoffGrant(claim, fence, stoodAtMs, connection.clock.now());
+    const grant = connection && handoffGrant(claim, fence, heartbeatAtMs, connection.clock.now());
     if (grant) connection.notifications.forget(claim.owner);
     return grant;
   }

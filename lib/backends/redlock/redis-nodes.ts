@@ -78,9 +78,9 @@ class NodeConnector implements ConnectedNodes {
     const attempts = settings.nodes.map((config, index) => this.connect(config, index));
     await new Promise<void>((resolve) => {
       for (const attempt of attempts)
-        void attempt.then((isReached) => {
+        void attempt.then((isConnected) => {
           settled++;
-          if (isReached) reached++;
+          if (isConnected) reached++;
           if (settled === voters.length) resolve();
           else if (reached === quorum.majority) this.after(STARTUP_GRACE_MS, resolve);
         });
@@ -90,13 +90,13 @@ class NodeConnector implements ConnectedNodes {
       attempts.forEach((attempt, index) => {
         // The attempt may still be pending.
         if (!voters[index]?.currentSession)
-          void attempt.then((isReached) => this.onConnectResult(index, isReached));
+          void attempt.then((isConnected) => this.onConnectResult(index, isConnected));
       });
       return;
     }
-    const errors = voters.map(({ connectError }) => connectError).filter((trouble) => trouble !== undefined);
+    const errors = voters.map(({ connectError }) => connectError).filter((error) => error !== undefined);
     const isRetryable = errors.some(
-      (trouble) => !(trouble instanceof BackendError) || trouble.certainty === 'unknown',
+      (error) => !(error instanceof BackendError) || error.certainty === 'unknown',
     );
     throw new BackendError(
       `${reached} of ${voters.length} nodes can be used, and ${quorum.majority} are needed. ${errors.map(({ message }) => message).join(' ')}`,
@@ -169,16 +169,17 @@ class NodeConnector implements ConnectedNodes {
   }
 
   /** After startup: revalidates leases if the node connected, and otherwise retries. */
-  private onConnectResult(index: number, isReached: boolean, isReported = false): void {
+  private onConnectResult(index: number, isConnected: boolean, isReported = false): void {
     const { connectError } = this.voters[index] ?? {};
     if (this.isClosed) return;
-    if (isReached) return this.context.doubt();
+    if (isConnected) return this.context.doubt();
     if (connectError && !isReported) this.context.report(connectError);
     const config = this.settings.nodes[index];
     if (!config) return;
     this.after(
       RETRY_MS,
-      () => void this.connect(config, index).then((isThere) => this.onConnectResult(index, isThere, true)),
+      () =>
+        void this.connect(config, index).then((connected) => this.onConnectResult(index, connected, true)),
     );
   }
 

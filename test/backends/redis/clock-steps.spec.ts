@@ -20,17 +20,17 @@ const SLACK_MS = 15_000;
 
 describe('Redis server clock steps', () => {
   let shim: ClockShim;
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let backend: LockBackend;
 
   beforeEach(async () => {
     shim = await ClockShim.compile();
-    trial = await RedisFixture.over(await RedisServer.launch({ environment: shim.environment }));
-    ({ backend } = await trial.connect());
+    fixture = await RedisFixture.over(await RedisServer.launch({ environment: shim.environment }));
+    ({ backend } = await fixture.connect());
   });
   afterEach(async () => {
-    await trial.checkExpiries();
-    await trial.close();
+    await fixture.checkExpiries();
+    await fixture.close();
     await shim[Symbol.asyncDispose]();
   });
 
@@ -41,7 +41,7 @@ describe('Redis server clock steps', () => {
   ] as const;
 
   async function serverNowMs(): Promise<number> {
-    const [seconds, micros] = (await trial.admin.time()) as unknown as [number, number];
+    const [seconds, micros] = (await fixture.admin.time()) as unknown as [number, number];
     return Number(seconds) * 1_000 + Number(micros) / 1_000;
   }
 
@@ -50,11 +50,11 @@ describe('Redis server clock steps', () => {
     expect(Math.abs((await serverNowMs()) - Date.now() - byMs)).toBeLessThan(SLACK_MS);
   });
 
-  it.each(modes.flatMap((wish) => steps.map((step) => ({ ...wish, ...step }))))(
+  it.each(modes.flatMap((claimOptions) => steps.map((step) => ({ ...claimOptions, ...step }))))(
     '[38] expires a dead holder within its TTL ($mode, $step)',
-    async ({ byMs, step: _step, ...wish }) => {
-      await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
-      const next = trial.claim({ mode: 'exclusive', queue: true });
+    async ({ byMs, step: _step, ...claimOptions }) => {
+      await granted(backend, fixture.claim({ ...claimOptions, ttlMs: TTL_MS }));
+      const next = fixture.claim({ mode: 'exclusive', queue: true });
       await busy(backend, next);
       await shim.shift(byMs);
       const startMs = performance.now();
@@ -63,21 +63,21 @@ describe('Redis server clock steps', () => {
     },
   );
 
-  it.each(modes)('[21] back: a renewing holder keeps its lock ($mode)', async (wish) => {
-    const grant = await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
+  it.each(modes)('[21] back: a renewing holder keeps its lock ($mode)', async (claimOptions) => {
+    const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: TTL_MS }));
     await shim.shift(-HOUR_MS);
     for (let n = 0; n < 6; n++) {
       expect(await backend.renew([grant])).toEqual(['renewed']);
-      const place = await busy(backend, trial.claim());
+      const place = await busy(backend, fixture.claim());
       expect(place.busy.expiresInMs).toBeLessThanOrEqual(TTL_MS);
       await sleep(TTL_MS / 3);
     }
     expect(await backend.release(grant)).toBe('released');
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
   });
 
-  it.each(modes)('[21] forward: the holder learns that its lock is gone ($mode)', async (wish) => {
-    const grant = await granted(backend, trial.claim({ ...wish, ttlMs: TTL_MS }));
+  it.each(modes)('[21] forward: the holder learns that its lock is gone ($mode)', async (claimOptions) => {
+    const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: TTL_MS }));
     await shim.shift(HOUR_MS);
     expect(await backend.renew([grant])).toEqual(['gone']);
     expect(await backend.release(grant)).toBe('gone');
@@ -85,26 +85,26 @@ describe('Redis server clock steps', () => {
 
   it('[47] keeps fencing tokens increasing across steps, releases, modes and evictions', async () => {
     let last = 0n;
-    const rises = async (wish: object): Promise<Grant> => {
-      const grant = await granted(backend, trial.claim(wish));
+    const rises = async (claimOptions: object): Promise<Grant> => {
+      const grant = await granted(backend, fixture.claim(claimOptions));
       expect(grant.fence).toBeGreaterThan(last);
       last = grant.fence;
       return grant;
     };
     for (const byMs of [0, -HOUR_MS, HOUR_MS, 0, -HOUR_MS, -2 * HOUR_MS, HOUR_MS, -HOUR_MS]) {
       await shim.shift(byMs);
-      for (const wish of modes) await backend.release(await rises(wish));
+      for (const claimOptions of modes) await backend.release(await rises(claimOptions));
       await rises({ ttlMs: 60_000 });
       await backend.evict('trial:key');
     }
   });
 
   it.each(steps)('[37] skips a dead queue head after its heartbeat timeout ($step)', async ({ byMs }) => {
-    const { backend: dead } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    await busy(dead, trial.claim({ queue: true }));
+    const { backend: dead } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    await busy(dead, fixture.claim({ queue: true }));
     await dead.stop();
-    const next = waitFor(backend, trial.claim({ queue: true }));
+    const next = waitFor(backend, fixture.claim({ queue: true }));
     await until(async () => (await backend.inspect('trial:key'))?.waiting === 2, 'two places');
     await shim.shift(byMs);
     await backend.release(holder);
@@ -114,8 +114,8 @@ describe('Redis server clock steps', () => {
   });
 
   it('[36] back: preserves queue order', async () => {
-    const holder = await granted(backend, trial.claim());
-    const claims = [0, 1, 2].map(() => trial.claim({ queue: true }));
+    const holder = await granted(backend, fixture.claim());
+    const claims = [0, 1, 2].map(() => fixture.claim({ queue: true }));
     const places = [];
     for (const claim of claims) places.push(await busy(backend, claim));
     await shim.shift(-HOUR_MS);
@@ -123,16 +123,16 @@ describe('Redis server clock steps', () => {
       expect(await backend.stay?.(claims)).toEqual([false, false, false]);
       await sleep(300);
     }
-    const ears = places.map(listenTo);
+    const listeners = places.map(listenTo);
     await backend.release(holder);
-    await until(() => ears[0]!.hints > 0, 'a hint for the first');
+    await until(() => listeners[0]!.hints > 0, 'a hint for the first');
     expect(await places[1]!.retry()).not.toHaveProperty('fence');
     expect(await places[0]!.retry()).toHaveProperty('fence');
   });
 
   it('[36] forward: waiters rejoin the queue within one poll', async () => {
-    await granted(backend, trial.claim({ ttlMs: 2 * HOUR_MS }));
-    const claim = trial.claim({ queue: true });
+    await granted(backend, fixture.claim({ ttlMs: 2 * HOUR_MS }));
+    const claim = fixture.claim({ queue: true });
     const place = await busy(backend, claim);
     await shim.shift(HOUR_MS);
     expect(await backend.stay?.([claim])).toEqual([true]);
@@ -140,11 +140,11 @@ describe('Redis server clock steps', () => {
     expect((await backend.inspect('trial:key'))?.waiting).toBe(1);
   });
 
-  it.each(modes)('back: does not extend a lockDelay ($mode)', async (wish) => {
-    const { backend: delaying } = await trial.connect(redis(trial.server.url, { lockDelay: '3s' }));
-    await granted(delaying, trial.claim({ ...wish, ttlMs: 300 }));
+  it.each(modes)('back: does not extend a lockDelay ($mode)', async (claimOptions) => {
+    const { backend: delaying } = await fixture.connect(redis(fixture.server.url, { lockDelay: '3s' }));
+    await granted(delaying, fixture.claim({ ...claimOptions, ttlMs: 300 }));
     await sleep(400);
-    const next = trial.claim({ queue: true });
+    const next = fixture.claim({ queue: true });
     expect((await busy(delaying, next)).busy.holder).toBeUndefined();
     await shim.shift(-HOUR_MS);
     const startMs = performance.now();
@@ -154,7 +154,7 @@ describe('Redis server clock steps', () => {
   });
 
   it('back: a claim that was abandoned stays refused', async () => {
-    const claim = trial.claim();
+    const claim = fixture.claim();
     await backend.abandon(claim);
     await shim.shift(-HOUR_MS);
     await expect(backend.claim(claim)).rejects.toMatchObject({ certainty: 'denied' });

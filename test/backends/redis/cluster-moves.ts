@@ -14,31 +14,31 @@ export const modes = [
 
 /** Slot migration and failover tests, shared by both drivers. */
 export function testMoves(
-  trial: BackendFixture,
-  world: () => RedisClusterTopology,
+  fixture: BackendFixture,
+  topology: () => RedisClusterTopology,
   connect: () => Promise<Client>,
 ): void {
   it('[45] follows a migrated slot in every operation', async () => {
     const { backend } = await connect();
-    for (const wish of modes) {
-      const slot = await world().slotOf('{trial:key}');
+    for (const claimOptions of modes) {
+      const slot = await topology().slotOf('{trial:key}');
       const move = async (): Promise<void> => {
-        const from = await world().primaryOf(slot);
-        const [to] = (await world().primaries()).filter((server) => server !== from);
-        await world().moveSlot(slot, to!);
+        const from = await topology().primaryOf(slot);
+        const [to] = (await topology().primaries()).filter((server) => server !== from);
+        await topology().moveSlot(slot, to!);
       };
-      const grant = await granted(backend, trial.claim(wish));
+      const grant = await granted(backend, fixture.claim(claimOptions));
       await move();
       expect(await backend.renew([grant])).toEqual(['renewed']);
       await move();
       expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
       await move();
-      const waiter = trial.claim({ queue: true });
+      const waiter = fixture.claim({ queue: true });
       const place = await busy(backend, waiter);
-      const ear = listenTo(place);
+      const listener = listenTo(place);
       await move();
       expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints > 0, 'the hint');
+      await until(() => listener.hints > 0, 'the hint');
       const next = (await place.retry()) as Grant;
       expect(next.fence).toBeGreaterThan(grant.fence);
       await move();
@@ -47,19 +47,19 @@ export function testMoves(
     }
   });
 
-  it.each(modes)('[45] never reports a migrating $mode lock as lost or free', async (wish) => {
+  it.each(modes)('[45] never reports a migrating $mode lock as lost or free', async (claimOptions) => {
     const { backend } = await connect();
-    const grant = await granted(backend, trial.claim({ ...wish, key: 'trial:moving' }));
-    const slot = await world().slotOf('{trial:moving}');
-    const from = await world().primaryOf(slot);
-    const [to] = (await world().primaries()).filter((server) => server !== from);
-    const move = await world().beginMove(slot, to!);
+    const grant = await granted(backend, fixture.claim({ ...claimOptions, key: 'trial:moving' }));
+    const slot = await topology().slotOf('{trial:moving}');
+    const from = await topology().primaryOf(slot);
+    const [to] = (await topology().primaries()).filter((server) => server !== from);
+    const move = await topology().beginMove(slot, to!);
     const names = (await from.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)) as string[];
     for (const name of [undefined, ...names]) {
       if (name) await move.moveKeys([name]);
       const outcome = await backend.renew([grant]).catch(() => ['unknown']);
       expect(outcome).not.toEqual(['gone']);
-      const rival = trial.claim({ key: 'trial:moving' });
+      const rival = fixture.claim({ key: 'trial:moving' });
       const answer = await backend.claim(rival).catch((error: unknown) => error);
       expect(answer).not.toHaveProperty('fence');
       if (answer instanceof Error) expect(answer.name).toBe('BackendError');
@@ -69,20 +69,20 @@ export function testMoves(
     await move.finish();
     expect(await backend.renew([grant])).toEqual(['renewed']);
     expect(await backend.release(grant)).toBe('released');
-    await granted(backend, trial.claim({ key: 'trial:moving' }));
+    await granted(backend, fixture.claim({ key: 'trial:moving' }));
   });
 
   it('[45] loads the scripts on a promoted primary', async () => {
     const { backend, doubts } = await connect();
-    const grant = await granted(backend, trial.claim());
-    const place = await busy(backend, trial.claim({ queue: true }));
-    const ear = listenTo(place);
-    const before = await world().primaryOf('{trial:key}');
+    const grant = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
+    const listener = listenTo(place);
+    const before = await topology().primaryOf('{trial:key}');
     await before.call('WAIT', 1, 1000);
-    await world().failOver(before);
+    await topology().failOver(before);
     expect(await backend.renew([grant])).toEqual(['renewed']);
     await until(() => doubts.includes(undefined), 'the doubt');
-    await until(() => ear.hints > 0, 'a hint for who waits');
+    await until(() => listener.hints > 0, 'a hint for who waits');
     expect(await backend.release(grant)).toBe('released');
     const next = (await place.retry()) as Grant;
     expect(next.fence).toBeGreaterThan(grant.fence);
@@ -90,13 +90,13 @@ export function testMoves(
 
   it('[45] continues on the replica of a dead primary', async () => {
     const { backend, doubts } = await connect();
-    const victim = await world().primaryOf('{trial:key}');
-    const replica = await world().replicaOf(victim);
-    const grant = await granted(backend, trial.claim());
-    const next = waitForThroughErrors(backend, trial.claim({ queue: true }));
+    const victim = await topology().primaryOf('{trial:key}');
+    const replica = await topology().replicaOf(victim);
+    const grant = await granted(backend, fixture.claim());
+    const next = waitForThroughErrors(backend, fixture.claim({ queue: true }));
     await victim.call('WAIT', 1, 1000);
     await victim.kill();
-    await world().untilPromoted(replica);
+    await topology().untilPromoted(replica);
     await until(() => doubts.includes(undefined), 'the doubt');
     await until(
       async () => (await backend.release(grant).catch(() => 'failed')) === 'released',
@@ -107,12 +107,12 @@ export function testMoves(
 
   it('[45] leaves a paused primary after a failover', async () => {
     const { backend } = await connect();
-    const victim = await world().primaryOf('{trial:key}');
-    const replica = await world().replicaOf(victim);
-    const grant = await granted(backend, trial.claim());
+    const victim = await topology().primaryOf('{trial:key}');
+    const replica = await topology().replicaOf(victim);
+    const grant = await granted(backend, fixture.claim());
     await victim.call('WAIT', 1, 1000);
     victim.freeze();
-    await world().untilPromoted(replica);
+    await topology().untilPromoted(replica);
     const renewed = async (): Promise<boolean> => {
       const silence = sleep(200, ['unknown']);
       return (await Promise.race([backend.renew([grant]).catch(() => ['failed']), silence]))[0] === 'renewed';
@@ -122,11 +122,11 @@ export function testMoves(
 
   it('[14] receives notifications through other nodes when one stops delivering', async () => {
     const { backend } = await connect();
-    const holder = await granted(backend, trial.claim());
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const holder = await granted(backend, fixture.claim());
+    const listener = listenTo(await busy(backend, fixture.claim({ queue: true })));
     const listening = async (): Promise<RedisServer[]> => {
       const found: RedisServer[] = [];
-      for (const server of world().servers) {
+      for (const server of topology().servers) {
         if (!server.alive) continue;
         const channels = (await server.call('PUBSUB', 'CHANNELS', '*')) as string[];
         if (channels.length > 0) found.push(server);
@@ -136,9 +136,9 @@ export function testMoves(
     const [first] = await listening();
     await first!.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
     await until(async () => (await listening()).length < 3, 'the end of a subscription');
-    const { hints } = ear;
+    const { hints } = listener;
     await backend.release(holder);
-    await until(() => ear.hints > hints, 'a hint over the others');
+    await until(() => listener.hints > hints, 'a hint over the others');
   });
 }
 

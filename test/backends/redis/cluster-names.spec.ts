@@ -8,42 +8,42 @@ import type { RedisClusterTopology } from '../../support/servers/redis-cluster.j
 import { granted, until } from '../../support/backends/redis-fixture.js';
 
 describe('a cluster whose nodes announce their names', () => {
-  const trial = new BackendFixture();
+  const fixture = new BackendFixture();
   let certificate: Certificate;
-  let world: RedisClusterTopology;
+  let topology: RedisClusterTopology;
   beforeAll(async () => {
     certificate = await Certificate.issue('DNS:localhost');
-    world = await clusterWithNames(certificate);
+    topology = await clusterWithNames(certificate);
   });
-  afterEach(() => trial.stopAll());
+  afterEach(() => fixture.stopAll());
   afterAll(async () => {
-    await world.stop();
+    await topology.stop();
     await certificate.remove();
   });
 
   it.each(['redis', 'rediss'])('lists each node once, by name, over %s://', async (scheme) => {
     const add = scheme === 'rediss' ? TLS : 0;
-    const [first] = world.servers;
-    const { backend } = await trial.start(
+    const [first] = topology.servers;
+    const { backend } = await fixture.start(
       redis({
         cluster: [`${scheme}://localhost:${first!.port + add}`],
         ...(add && { redisOptions: { tls: { ca: await certificate.read() } } }),
       }),
     );
-    for (let n = 0; n < 9; n++) await granted(backend, trial.claim({ key: `${scheme}:${n}` }));
-    const told = (nodes: readonly NodeHealth[]): string[] =>
+    for (let n = 0; n < 9; n++) await granted(backend, fixture.claim({ key: `${scheme}:${n}` }));
+    const notified = (nodes: readonly NodeHealth[]): string[] =>
       nodes.map(({ node, state, error }) => `${node} ${error ?? state}`).sort();
-    const all = world.servers.map(({ port }) => port + add);
-    expect(told(await backend.nodes())).toEqual(all.map((port) => `localhost:${port} up`).sort());
+    const all = topology.servers.map(({ port }) => port + add);
+    expect(notified(await backend.nodes())).toEqual(all.map((port) => `localhost:${port} up`).sort());
 
-    const primaries = await world.primaries();
-    const replica = world.servers.find((server) => !primaries.includes(server));
+    const primaries = await topology.primaries();
+    const replica = topology.servers.find((server) => !primaries.includes(server));
     await replica!.kill();
     const name = `localhost:${replica!.port + add}`;
     const isTold = async (): Promise<boolean> =>
       (await backend.nodes()).some(({ node, state }) => node === name && state === 'down');
     await until(isTold, 'the dead one is told by its name');
     expect(await backend.nodes()).toHaveLength(all.length);
-    await world.heal();
+    await topology.heal();
   });
 });

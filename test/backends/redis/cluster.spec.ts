@@ -16,50 +16,50 @@ import { modes, testMoves } from './cluster-moves.js';
 import { busy, failureOf, granted, listenTo, until } from '../../support/backends/redis-fixture.js';
 
 describe('locks on a Redis cluster', () => {
-  const trial = new BackendFixture();
-  let world: RedisClusterTopology;
+  const fixture = new BackendFixture();
+  let topology: RedisClusterTopology;
   beforeAll(async () => {
-    world = await RedisClusterTopology.start();
+    topology = await RedisClusterTopology.start();
   });
   afterEach(async () => {
-    await trial.stopAll();
-    await world.heal();
-    for (const primary of await world.primaries()) await primary.call('FLUSHALL');
+    await fixture.stopAll();
+    await topology.heal();
+    for (const primary of await topology.primaries()) await primary.call('FLUSHALL');
   });
-  afterAll(() => world.stop());
+  afterAll(() => topology.stop());
 
-  const connect = (): Promise<Client> => trial.start(redis({ cluster: world.nodes }));
+  const connect = (): Promise<Client> => fixture.start(redis({ cluster: topology.nodes }));
 
   it('stores one fencing token per slot and continues above it', async () => {
     const { backend } = await connect();
     const ahead = BigInt(Date.now() + 3_600_000) * 1_000n;
     for (let i = 0; i < 300; i++) {
-      const grant = await granted(backend, trial.claim({ key: `trial:${i}` }));
+      const grant = await granted(backend, fixture.claim({ key: `trial:${i}` }));
       await backend.release(grant);
     }
-    const names = await namesOn(await world.primaries());
-    const slots = new Set(await Promise.all(names.map((name) => world.slotOf(name))));
+    const names = await namesOn(await topology.primaries());
+    const slots = new Set(await Promise.all(names.map((name) => topology.slotOf(name))));
     expect(names.every((name) => /^\{trial#\d+\}:fence$/.test(name))).toBe(true);
     expect(names).toHaveLength(slots.size);
 
-    const slot = await world.slotOf('{trial:7}');
+    const slot = await topology.slotOf('{trial:7}');
     const [floor] = (await slotsOf(names)).filter((one) => one.slot === slot);
-    const primary = await world.primaryOf(slot);
+    const primary = await topology.primaryOf(slot);
     await primary.call('SET', floor?.name ?? '', String(ahead), 'PX', 60_000);
-    const grant = await granted(backend, trial.claim({ key: 'trial:7' }));
+    const grant = await granted(backend, fixture.claim({ key: 'trial:7' }));
     expect(grant.fence).toBe(ahead + 1n);
   });
 
   it('[22] does not block one primary while another is unresponsive', async () => {
-    const [frozen, other] = (await world.primaries()) as [RedisServer, RedisServer];
+    const [frozen, other] = (await topology.primaries()) as [RedisServer, RedisServer];
     const on = async (server: RedisServer): Promise<string> => {
       for (let n = 0; ; n++) {
         const key = `trial:${n}`;
-        if ((await world.primaryOf(lockName(`x:${key}`))).port === server.port) return key;
+        if ((await topology.primaryOf(lockName(`x:${key}`))).port === server.port) return key;
       }
     };
     const [there, here] = [await on(frozen), await on(other)];
-    const locks = new Locks(redis({ cluster: world.nodes }), { prefix: 'x', callTimeout: '5s' });
+    const locks = new Locks(redis({ cluster: topology.nodes }), { prefix: 'x', callTimeout: '5s' });
     try {
       const lease = await locks.acquire(here, { ttl: '6s' });
       await locks.acquire(there, { ttl: '6s' });
@@ -80,11 +80,11 @@ describe('locks on a Redis cluster', () => {
     const { backend } = await connect();
     const grants: Grant[] = [];
     for (let i = 0; i < 60; i++)
-      grants.push(await granted(backend, trial.claim({ ...modes[i % 3], key: `trial:${i % 30}:${i}` })));
+      grants.push(await granted(backend, fixture.claim({ ...modes[i % 3], key: `trial:${i % 30}:${i}` })));
     expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
 
-    const victim = await world.primaryOf('{trial:0:0}');
-    const owners = await Promise.all(grants.map(({ claim }) => world.primaryOf(`{${claim.key}}`)));
+    const victim = await topology.primaryOf('{trial:0:0}');
+    const owners = await Promise.all(grants.map(({ claim }) => topology.primaryOf(`{${claim.key}}`)));
     await victim.kill();
     const outcomes = await backend.renew(grants);
     expect(outcomes).toEqual(owners.map((owner) => (owner === victim ? 'unknown' : 'renewed')));
@@ -93,8 +93,8 @@ describe('locks on a Redis cluster', () => {
   it('lists, inspects and evicts locks on all primaries, without duplicates', async () => {
     const { backend } = await connect();
     const keys = Array.from({ length: 90 }, (_, i) => `trial:list:${i}`);
-    for (const [i, key] of keys.entries()) await granted(backend, trial.claim({ ...modes[i % 3], key }));
-    await granted(backend, trial.claim({ key: 'other:1' }));
+    for (const [i, key] of keys.entries()) await granted(backend, fixture.claim({ ...modes[i % 3], key }));
+    await granted(backend, fixture.claim({ key: 'other:1' }));
     const found = await listed(backend, 'trial:list:');
     expect(found.map(({ key }) => key).sort()).toEqual([...keys].sort());
     for (const key of keys.slice(0, 9)) expect(await backend.evict(key)).toBe(true);
@@ -103,7 +103,7 @@ describe('locks on a Redis cluster', () => {
 
   it('reports all nodes and roles, including dead nodes', async () => {
     const { backend } = await connect();
-    const [victim] = await world.primaries();
+    const [victim] = await topology.primaries();
     const before = await backend.nodes();
     expect(before.map(({ role, state }) => `${role} ${state}`).sort()).toEqual([
       ...Array.from({ length: 3 }, () => 'primary up'),
@@ -119,7 +119,7 @@ describe('locks on a Redis cluster', () => {
   it('keeps reporting the last known nodes while all are down', async () => {
     const { backend } = await connect();
     await backend.nodes();
-    await Promise.all(world.servers.map((server) => server.kill()));
+    await Promise.all(topology.servers.map((server) => server.kill()));
     const answers: (readonly NodeHealth[])[] = [];
     for (let time = 0; time < 50; time++) {
       answers.push(await backend.nodes());
@@ -130,7 +130,7 @@ describe('locks on a Redis cluster', () => {
     expect([...sizes]).toEqual([6]);
     expect(answers.flat().every(({ state }) => state === 'down')).toBe(true);
     expect(answers.at(-1)?.map(({ error }) => error)).toEqual(
-      world.servers.map(() => expect.stringContaining('ECONNREFUSED')),
+      topology.servers.map(() => expect.stringContaining('ECONNREFUSED')),
     );
   });
 
@@ -138,10 +138,12 @@ describe('locks on a Redis cluster', () => {
     const { backend } = await connect();
     const before = await connections();
     for (let i = 0; i < 50; i++) {
-      await granted(backend, trial.claim({ key: `trial:${i}` }));
-      listenTo(await busy(backend, trial.claim({ key: `trial:${i}`, queue: true })));
+      await granted(backend, fixture.claim({ key: `trial:${i}` }));
+      listenTo(await busy(backend, fixture.claim({ key: `trial:${i}`, queue: true })));
     }
-    const channels = await Promise.all(world.servers.map((server) => server.call('PUBSUB', 'CHANNELS', '*')));
+    const channels = await Promise.all(
+      topology.servers.map((server) => server.call('PUBSUB', 'CHANNELS', '*')),
+    );
     expect((channels as string[][]).flat()).toHaveLength(3);
     expect(await connections()).toEqual(before);
     expect(before).toHaveLength(messagesShareAConnection() ? 3 : 6);
@@ -150,31 +152,33 @@ describe('locks on a Redis cluster', () => {
   it('makes no new connections while nothing changes', async () => {
     const { backend } = await connect();
     const made = async (): Promise<number> => {
-      const stats = await Promise.all(world.servers.map((server) => server.info('stats')));
+      const stats = await Promise.all(topology.servers.map((server) => server.info('stats')));
       return stats.reduce((sum, facts) => sum + Number(facts.get('total_connections_received')), 0);
     };
     await backend.nodes();
     const before = await made();
     await sleep(5_000);
     // One for each query by the test.
-    expect(await made()).toBe(before + world.servers.length);
+    expect(await made()).toBe(before + topology.servers.length);
   });
 
   it('[15] does not leak connections after reconnects', async () => {
-    const { backend } = await trial.start(redis({ cluster: world.nodes, redisOptions: { protocol: 2 } }));
+    const { backend } = await fixture.start(
+      redis({ cluster: topology.nodes, redisOptions: { protocol: 2 } }),
+    );
     const keys = await keysOfAll();
     const listening = async (): Promise<string[]> => {
       const lists = await Promise.all(
-        world.servers.map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
+        topology.servers.map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
       );
       return lists.flatMap((list) => [...String(list).matchAll(/^id=\d+ addr=(\S+)/gm)].map(([, at]) => at!));
     };
     const before = await listening();
     expect(before).toHaveLength(3);
-    for (const primary of await world.primaries())
+    for (const primary of await topology.primaries())
       await primary.call('CLIENT', 'KILL', 'TYPE', 'normal', 'SKIPME', 'yes');
     const works = (key: string): Promise<boolean> =>
-      backend.claim(trial.claim({ key, ttlMs: 50 })).then(
+      backend.claim(fixture.claim({ key, ttlMs: 50 })).then(
         () => true,
         () => false,
       );
@@ -188,30 +192,30 @@ describe('locks on a Redis cluster', () => {
 
   it('[46] confirms grants on replicas with a client key prefix', async () => {
     for (const options of [{ keyPrefix: 'app:' }, { redisOptions: { keyPrefix: 'app:' } }]) {
-      const { backend } = await trial.start(redis({ cluster: world.nodes, replicas: 1, ...options }));
-      for (const wish of modes) {
-        const grant = await granted(backend, trial.claim(wish));
+      const { backend } = await fixture.start(redis({ cluster: topology.nodes, replicas: 1, ...options }));
+      for (const claimOptions of modes) {
+        const grant = await granted(backend, fixture.claim(claimOptions));
         expect(await backend.renew([grant])).toEqual(['renewed']);
         await backend.release(grant);
       }
     }
   });
 
-  testMoves(trial, () => world, connect);
+  testMoves(fixture, () => topology, connect);
 
   it('still releases, renews and evicts when it is out of memory', async () => {
     const { backend } = await connect();
     const starve = async (maxmemory: string): Promise<void> => {
-      for (const primary of await world.primaries())
+      for (const primary of await topology.primaries())
         await primary.call('CONFIG', 'SET', 'maxmemory', maxmemory);
     };
-    for (const wish of modes) {
-      const grant = await granted(backend, trial.claim(wish));
-      const other = await granted(backend, trial.claim({ ...wish, key: 'trial:other' }));
+    for (const claimOptions of modes) {
+      const grant = await granted(backend, fixture.claim(claimOptions));
+      const other = await granted(backend, fixture.claim({ ...claimOptions, key: 'trial:other' }));
       await starve('1');
       try {
         expect(await backend.renew([grant, other])).toEqual(['renewed', 'renewed']);
-        expect(await failureOf(backend.claim(trial.claim({ key: 'trial:free' })))).toMatchObject({
+        expect(await failureOf(backend.claim(fixture.claim({ key: 'trial:free' })))).toMatchObject({
           certainty: 'denied',
           message: expect.stringContaining('it is out of memory'),
         });
@@ -225,11 +229,11 @@ describe('locks on a Redis cluster', () => {
 
   it('reports an unserved slot, at startup and later', async () => {
     const { backend } = await connect();
-    const slot = await world.slotOf('{trial:key}');
-    const owner = await world.primaryOf(slot);
-    for (const server of await world.primaries()) await server.call('CLUSTER', 'DELSLOTS', slot);
+    const slot = await topology.slotOf('{trial:key}');
+    const owner = await topology.primaryOf(slot);
+    for (const server of await topology.primaries()) await server.call('CLUSTER', 'DELSLOTS', slot);
     try {
-      const { certainty, message } = await failureOf(backend.claim(trial.claim()));
+      const { certainty, message } = await failureOf(backend.claim(fixture.claim()));
       expect(certainty).toBe('denied');
       expect(message).toContain('the cluster is down, or no node serves the slot of the key (');
       const refusal = await failureOf(connect());
@@ -245,7 +249,7 @@ describe('locks on a Redis cluster', () => {
   describe('with a user-supplied Cluster client', () => {
     const clients: Cluster[] = [];
     const client = (options: object = {}): Cluster => {
-      const made = new Cluster(world.nodes, options);
+      const made = new Cluster(topology.nodes, options);
       made.on('error', () => undefined);
       clients.push(made);
       return made;
@@ -261,36 +265,39 @@ describe('locks on a Redis cluster', () => {
       { what: 'that pipelines by itself', options: { enableAutoPipelining: true } },
       { what: 'that connects lazily', options: { lazyConnect: true } },
     ])('works $what', async ({ options }) => {
-      const { backend, reports } = await trial.start(redis(client(options)));
-      for (const wish of modes) {
-        const keys = Array.from({ length: 20 }, (_, i) => `trial:${wish.mode}:${i}`);
-        const grants = await Promise.all(keys.map((key) => granted(backend, trial.claim({ ...wish, key }))));
+      const { backend, reports } = await fixture.start(redis(client(options)));
+      for (const claimOptions of modes) {
+        const keys = Array.from({ length: 20 }, (_, i) => `trial:${claimOptions.mode}:${i}`);
+        const grants = await Promise.all(
+          keys.map((key) => granted(backend, fixture.claim({ ...claimOptions, key }))),
+        );
         expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
-        expect(await listed(backend, `trial:${wish.mode}:`)).toHaveLength(20);
-        const ears: { hints: number }[] = [];
-        for (const key of keys) ears.push(listenTo(await busy(backend, trial.claim({ key, queue: true }))));
+        expect(await listed(backend, `trial:${claimOptions.mode}:`)).toHaveLength(20);
+        const listeners: { hints: number }[] = [];
+        for (const key of keys)
+          listeners.push(listenTo(await busy(backend, fixture.claim({ key, queue: true }))));
         await Promise.all(grants.map((grant) => backend.release(grant)));
-        await until(() => ears.every(({ hints }) => hints > 0), 'all hints');
+        await until(() => listeners.every(({ hints }) => hints > 0), 'all hints');
       }
       expect(reports).toEqual([]);
     });
 
     it('[30] assumes a resend only if a node has reconnected', async () => {
       const mine = client({ clusterNodeRetryStrategy: () => 50, retryDelayOnFailover: 0 });
-      const { backend } = await trial.start(redis(mine));
-      const grant = await granted(backend, trial.claim());
+      const { backend } = await fixture.start(redis(mine));
+      const grant = await granted(backend, fixture.claim());
       await backend.release(grant);
       expect(await backend.release(grant)).toBe('gone');
 
-      const repeated = resendTracker(mine, trial.clock)();
+      const repeated = resendTracker(mine, fixture.clock)();
       expect(repeated()).toBe(false);
-      const [primary] = await world.primaries();
+      const [primary] = await topology.primaries();
       for (const type of ['normal', 'pubsub']) await primary?.call('CLIENT', 'KILL', 'TYPE', type);
       await until(() => repeated(), 'another connection');
     });
 
     it('rejects a key prefix that spreads a lock over several slots', async () => {
-      const { message } = await failureOf(trial.start(redis(client({ keyPrefix: 'a{}' }))));
+      const { message } = await failureOf(fixture.start(redis(client({ keyPrefix: 'a{}' }))));
       expect(message).toContain('spreads the keys of one lock over several slots');
     });
 
@@ -300,7 +307,7 @@ describe('locks on a Redis cluster', () => {
       const events = ['refresh', '+node', 'error', 'end', 'close', 'ready'] as const;
       const count = (): number[] => events.map((event) => mine.listenerCount(event));
       const before = count();
-      const { backend } = await trial.start(redis(mine));
+      const { backend } = await fixture.start(redis(mine));
       await backend.stop();
       expect(count()).toEqual(before);
       expect(mine.nodes().map((node) => node.listenerCount('message'))).toEqual(mine.nodes().map(() => 0));
@@ -311,10 +318,10 @@ describe('locks on a Redis cluster', () => {
   /** The backend's connections to the three primaries. */
   async function connections(): Promise<string[]> {
     const lists = await Promise.all(
-      (await world.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'normal')),
+      (await topology.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'normal')),
     );
     const listening = await Promise.all(
-      (await world.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
+      (await topology.primaries()).map((server) => server.call('CLIENT', 'LIST', 'TYPE', 'pubsub')),
     );
     return [...lists, ...listening]
       .flatMap((list) => String(list).split('\n'))
@@ -328,7 +335,7 @@ describe('locks on a Redis cluster', () => {
     const found = new Map<RedisServer, string>();
     for (let i = 0; found.size < 3; i++) {
       const key = `trial:all:${i}`;
-      found.set(await world.primaryOf(`{${key}}`), key);
+      found.set(await topology.primaryOf(`{${key}}`), key);
     }
     return [...found.values()];
   }
@@ -339,6 +346,6 @@ describe('locks on a Redis cluster', () => {
   }
 
   async function slotsOf(names: readonly string[]): Promise<{ name: string; slot: number }[]> {
-    return Promise.all(names.map(async (name) => ({ name, slot: await world.slotOf(name) })));
+    return Promise.all(names.map(async (name) => ({ name, slot: await topology.slotOf(name) })));
   }
 });

@@ -9,29 +9,33 @@ import { handoffSuite } from '../../conformance/handoff-suite.js';
 import { busy, granted, listenTo, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 /** Heartbeat timeout of a queue entry. */
-const SILENCE_MS = 1_000;
+const HEARTBEAT_TTL_MS = 1_000;
 
 describe('on Redis', () => {
   handoffSuite(async () => {
-    const trial = await RedisFixture.open();
-    return { trial, make: (options = {}) => redis(trial.server.url, options), close: () => trial.close() };
+    const fixture = await RedisFixture.open();
+    return {
+      trial: fixture,
+      make: (options = {}) => redis(fixture.server.url, options),
+      close: () => fixture.close(),
+    };
   });
 });
 
 describe('a release with a remote waiter at the queue head', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   it('does not hand off to an abandoned owner that is still queued', async () => {
-    const { backend: here } = await trial.connect();
-    const holder = await granted(here, trial.claim());
-    const { key, owner } = trial.claim();
-    await busy(here, trial.claim({ owner, queue: true }));
-    await trial.admin.set(`${lockName(key)}:gone:${owner}`, '', 'PX', 60_000);
+    const { backend: here } = await fixture.connect();
+    const holder = await granted(here, fixture.claim());
+    const { key, owner } = fixture.claim();
+    await busy(here, fixture.claim({ owner, queue: true }));
+    await fixture.admin.set(`${lockName(key)}:gone:${owner}`, '', 'PX', 60_000);
     await here.release(holder);
     expect((await here.inspect(key))?.holders).toEqual([]);
   });
@@ -39,53 +43,53 @@ describe('a release with a remote waiter at the queue head', () => {
 
 describe('a handoff message that arrives after its lease expired', () => {
   it('is ignored even if the waiter has queued again', async () => {
-    const trial = await RedisFixture.open();
-    const client = new Redis({ port: trial.server.port, protocol: 2 });
-    const messages = secondLineOf(client);
+    const fixture = await RedisFixture.open();
+    const client = new Redis({ port: fixture.server.port, protocol: 2 });
+    const messages = subscriberSocketOf(client);
     try {
-      const { backend: here } = await trial.connect();
-      const { backend: there } = await trial.connect(redis(client));
-      const holder = await granted(here, trial.claim());
-      const place = await busy(there, trial.claim({ queue: true, ttlMs: SILENCE_MS }));
-      const ear = listenTo(place);
-      await sleep(SILENCE_MS - 100);
+      const { backend: here } = await fixture.connect();
+      const { backend: there } = await fixture.connect(redis(client));
+      const holder = await granted(here, fixture.claim());
+      const place = await busy(there, fixture.claim({ queue: true, ttlMs: HEARTBEAT_TTL_MS }));
+      const listener = listenTo(place);
+      await sleep(HEARTBEAT_TTL_MS - 100);
       messages().pause();
       await here.release(holder);
       expect((await here.inspect('trial:key'))?.holders).toHaveLength(1);
       await until(async () => (await here.inspect('trial:key')) === null, 'the end of the lease');
-      const next = await granted(here, trial.claim());
+      const next = await granted(here, fixture.claim());
       expect(await place.retry()).toBe(place);
       messages().resume();
-      await until(() => ear.hints > 0, 'the late message');
+      await until(() => listener.hints > 0, 'the late message');
       expect(await place.retry()).toBe(place);
       expect(await here.inspect('trial:key')).toMatchObject({ holders: [{ fence: next.fence }] });
     } finally {
-      await trial.stopAll();
+      await fixture.stopAll();
       client.disconnect();
-      await trial.close();
+      await fixture.close();
     }
   });
 });
 
 describe.each([2, 3] as const)('the reply to a release, with RESP%i', (protocol) => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let client: Redis;
   let here: LockBackend;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   beforeEach(async () => {
-    client = new Redis({ port: trial.server.port, protocol, ...onceAgain() });
-    here = (await trial.connect(redis(client))).backend;
+    client = new Redis({ port: fixture.server.port, protocol, ...resendOnce() });
+    here = (await fixture.connect(redis(client))).backend;
   });
   afterEach(async () => {
-    await trial.clear();
+    await fixture.clear();
     client.disconnect();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   /** Makes the client resend after the first NOSCRIPT. */
-  function onceAgain(): { reconnectOnError: (error: Error) => false | 2 } {
+  function resendOnce(): { reconnectOnError: (error: Error) => false | 2 } {
     let again: false | 2 = 2;
     return {
       reconnectOnError: (error) => {
@@ -108,40 +112,40 @@ describe.each([2, 3] as const)('the reply to a release, with RESP%i', (protocol)
   }
 
   it('arrives after the handoff message', async () => {
-    const other = new Redis({ port: trial.server.port, protocol });
+    const other = new Redis({ port: fixture.server.port, protocol });
     try {
-      const messages = secondLineOf(other);
-      const { backend: there } = await trial.connect(redis(other));
+      const messages = subscriberSocketOf(other);
+      const { backend: there } = await fixture.connect(redis(other));
       for (let nth = 0; nth < 5; nth++) {
-        const holder = await granted(here, trial.claim());
-        const place = await busy(there, trial.claim({ queue: true }));
-        const ear = listenTo(place);
+        const holder = await granted(here, fixture.claim());
+        const place = await busy(there, fixture.claim({ queue: true }));
+        const listener = listenTo(place);
         await sleep(20);
         const order: string[] = [];
         client.stream.once('data', () => order.push('answer'));
         messages().once('data', () => order.push('message'));
         expect(await here.release(holder)).toBe('released');
-        await until(() => ear.hints > 0, 'the hint');
+        await until(() => listener.hints > 0, 'the hint');
         expect(order).toEqual(['message', 'answer']);
         await there.release((await place.retry()) as Grant);
       }
     } finally {
-      await trial.stopAll();
+      await fixture.stopAll();
       other.disconnect();
     }
   });
 
   it('takes a single command after a brief hold', async () => {
-    const grant = await granted(here, trial.claim());
+    const grant = await granted(here, fixture.claim());
     const names = namesSent();
     expect(await here.release({ ...grant, sentAtMs: Infinity })).toBe('released');
     expect(names).toEqual(['evalsha']);
   });
 
   it('arrives even if the client resends the script', async () => {
-    const grant = await granted(here, trial.claim());
+    const grant = await granted(here, fixture.claim());
     await sleep(5);
-    await trial.admin.script('FLUSH');
+    await fixture.admin.script('FLUSH');
     const names = namesSent();
     expect(await here.release(grant)).toBe('released');
     expect(names.filter((name) => name === 'time')).toHaveLength(1);
@@ -151,7 +155,7 @@ describe.each([2, 3] as const)('the reply to a release, with RESP%i', (protocol)
 });
 
 /** The socket of the connection that the backend opens for messages. */
-function secondLineOf(client: Redis): () => Redis['stream'] {
+function subscriberSocketOf(client: Redis): () => Redis['stream'] {
   const duplicate = client.duplicate.bind(client);
   let line: Redis | undefined;
   client.duplicate = (options) => (line = duplicate(options));
@@ -165,14 +169,14 @@ describe('a waiter that receives a handoff', () => {
   const claim: Claim = { key: 'k', owner: 'o', mode: 'exclusive', take: 1, of: 1, ttlMs: 1, queue: true };
   const grant: Grant = { claim, fence: 1n, sentAtMs: 0 };
   let place: QueueEntry;
-  let stoodAtMs: number | undefined;
+  let heartbeatAtMs: number | undefined;
   beforeEach(() => {
-    stoodAtMs = undefined;
+    heartbeatAtMs = undefined;
     const backend = {
       ask: () => Promise.resolve(place),
       listen: () => undefined,
       takeOver: (_claim: Claim, _fence: bigint, sentAtMs: number) => {
-        stoodAtMs = sentAtMs;
+        heartbeatAtMs = sentAtMs;
         return grant;
       },
     };
@@ -183,7 +187,7 @@ describe('a waiter that receives a handoff', () => {
     place.recordHeartbeat({ sentAtMs: 5, aliveUntil: 1_002 });
     place.notify({ fence: 1n, aliveUntil: 1_002 });
     expect(await place.retry()).toBe(grant);
-    expect(stoodAtMs).toBe(5);
+    expect(heartbeatAtMs).toBe(5);
   });
 
   it('asks the server if that is not the last confirmed heartbeat', async () => {
@@ -192,6 +196,6 @@ describe('a waiter that receives a handoff', () => {
     expect(await place.retry()).toBe(place);
     place.notify({ fence: 1n, aliveUntil: 1_004 });
     expect(await place.retry()).toBe(place);
-    expect(stoodAtMs).toBeUndefined();
+    expect(heartbeatAtMs).toBeUndefined();
   });
 });

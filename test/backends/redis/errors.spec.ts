@@ -8,9 +8,9 @@ import { freeClusterPort, freePort } from '../../support/network/ports.js';
 import { failureOf, granted, RedisFixture, until } from '../../support/backends/redis-fixture.js';
 
 describe('Redis server errors', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open(
+    fixture = await RedisFixture.open(
       '--enable-debug-command',
       'local',
       '--busy-reply-threshold',
@@ -19,11 +19,11 @@ describe('Redis server errors', () => {
       'yes',
     );
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   const set = (...settings: string[]): Promise<unknown> =>
-    trial.admin.config('SET', ...(settings as [string, string]));
+    fixture.admin.config('SET', ...(settings as [string, string]));
 
   const cases = [
     {
@@ -48,7 +48,7 @@ describe('Redis server errors', () => {
       code: 'BUSY',
       remedy: 'it is busy with a long script',
       begin: async () => {
-        const client = trial.admin.duplicate();
+        const client = fixture.admin.duplicate();
         client.on('error', () => undefined);
         client.eval('while true do end', 0).catch(() => client.disconnect());
         await new Promise((resolve) => {
@@ -56,9 +56,9 @@ describe('Redis server errors', () => {
         });
       },
       end: async () => {
-        await trial.admin.script('KILL');
+        await fixture.admin.script('KILL');
         const answers = (): Promise<boolean> =>
-          trial.admin.get('any').then(
+          fixture.admin.get('any').then(
             () => true,
             () => false,
           );
@@ -68,22 +68,22 @@ describe('Redis server errors', () => {
     {
       code: 'NOPERM',
       remedy: "the user's ACL does not allow it",
-      begin: () => trial.admin.call('ACL', 'SETUSER', 'default', '-evalsha'),
-      end: () => trial.admin.call('ACL', 'SETUSER', 'default', '+evalsha'),
+      begin: () => fixture.admin.call('ACL', 'SETUSER', 'default', '-evalsha'),
+      end: () => fixture.admin.call('ACL', 'SETUSER', 'default', '+evalsha'),
     },
   ];
 
   it.each(cases)('reports $code as denied, with a remedy', async ({ code, remedy, begin, end }) => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     await begin();
     try {
-      const { certainty, message } = await failureOf(backend.claim(trial.claim()));
+      const { certainty, message } = await failureOf(backend.claim(fixture.claim()));
       expect(message).toContain(`${remedy} (${code}`);
       expect(certainty).toBe('denied');
     } finally {
       await end();
     }
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
   });
 
   it('reports LOADING as denied, with a remedy', async () => {
@@ -97,11 +97,11 @@ describe('Redis server errors', () => {
     );
     await server.call('DEBUG', 'POPULATE', '3000');
     await server.call('SAVE');
-    const { backend } = await trial.connect(redis(server.url));
+    const { backend } = await fixture.connect(redis(server.url));
     // Loading the snapshot takes about three seconds.
     const reload = server.call('DEBUG', 'RELOAD', 'NOSAVE').catch(() => undefined);
     let failure;
-    do failure = await backend.claim(trial.claim()).then(() => undefined, failed);
+    do failure = await backend.claim(fixture.claim()).then(() => undefined, failed);
     while (!failure);
     expect(failure.message).toContain('it is still loading its data (LOADING');
     expect(failure).toMatchObject({ certainty: 'denied' });
@@ -109,10 +109,10 @@ describe('Redis server errors', () => {
   });
 
   it('explains the connection limit', async () => {
-    const before = await trial.admin.config('GET', 'maxclients');
+    const before = await fixture.admin.config('GET', 'maxclients');
     await set('maxclients', '1');
     try {
-      const { certainty, message } = await failureOf(trial.connect());
+      const { certainty, message } = await failureOf(fixture.connect());
       expect(certainty).toBe('denied');
       expect(message).toMatch(/it has reached its connection limit: raise maxclients|cannot be reached/);
     } finally {
@@ -127,7 +127,7 @@ describe('Redis server errors', () => {
     try {
       // The reply is lost if the server closes the connection too early.
       const isTold = async (): Promise<boolean> => {
-        const { message } = await failureOf(trial.connect(redis({ cluster: [node.url] })));
+        const { message } = await failureOf(fixture.connect(redis({ cluster: [node.url] })));
         return message.includes('it has reached its connection limit: raise maxclients (ERR max');
       };
       await until(isTold, 'the reason');
@@ -137,10 +137,10 @@ describe('Redis server errors', () => {
   });
 
   it('explains a user-supplied client in subscriber mode', async () => {
-    const mine = new Redis({ port: trial.server.port, protocol: 2 } as object);
+    const mine = new Redis({ port: fixture.server.port, protocol: 2 } as object);
     await mine.subscribe('news');
     try {
-      const { certainty, message } = await failureOf(trial.connect(redis(mine)));
+      const { certainty, message } = await failureOf(fixture.connect(redis(mine)));
       expect(message).toContain('cannot be used: the supplied client is in subscriber mode');
       expect(certainty).toBe('denied');
     } finally {
@@ -168,17 +168,17 @@ describe('Redis server errors', () => {
 
   /** A snapshot that cannot be written: its folder is gone. */
   async function failToSave(): Promise<void> {
-    const [, folder] = (await trial.admin.config('GET', 'dir')) as [string, string];
-    await trial.admin.config('SET', 'dir', '/proc/self').catch(() => undefined);
-    await trial.admin.bgsave();
+    const [, folder] = (await fixture.admin.config('GET', 'dir')) as [string, string];
+    await fixture.admin.config('SET', 'dir', '/proc/self').catch(() => undefined);
+    await fixture.admin.bgsave();
     const failed = async (): Promise<boolean> =>
-      (await trial.admin.info('persistence')).includes('rdb_last_bgsave_status:err');
+      (await fixture.admin.info('persistence')).includes('rdb_last_bgsave_status:err');
     for (let i = 0; i < 100 && !(await failed()); i++) {
       await new Promise((resolve) => {
         setTimeout(resolve, 20);
       });
     }
-    await trial.admin.config('SET', 'dir', folder);
+    await fixture.admin.config('SET', 'dir', folder);
   }
 });
 
@@ -191,16 +191,16 @@ describe('TLS to a Redis server', () => {
 
   it('accepts a trusted certificate and explains an untrusted one', async () => {
     const files = ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile];
-    const trial = await RedisFixture.open('--tls-port', '0', '--tls-auth-clients', 'no', ...files);
+    const fixture = await RedisFixture.open('--tls-port', '0', '--tls-auth-clients', 'no', ...files);
     try {
-      const [port] = await freeTlsPort(trial);
-      const { message } = await failureOf(trial.connect(redis(`rediss://localhost:${port}`)));
+      const [port] = await freeTlsPort(fixture);
+      const { message } = await failureOf(fixture.connect(redis(`rediss://localhost:${port}`)));
       expect(message).toContain('its certificate is not trusted: pass the issuing CA in `tls: { ca }` (');
       const ca = await certificate.read();
-      const { backend } = await trial.connect(redis({ host: 'localhost', port, tls: { ca } }));
-      await granted(backend, trial.claim());
+      const { backend } = await fixture.connect(redis({ host: 'localhost', port, tls: { ca } }));
+      await granted(backend, fixture.claim());
     } finally {
-      await trial.close();
+      await fixture.close();
     }
   });
 
@@ -225,7 +225,7 @@ describe('TLS to a Redis server', () => {
     ];
     const tlsPort = port + 5_000;
     const settings = ['--tls-port', String(tlsPort), '--tls-auth-clients', 'no', ...files];
-    const trial = await RedisFixture.over(await RedisServer.launch({ port, settings }));
+    const fixture = await RedisFixture.over(await RedisServer.launch({ port, settings }));
     try {
       const tls = { ca: await own.read() };
       const cluster = [`rediss://localhost:${tlsPort}`];
@@ -233,32 +233,34 @@ describe('TLS to a Redis server', () => {
         { host: 'localhost', port: tlsPort, tls },
         { cluster, redisOptions: { tls } },
       ])
-        expect(await failureOf(trial.connect(redis(target)))).toEqual({
+        expect(await failureOf(fixture.connect(redis(target)))).toEqual({
           message: expect.stringContaining(why),
           certainty: 'denied',
         });
     } finally {
-      await trial.close();
+      await fixture.close();
       await own.remove();
     }
   });
 
   it('explains that the server does not support TLS', async () => {
-    const trial = await RedisFixture.open();
+    const fixture = await RedisFixture.open();
     try {
-      const { message } = await failureOf(trial.connect(redis(`rediss://127.0.0.1:${trial.server.port}`)));
+      const { message } = await failureOf(
+        fixture.connect(redis(`rediss://127.0.0.1:${fixture.server.port}`)),
+      );
       expect(message).toContain(
         'it does not seem to support TLS on this port: use a redis:// address, without `tls` (',
       );
     } finally {
-      await trial.close();
+      await fixture.close();
     }
   });
 
   /** Opens a free TLS port on the running server. */
-  async function freeTlsPort(trial: RedisFixture): Promise<[number]> {
+  async function freeTlsPort(fixture: RedisFixture): Promise<[number]> {
     const port = await freePort();
-    await trial.admin.config('SET', 'tls-port', String(port));
+    await fixture.admin.config('SET', 'tls-port', String(port));
     return [port];
   }
 });

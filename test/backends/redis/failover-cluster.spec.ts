@@ -2,36 +2,36 @@ import { afterAll, beforeAll, describe, expect } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { clusterTarget } from '../../support/backends/failover-targets.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
-import { expectQuickRecovery, strikes, testFailOvers } from './failover-suite.js';
+import { expectQuickRecovery, failoverFaults, testFailovers } from './failover-suite.js';
 
 describe('cluster failover', () => {
-  let world: RedisClusterTopology;
+  let topology: RedisClusterTopology;
   beforeAll(async () => {
     Logger.overrideLogger(false);
-    world = await RedisClusterTopology.start();
+    topology = await RedisClusterTopology.start();
   });
-  afterAll(() => world.stop());
+  afterAll(() => topology.stop());
 
-  testFailOvers(
+  testFailovers(
     'Cluster',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
-    () => clusterTarget(world),
-    strikes(['losing', 'frozen', 'clean']),
-    (report, strike) => {
+    () => clusterTarget(topology),
+    failoverFaults(['losing', 'frozen', 'clean']),
+    (report, fault) => {
       expectQuickRecovery(report);
       const { lost, late, lateKept, doubles } = report;
       // Control: unreplicated writes really are lost.
-      if (strike === 'losing')
+      if (fault === 'losing')
         expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
-      if (strike === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+      if (fault === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
     },
   );
 
-  testFailOvers(
+  testFailovers(
     'Cluster with replicas: 1',
     '[46] loses no acknowledged lock with replicas: 1',
-    () => clusterTarget(world, { replicas: 1 }),
-    strikes(['losing', 'frozen'], ['losing']),
+    () => clusterTarget(topology, { replicas: 1 }),
+    failoverFaults(['losing', 'frozen'], ['losing']),
     ({ lost, doubles }) => {
       expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
     },

@@ -5,7 +5,7 @@ import { redis } from '../../../lib/backends/redis/index.js';
 import { clusterTarget, sentinelTarget } from '../../support/backends/failover-targets.js';
 import { RedisClusterTopology } from '../../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
-import { expectQuickRecovery, strikes, testFailOvers } from './failover-suite.js';
+import { expectQuickRecovery, failoverFaults, testFailovers } from './failover-suite.js';
 
 describe('failover with node-redis clients', () => {
   let sentinels: RedisSentinelTopology;
@@ -37,30 +37,30 @@ describe('failover with node-redis clients', () => {
     return redis(client);
   };
 
-  testFailOvers(
+  testFailovers(
     'Sentinel, node-redis',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind, by Sentinels',
     () => ({ ...sentinelTarget(sentinels), backend: bySentinels }),
-    strikes(['losing', 'frozen', 'clean']),
-    (report, strike) => {
+    failoverFaults(['losing', 'frozen', 'clean']),
+    (report, fault) => {
       expectQuickRecovery(report);
       // Control: unreplicated writes really are lost.
       const { late, lateKept } = report;
-      if (strike === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
+      if (fault === 'losing') expect({ late, lateKept }).toEqual({ late: 20, lateKept: 0 });
     },
   );
 
-  testFailOvers(
+  testFailovers(
     'Cluster, node-redis',
     '[45] tells every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
     () => ({ ...clusterTarget(cluster), backend: inCluster }),
-    strikes(['losing', 'frozen', 'clean']),
-    (report, strike) => {
+    failoverFaults(['losing', 'frozen', 'clean']),
+    (report, fault) => {
       expectQuickRecovery(report);
       const { lost, late, lateKept, doubles } = report;
-      if (strike === 'losing')
+      if (fault === 'losing')
         expect({ late, control: lateKept <= late / 2 }).toEqual({ late: 20, control: true });
-      if (strike === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
+      if (fault === 'clean') expect({ gone: lost['gone'], doubles }).toEqual({ gone: 0, doubles: 0 });
     },
   );
 });

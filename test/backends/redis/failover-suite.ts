@@ -12,7 +12,10 @@ const RECOVERY_LIMIT_MS = 6_000;
 const asked = Number(process.env['INTERLOCK_FAILOVERS'] ?? 0);
 
 /** Returns the default faults, or cycles through faults for the requested number of runs. */
-export function strikes(usual: FailoverKind[], whenAsked = usual): [run: number, strike: FailoverKind][] {
+export function failoverFaults(
+  usual: FailoverKind[],
+  whenAsked = usual,
+): [run: number, strike: FailoverKind][] {
   const kinds = asked ? whenAsked : usual;
   return Array.from({ length: asked || usual.length }, (_, at) => [
     at + 1,
@@ -26,31 +29,31 @@ export function expectQuickRecovery({ recoveredMs }: FailoverReport): void {
 }
 
 /** Defines one test per run, and prints its result with `npm run failovers`. */
-export function testFailOvers(
+export function testFailovers(
   topology: string,
-  sentence: string,
+  testName: string,
   field: () => FailoverTarget,
   runs: readonly [run: number, strike: FailoverKind][],
-  check: (report: FailoverReport, strike: FailoverKind) => void,
+  check: (report: FailoverReport, fault: FailoverKind) => void,
 ): void {
-  it.each(runs)(`${sentence} (run %i, %s)`, async (run, strike) => {
-    const report = await FailoverScenario.run(field(), strike);
-    if (asked) process.stdout.write(`${line(topology, run, strike, report)}\n`);
+  it.each(runs)(`${testName} (run %i, %s)`, async (run, fault) => {
+    const report = await FailoverScenario.run(field(), fault);
+    if (asked) process.stdout.write(`${line(topology, run, fault, report)}\n`);
     expect(report.violations).toEqual([]);
-    check(report, strike);
+    check(report, fault);
   });
 }
 
-function line(title: string, run: number, strike: FailoverKind, report: FailoverReport): string {
+function line(title: string, run: number, fault: FailoverKind, report: FailoverReport): string {
   const ms = (value: number): string => (Number.isFinite(value) ? `${Math.round(value)} ms` : '–');
-  const told = Object.entries(report.lost)
+  const notified = Object.entries(report.lost)
     .map(([why, count]) => `${count} ${why}`)
     .join(' and ');
   const { served, refused, late, doubles, violations } = report;
   return [
-    `${title}, run ${run}, ${strike}`,
+    `${title}, run ${run}, ${fault}`,
     `works again after ${ms(report.recoveredMs)}`,
-    `losses told ${told}, ${ms(report.slackMs)} before the end of the ttl at the latest`,
+    `losses told ${notified}, ${ms(report.slackMs)} before the end of the ttl at the latest`,
     `event loop late by ${ms(report.stallMs)} at most`,
     `waiters served ${served}, refused ${refused}`,
     `granted in the last moment ${late}`,

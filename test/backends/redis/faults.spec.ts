@@ -21,24 +21,24 @@ const HOUR_MS = 3_600_000;
 const SLACK_MS = 15_000;
 
 describe('a faulty Redis server', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   it('[45] reloads the script of any operation after SCRIPT FLUSH', async () => {
-    const { backend } = await trial.connect();
-    const forget = (): Promise<unknown> => trial.admin.script('FLUSH');
+    const { backend } = await fixture.connect();
+    const forget = (): Promise<unknown> => fixture.admin.script('FLUSH');
     await forget();
-    const grant = await granted(backend, trial.claim());
+    const grant = await granted(backend, fixture.claim());
     await forget();
     expect(await backend.renew([grant])).toEqual(['renewed']);
     await forget();
     expect((await backend.inspect('trial:key'))?.holders).toHaveLength(1);
     await forget();
-    const waiter = trial.claim({ queue: true });
+    const waiter = fixture.claim({ queue: true });
     const place = await busy(backend, waiter);
     await forget();
     await place.retry();
@@ -52,24 +52,24 @@ describe('a faulty Redis server', () => {
 
   describe('that is out of memory', () => {
     const modes = [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', take: 2, of: 9 }] as const;
-    const starve = (): Promise<unknown> => trial.admin.config('SET', 'maxmemory', '1');
-    afterEach(() => trial.admin.config('SET', 'maxmemory', '0'));
+    const starve = (): Promise<unknown> => fixture.admin.config('SET', 'maxmemory', '1');
+    afterEach(() => fixture.admin.config('SET', 'maxmemory', '0'));
 
-    it.each(modes)('still releases and hands off in mode $mode', async (wish) => {
-      const { backend } = await trial.connect();
-      const grants = [await granted(backend, trial.claim(wish))];
-      if (wish.mode !== 'exclusive') grants.push(await granted(backend, trial.claim(wish)));
-      const next = trial.claim({ queue: true });
-      const ear = listenTo(await busy(backend, next));
+    it.each(modes)('still releases and hands off in mode $mode', async (claimOptions) => {
+      const { backend } = await fixture.connect();
+      const grants = [await granted(backend, fixture.claim(claimOptions))];
+      if (claimOptions.mode !== 'exclusive') grants.push(await granted(backend, fixture.claim(claimOptions)));
+      const next = fixture.claim({ queue: true });
+      const listener = listenTo(await busy(backend, next));
       await starve();
       for (const grant of grants) expect(await backend.release(grant)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
+      await until(() => listener.hints === 1, 'the hint');
       expect((await backend.inspect('trial:key'))?.holders).toMatchObject([{ owner: next.owner }]);
     });
 
-    it.each(modes)('still renews, extends and lingers in mode $mode', async (wish) => {
-      const { backend } = await trial.connect();
-      const grant = await granted(backend, trial.claim(wish));
+    it.each(modes)('still renews, extends and lingers in mode $mode', async (claimOptions) => {
+      const { backend } = await fixture.connect();
+      const grant = await granted(backend, fixture.claim(claimOptions));
       await starve();
       expect(await backend.renew([grant])).toEqual(['renewed']);
       const longer = { ...grant, claim: { ...grant.claim, ttlMs: 50_000 } };
@@ -80,53 +80,53 @@ describe('a faulty Redis server', () => {
     });
 
     it('still evicts and abandons', async () => {
-      const { backend } = await trial.connect();
-      const claims = [trial.claim(), trial.claim({ key: 'trial:other' })] as const;
+      const { backend } = await fixture.connect();
+      const claims = [fixture.claim(), fixture.claim({ key: 'trial:other' })] as const;
       for (const claim of claims) await granted(backend, claim);
       await starve();
       expect(await backend.evict(claims[0].key)).toBe(true);
       await backend.abandon(claims[1]);
-      expect(await trial.names()).toEqual([]);
+      expect(await fixture.names()).toEqual([]);
     });
 
     it('denies claims with a descriptive error and changes nothing', async () => {
-      const { backend } = await trial.connect();
+      const { backend } = await fixture.connect();
       await starve();
-      for (const wish of [...modes, { mode: 'exclusive', queue: true } as const]) {
-        const { message, certainty } = await failureOf(backend.claim(trial.claim(wish)));
+      for (const claimOptions of [...modes, { mode: 'exclusive', queue: true } as const]) {
+        const { message, certainty } = await failureOf(backend.claim(fixture.claim(claimOptions)));
         expect(certainty).toBe('denied');
         expect(message).toContain(
           'did not acquire trial:key: it is out of memory: raise maxmemory, or delete data',
         );
       }
-      expect(await trial.names()).toEqual([]);
+      expect(await fixture.names()).toEqual([]);
     });
   });
 
   describe('whose clock was set back by an hour', () => {
     it('[38] lets an exclusive lock run for no more than its ttl', async () => {
-      const { backend } = await trial.connect();
-      await granted(backend, trial.claim({ ttlMs: 10_000 }));
-      await trial.admin.pexpire(NAME, HOUR_MS);
-      const place = await busy(backend, trial.claim({ queue: true }));
+      const { backend } = await fixture.connect();
+      await granted(backend, fixture.claim({ ttlMs: 10_000 }));
+      await fixture.admin.pexpire(NAME, HOUR_MS);
+      const place = await busy(backend, fixture.claim({ queue: true }));
       expect(place.busy.expiresInMs).toBeLessThanOrEqual(10_000);
-      expect(await trial.admin.pttl(NAME)).toBeLessThanOrEqual(10_000);
+      expect(await fixture.admin.pttl(NAME)).toBeLessThanOrEqual(10_000);
     });
 
     it.each([{ mode: 'shared' }, { mode: 'permits', of: 2 }] as const)(
       '[38] lets a $mode lock run for no more than its ttl',
-      (wish) =>
+      (claimOptions) =>
         retryOnOverload(async () => {
-          await trial.clear();
-          const { backend } = await trial.connect();
-          const first = await granted(backend, trial.claim({ ...wish, ttlMs: 400 }));
-          const second = await granted(backend, trial.claim({ ...wish, ttlMs: 200 }));
+          await fixture.clear();
+          const { backend } = await fixture.connect();
+          const first = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 400 }));
+          const second = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 200 }));
           await setGroupAhead([first.claim, second.claim]);
-          const place = await busy(backend, trial.claim({ queue: true }));
+          const place = await busy(backend, fixture.claim({ queue: true }));
           expect(place.busy.expiresInMs).toBeLessThanOrEqual(400);
           expect(place.busy.expiresInMs).toBeGreaterThan(300);
           for (const part of ['held', 'group'])
-            expect(await trial.admin.pttl(`${NAME}:${part}`)).toBeLessThanOrEqual(400);
+            expect(await fixture.admin.pttl(`${NAME}:${part}`)).toBeLessThanOrEqual(400);
           await sleep(250);
           expect((await backend.inspect('trial:key'))?.holders.map(({ owner }) => owner)).toEqual([
             first.claim.owner,
@@ -137,43 +137,43 @@ describe('a faulty Redis server', () => {
     );
 
     it('[37] still expires a dead queue head', async () => {
-      const [{ backend }, { backend: there }] = [await trial.connect(), await trial.connect()];
-      const holder = await granted(backend, trial.claim());
-      await busy(there, trial.claim({ queue: true }));
+      const [{ backend }, { backend: there }] = [await fixture.connect(), await fixture.connect()];
+      const holder = await granted(backend, fixture.claim());
+      await busy(there, fixture.claim({ queue: true }));
       await there.stop();
-      const [dead] = await trial.admin.zrange(`${NAME}:beat`, '0', '-1');
-      await trial.admin.zincrby(`${NAME}:beat`, HOUR_MS, String(dead));
+      const [dead] = await fixture.admin.zrange(`${NAME}:beat`, '0', '-1');
+      await fixture.admin.zincrby(`${NAME}:beat`, HOUR_MS, String(dead));
       await backend.release(holder);
       const startMs = performance.now();
-      await waitFor(backend, trial.claim({ queue: true }));
+      await waitFor(backend, fixture.claim({ queue: true }));
       expect(performance.now() - startMs).toBeLessThan(SLACK_MS);
     });
 
     it('[47] still issues increasing fencing tokens', async () => {
-      const { backend } = await trial.connect();
+      const { backend } = await fixture.connect();
       const ahead = BigInt(Date.now() + HOUR_MS) * 1_000n;
-      await trial.admin.set('{trial}:fence', String(ahead), 'PX', HOUR_MS);
-      const first = await granted(backend, trial.claim());
-      const second = await granted(backend, trial.claim({ mode: 'shared', key: 'trial:b' }));
+      await fixture.admin.set('{trial}:fence', String(ahead), 'PX', HOUR_MS);
+      const first = await granted(backend, fixture.claim());
+      const second = await granted(backend, fixture.claim({ mode: 'shared', key: 'trial:b' }));
       expect([first.fence, second.fence]).toEqual([ahead + 1n, ahead + 2n]);
     });
 
     async function setGroupAhead(claims: readonly Claim[]): Promise<void> {
-      for (const { owner } of claims) await trial.admin.zincrby(`${NAME}:held`, HOUR_MS, owner);
-      await trial.admin.hincrby(`${NAME}:group`, '#seen', HOUR_MS);
-      for (const part of ['held', 'group', 'of']) await trial.admin.pexpire(`${NAME}:${part}`, HOUR_MS);
+      for (const { owner } of claims) await fixture.admin.zincrby(`${NAME}:held`, HOUR_MS, owner);
+      await fixture.admin.hincrby(`${NAME}:group`, '#seen', HOUR_MS);
+      for (const part of ['held', 'group', 'of']) await fixture.admin.pexpire(`${NAME}:${part}`, HOUR_MS);
     }
   });
 
   it('refuses a claim that arrives after it was abandoned, and says so', async () => {
-    const { backend } = await trial.connect();
-    for (const wish of [
+    const { backend } = await fixture.connect();
+    for (const claimOptions of [
       {},
       { queue: true },
       { mode: 'shared' },
       { mode: 'permits', of: 3, queue: true },
     ] as const) {
-      const claim = trial.claim(wish);
+      const claim = fixture.claim(claimOptions);
       await backend.abandon(claim);
       const { message, certainty } = await failureOf(backend.claim(claim));
       expect(certainty).toBe('denied');
@@ -181,15 +181,19 @@ describe('a faulty Redis server', () => {
         `The request from ${claim.owner} for "trial:key" arrived after it had been abandoned.`,
       );
     }
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it("[29] ignores requests from a lock's former owner", async () => {
-    const { backend } = await trial.connect();
-    for (const wish of [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', of: 1 }] as const) {
-      const stale = await granted(backend, trial.claim({ ...wish, ttlMs: 30 }));
+    const { backend } = await fixture.connect();
+    for (const claimOptions of [
+      { mode: 'exclusive' },
+      { mode: 'shared' },
+      { mode: 'permits', of: 1 },
+    ] as const) {
+      const stale = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 30 }));
       await sleep(40);
-      const owner = await granted(backend, trial.claim(wish));
+      const owner = await granted(backend, fixture.claim(claimOptions));
       expect(await backend.release(stale)).toBe('gone');
       expect(await backend.release(stale, 5_000)).toBe('gone');
       expect(await backend.renew([stale])).toEqual(['gone']);
@@ -201,30 +205,30 @@ describe('a faulty Redis server', () => {
   });
 
   it('[47] issues increasing fencing tokens after data loss and a restart', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     let last = 0n;
     const next = async (): Promise<void> => {
-      const grant = await granted(backend, trial.claim());
+      const grant = await granted(backend, fixture.claim());
       expect(grant.fence).toBeGreaterThan(last);
       last = grant.fence;
       await backend.release(grant);
     };
     await next();
-    await trial.admin.flushall();
+    await fixture.admin.flushall();
     await next();
-    await trial.server.restart();
-    await until(() => isUp(backend.claim(trial.claim({ key: 'trial:probe' }))), 'a new connection');
+    await fixture.server.restart();
+    await until(() => isUp(backend.claim(fixture.claim({ key: 'trial:probe' }))), 'a new connection');
     await next();
   });
 
   it('makes the outcome unknown when it dies with a claim in flight, and denies what cannot be sent', async () => {
-    const { backend, doubts, reports } = await trial.connect();
-    trial.server.freeze();
-    const inFlight = failureOf(backend.claim(trial.claim()));
+    const { backend, doubts, reports } = await fixture.connect();
+    fixture.server.freeze();
+    const inFlight = failureOf(backend.claim(fixture.claim()));
     await sleep(50);
-    await trial.server.kill();
+    await fixture.server.kill();
     expect(await inFlight).toMatchObject({ certainty: 'unknown' });
-    const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+    const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
     expect(certainty).toBe('denied');
     expect(message).toMatch(
       /^Redis at 127\.0\.0\.1:\d+ did not acquire trial:key: there is no connection \(\w+\)\.$/,
@@ -233,23 +237,23 @@ describe('a faulty Redis server', () => {
     expect(reports.map((report) => report.message)).toEqual([
       expect.stringMatching(/^The connection to Redis at .* is down, reconnecting: /),
     ]);
-    await trial.server.restart();
+    await fixture.server.restart();
     await until(() => doubts.length >= 1, 'doubt over the connection');
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
   });
 
   it('does not execute a claim that was abandoned on a stalled connection', async () => {
-    const { backend } = await trial.connect(redis(trial.server.url, { socketTimeout: 200 }));
-    const claim = trial.claim();
-    trial.server.freeze();
+    const { backend } = await fixture.connect(redis(fixture.server.url, { socketTimeout: 200 }));
+    const claim = fixture.claim();
+    fixture.server.freeze();
     expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
-    trial.server.thaw();
+    fixture.server.thaw();
     await until(() => isUp(backend.abandon(claim)), 'a new connection');
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('[10] replaces a connection whose handshake stalls', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
+    await using wire = await FaultProxy.to(fixture.server.port);
     const clock = new ManualClock();
     const backend = redis(wire.url);
     const context = { clock, identity: 'trial', doubt: () => undefined, report: () => undefined };
@@ -259,53 +263,53 @@ describe('a faulty Redis server', () => {
     await held.arrived;
     const isBack = async (): Promise<boolean> => {
       await clock.advance(1_000);
-      return isUp(Promise.race([backend.claim(trial.claim({ ttlMs: 50 })), sleep(20).then(notYet)]));
+      return isUp(Promise.race([backend.claim(fixture.claim({ ttlMs: 50 })), sleep(20).then(notYet)]));
     };
     await until(isBack, 'another connection');
     await backend.stop();
   });
 
   it('[14] replaces a subscription with a stalled handshake after reconnecting', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const { backend } = await trial.connect(redis(wire.url, { protocol: 2, db: 3 }));
-    await granted(backend, trial.claim({ ttlMs: 50 }));
+    await using wire = await FaultProxy.to(fixture.server.port);
+    const { backend } = await fixture.connect(redis(wire.url, { protocol: 2, db: 3 }));
+    await granted(backend, fixture.claim({ ttlMs: 50 }));
     const [, commands = ''] =
-      /^id=(\d+) .* cmd=evalsha/m.exec(String(await trial.admin.client('LIST'))) ?? [];
+      /^id=(\d+) .* cmd=evalsha/m.exec(String(await fixture.admin.client('LIST'))) ?? [];
     const held = wire.holdReply(([name]) => name === 'select');
-    await trial.admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
+    await fixture.admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
     await held.arrived;
-    await trial.admin.call('CLIENT', 'KILL', 'ID', commands);
+    await fixture.admin.call('CLIENT', 'KILL', 'ID', commands);
     const listens = async (): Promise<boolean> =>
-      ((await trial.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 1;
-    await until(() => isUp(granted(backend, trial.claim({ ttlMs: 50 }))), 'a new connection');
+      ((await fixture.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 1;
+    await until(() => isUp(granted(backend, fixture.claim({ ttlMs: 50 }))), 'a new connection');
     await until(listens, 'a new subscription');
   });
 
   it('denies what a replica refuses', async () => {
-    const { backend } = await trial.connect();
-    await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
+    const { backend } = await fixture.connect();
+    await fixture.admin.call('REPLICAOF', '127.0.0.1', '1');
     try {
-      const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+      const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
       expect(certainty).toBe('denied');
       expect(message).toContain('it is a read-only replica: connect to the primary');
     } finally {
-      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      await fixture.admin.call('REPLICAOF', 'NO', 'ONE');
     }
   });
 
   it('reports a key of the wrong type and still renews the other locks', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const grants = [
-      await granted(backend, trial.claim()),
-      await granted(backend, trial.claim({ key: 'trial:b' })),
+      await granted(backend, fixture.claim()),
+      await granted(backend, fixture.claim({ key: 'trial:b' })),
     ];
-    const putList = (): Promise<unknown> => trial.admin.rpush(NAME, 'foreign');
-    const putText = (): Promise<unknown> => trial.admin.set(NAME, 'foreign');
+    const putList = (): Promise<unknown> => fixture.admin.rpush(NAME, 'foreign');
+    const putText = (): Promise<unknown> => fixture.admin.set(NAME, 'foreign');
     for (const put of [putList, putText]) {
-      await trial.admin.del(NAME);
+      await fixture.admin.del(NAME);
       await put();
-      await trial.admin.pexpire(NAME, HOUR_MS);
-      for (const step of [() => backend.claim(trial.claim()), () => backend.inspect('trial:key')]) {
+      await fixture.admin.pexpire(NAME, HOUR_MS);
+      for (const step of [() => backend.claim(fixture.claim()), () => backend.inspect('trial:key')]) {
         const { message, certainty } = await failureOf(step());
         expect(certainty).toBe('denied');
         expect(message).toContain('the key holds data that is not a lock: use a dedicated prefix for locks');
@@ -317,25 +321,28 @@ describe('a faulty Redis server', () => {
   describe('that evicted some keys of a lock', () => {
     const together = [{ mode: 'shared' }, { mode: 'permits', take: 1, of: 1 }] as const;
 
-    it.each(together)('reports the lease as gone and leaves no key without expiry ($mode)', async (wish) => {
-      const { backend } = await trial.connect();
-      const grant = await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
-      await trial.admin.del(`${NAME}:group`);
-      expect(await backend.renew([grant])).toEqual(['gone']);
-      await granted(backend, trial.claim({ ...wish, ttlMs: 300 }));
-      await trial.admin.del(`${NAME}:group`);
-      await backend.claim(grant.claim);
-      await trial.checkExpiries();
-      await until(async () => (await trial.names()).length === 0, 'the end of all keys');
-    });
+    it.each(together)(
+      'reports the lease as gone and leaves no key without expiry ($mode)',
+      async (claimOptions) => {
+        const { backend } = await fixture.connect();
+        const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 300 }));
+        await fixture.admin.del(`${NAME}:group`);
+        expect(await backend.renew([grant])).toEqual(['gone']);
+        await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 300 }));
+        await fixture.admin.del(`${NAME}:group`);
+        await backend.claim(grant.claim);
+        await fixture.checkExpiries();
+        await until(async () => (await fixture.names()).length === 0, 'the end of all keys');
+      },
+    );
 
-    it.each(together)('grants the lock to a waiter once it has no holder ($mode)', async (wish) => {
-      const { backend } = await trial.connect();
-      for (const next of [wish, { mode: 'exclusive' }] as const) {
-        const holder = await granted(backend, trial.claim({ ...wish, take: 1, of: 1 }));
-        const place = await busy(backend, trial.claim({ queue: true }));
-        const other = await busy(backend, trial.claim({ ...next, queue: true }));
-        await trial.admin.del(`${NAME}:held`);
+    it.each(together)('grants the lock to a waiter once it has no holder ($mode)', async (claimOptions) => {
+      const { backend } = await fixture.connect();
+      for (const next of [claimOptions, { mode: 'exclusive' }] as const) {
+        const holder = await granted(backend, fixture.claim({ ...claimOptions, take: 1, of: 1 }));
+        const place = await busy(backend, fixture.claim({ queue: true }));
+        const other = await busy(backend, fixture.claim({ ...next, queue: true }));
+        await fixture.admin.del(`${NAME}:held`);
         expect(await backend.renew([holder])).toEqual(['gone']);
         const first = (await place.retry()) as Grant;
         expect(first.fence).toBeGreaterThan(holder.fence);
@@ -347,12 +354,12 @@ describe('a faulty Redis server', () => {
     });
 
     it('[37] removes a dead queue head whose heartbeat was evicted', async () => {
-      const { backend } = await trial.connect();
-      const holder = await granted(backend, trial.claim({ ttlMs: 200 }));
-      await busy(backend, trial.claim({ queue: true }));
-      const claims = [trial.claim({ queue: true }), trial.claim({ queue: true })];
+      const { backend } = await fixture.connect();
+      const holder = await granted(backend, fixture.claim({ ttlMs: 200 }));
+      await busy(backend, fixture.claim({ queue: true }));
+      const claims = [fixture.claim({ queue: true }), fixture.claim({ queue: true })];
       for (const claim of claims) await busy(backend, claim);
-      await trial.admin.del(`${NAME}:beat`);
+      await fixture.admin.del(`${NAME}:beat`);
       const startMs = performance.now();
       const next = await waitFor(backend, claims[0]!);
       expect(next.fence).toBeGreaterThan(holder.fence);
@@ -362,16 +369,16 @@ describe('a faulty Redis server', () => {
   });
 
   it('[28] renews a thousand leases of all modes in four calls', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const modes = ['exclusive', 'shared', 'permits'] as const;
     const claims = Array.from({ length: 1_000 }, (_, i) =>
-      trial.claim({ key: `trial:${i}`, mode: modes[i % 3]! }),
+      fixture.claim({ key: `trial:${i}`, mode: modes[i % 3]! }),
     );
     const grants = await Promise.all(claims.map((claim) => granted(backend, claim)));
     await backend.release(grants[500]!);
-    await trial.admin.config('RESETSTAT');
+    await fixture.admin.config('RESETSTAT');
     const outcomes = await backend.renew(grants);
-    expect(await trial.scriptCalls()).toBe(4);
+    expect(await fixture.scriptCalls()).toBe(4);
     expect(outcomes.map((outcome, i) => (outcome === 'renewed' ? -1 : i)).filter((i) => i >= 0)).toEqual([
       500,
     ]);

@@ -11,78 +11,78 @@ import { busy, granted, RedisFixture, until } from '../../support/backends/redis
 import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 describe('the keys on a Redis server', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   const modes = [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', take: 2, of: 3 }] as const;
 
-  it.each(modes)('all have an expiry in mode $mode', async (wish) => {
-    const { backend } = await trial.connect();
-    const grant = await granted(backend, trial.claim(wish));
-    await trial.checkExpiries();
-    const waiter = trial.claim({ queue: true });
+  it.each(modes)('all have an expiry in mode $mode', async (claimOptions) => {
+    const { backend } = await fixture.connect();
+    const grant = await granted(backend, fixture.claim(claimOptions));
+    await fixture.checkExpiries();
+    const waiter = fixture.claim({ queue: true });
     await busy(backend, waiter);
-    await trial.checkExpiries();
+    await fixture.checkExpiries();
     await backend.renew([{ ...grant, claim: { ...grant.claim, ttlMs: 60_000 } }]);
-    await trial.checkExpiries();
+    await fixture.checkExpiries();
     await backend.abandon(waiter);
     await backend.release(grant, 5_000);
-    await trial.checkExpiries();
+    await fixture.checkExpiries();
     await backend.evict(grant.claim.key);
-    await trial.checkExpiries();
+    await fixture.checkExpiries();
   });
 
-  it.each(modes)('are removed with the last holder and waiter in mode $mode', async (wish) => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim(wish));
-    const waiter = trial.claim({ queue: true });
+  it.each(modes)('are removed with the last holder and waiter in mode $mode', async (claimOptions) => {
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim(claimOptions));
+    const waiter = fixture.claim({ queue: true });
     const place = await busy(backend, waiter);
     await backend.release(first);
     const second = await place.retry();
     expect(second).toHaveProperty('fence');
     await backend.abandon(waiter);
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('[41] last exactly as long as the longest lease of a group', async () => {
-    const { backend } = await trial.connect();
-    const long = await granted(backend, trial.claim({ mode: 'shared', ttlMs: 9_000 }));
-    await granted(backend, trial.claim({ mode: 'shared', ttlMs: 1_000 }));
+    const { backend } = await fixture.connect();
+    const long = await granted(backend, fixture.claim({ mode: 'shared', ttlMs: 9_000 }));
+    await granted(backend, fixture.claim({ mode: 'shared', ttlMs: 1_000 }));
     const name = '{trial:key}';
     for (const part of [':held', ':group'])
-      expect(await trial.admin.pttl(name + part)).toBeGreaterThan(8_000);
+      expect(await fixture.admin.pttl(name + part)).toBeGreaterThan(8_000);
     await backend.renew([{ ...long, claim: { ...long.claim, ttlMs: 30_000 } }]);
     for (const part of [':held', ':group'])
-      expect(await trial.admin.pttl(name + part)).toBeGreaterThan(29_000);
+      expect(await fixture.admin.pttl(name + part)).toBeGreaterThan(29_000);
   });
 
   it('[45] of one lock carry its name as their hash tag, so that a cluster keeps them in one slot', async () => {
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim({ mode: 'permits', of: 1 }));
-    const waiter = trial.claim({ queue: true });
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim({ mode: 'permits', of: 1 }));
+    const waiter = fixture.claim({ queue: true });
     await busy(backend, waiter);
-    const names = await trial.names();
+    const names = await fixture.names();
     expect(names).toEqual(['beat', 'group', 'held', 'line', 'of'].map((part) => `{trial:key}:${part}`));
   });
 
   it('store one fencing token per prefix', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     for (let i = 0; i < 20; i++)
-      await backend.release(await granted(backend, trial.claim({ key: `trial:${i}` })));
-    expect(await trial.admin.keys('*')).toEqual(['{trial}:fence']);
+      await backend.release(await granted(backend, fixture.claim({ key: `trial:${i}` })));
+    expect(await fixture.admin.keys('*')).toEqual(['{trial}:fence']);
   });
 
   describe('for the last fencing token', () => {
     const clock = new ManualClock();
     let locks: Locks;
     beforeEach(async () => {
-      locks = new Locks(redis(trial.server.url), { clock, prefix: 'trial' });
+      locks = new Locks(redis(fixture.server.url), { clock, prefix: 'trial' });
       await locks.start();
-      await trial.admin.config('RESETSTAT');
+      await fixture.admin.config('RESETSTAT');
     });
     afterEach(() => locks.stop());
 
@@ -95,7 +95,7 @@ describe('the keys on a Redis server', () => {
       return found;
     };
     const looksAtTheClock = async (): Promise<number> => {
-      const stats = await trial.admin.info('commandstats');
+      const stats = await fixture.admin.info('commandstats');
       return Number(/cmdstat_time:calls=(\d+)/.exec(stats)?.[1] ?? 0);
     };
 
@@ -112,7 +112,7 @@ describe('the keys on a Redis server', () => {
     it('[47] store exactly the token that the holder receives', async () => {
       const inAnHour = BigInt(Date.now() + 3_600_000) * 1_000n;
       const beforeZeros = (inAnHour / 10n ** 8n + 1n) * 10n ** 8n - 3n;
-      await trial.admin.set('{trial}:fence', String(beforeZeros), 'PX', 60_000);
+      await fixture.admin.set('{trial}:fence', String(beforeZeros), 'PX', 60_000);
       for (const step of [1n, 2n, 3n, 4n]) {
         await using lease = await locks.acquire('key');
         const held = await locks.inspect('key');
@@ -124,17 +124,17 @@ describe('the keys on a Redis server', () => {
 
     it('[47] fall back to the clock if the last token is missing', async () => {
       const before = await fences(3);
-      await trial.admin.flushall();
+      await fixture.admin.flushall();
       const after = await fences(3);
       const all = [...before, ...after];
       expect(all).toEqual([...all].sort((a, b) => (a < b ? -1 : 1)));
       expect(new Set(all).size).toBe(6);
-      await trial.checkExpiries();
+      await fixture.checkExpiries();
     });
   });
 
   it('[4] of locks whose names differ only in case or in special characters are distinct', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const keys = [
       'trial:a',
       'trial:A',
@@ -145,19 +145,19 @@ describe('the keys on a Redis server', () => {
       'trial:/',
       'trial:@-~_',
     ];
-    for (const key of keys) await granted(backend, trial.claim({ key }));
+    for (const key of keys) await granted(backend, fixture.claim({ key }));
     const held = await Promise.all(keys.map((key) => backend.inspect(key)));
     expect(held.map((snapshot) => snapshot?.holders.length)).toEqual(keys.map(() => 1));
   });
 
   it('[32] are listed by literal prefix, whether held or only awaited', async () => {
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim({ key: 'trial:a1' }));
-    await granted(backend, trial.claim({ key: 'trial:a2', mode: 'shared' }));
-    await granted(backend, trial.claim({ key: 'trial:b1' }));
-    await busy(backend, trial.claim({ key: 'trial:b1', queue: true }));
-    await granted(backend, trial.claim({ key: 'trial:a3', ttlMs: 60 }));
-    await busy(backend, trial.claim({ key: 'trial:a3', queue: true }));
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim({ key: 'trial:a1' }));
+    await granted(backend, fixture.claim({ key: 'trial:a2', mode: 'shared' }));
+    await granted(backend, fixture.claim({ key: 'trial:b1' }));
+    await busy(backend, fixture.claim({ key: 'trial:b1', queue: true }));
+    await granted(backend, fixture.claim({ key: 'trial:a3', ttlMs: 60 }));
+    await busy(backend, fixture.claim({ key: 'trial:a3', queue: true }));
     await sleep(100);
     const list = (prefix: string): Promise<string[]> => listedKeys(backend, prefix);
     expect(await list('trial:a')).toEqual(['trial:a1', 'trial:a2', 'trial:a3']);
@@ -167,9 +167,9 @@ describe('the keys on a Redis server', () => {
   });
 
   it('[32] are listed completely, and once each, when there are many', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const keys = Array.from({ length: 1_500 }, (_, i) => `trial:${i}`);
-    await Promise.all(keys.map((key) => granted(backend, trial.claim({ key }))));
+    await Promise.all(keys.map((key) => granted(backend, fixture.claim({ key }))));
     expect(await listedKeys(backend, 'trial:')).toEqual(keys.sort());
   });
 
@@ -178,11 +178,11 @@ describe('the keys on a Redis server', () => {
     const clients: Redis[] = [];
     beforeEach(async () => {
       const fill = `for n = 1, 100000 do redis.call('SET', 'other:' .. n, '', 'PX', 600000) end`;
-      await trial.admin.eval(fill, 0);
+      await fixture.admin.eval(fill, 0);
     });
     afterEach(async () => {
       for (const client of clients.splice(0)) client.disconnect();
-      await trial.admin.flushall();
+      await fixture.admin.flushall();
     });
 
     /** A service whose clock advances by a tenth of `callTimeout` per scanned page. */
@@ -206,10 +206,10 @@ describe('the keys on a Redis server', () => {
     }
 
     it('are listed even if the scan takes longer than callTimeout', async () => {
-      await using wire = await FaultProxy.to(trial.server.port);
+      await using wire = await FaultProxy.to(fixture.server.port);
       const slow = await onASlowServer(wire);
-      const { backend } = await trial.connect();
-      for (const key of ['trial:a', 'trial:b']) await granted(backend, trial.claim({ key }));
+      const { backend } = await fixture.connect();
+      for (const key of ['trial:a', 'trial:b']) await granted(backend, fixture.claim({ key }));
       const found: string[] = [];
       for await (const { key } of slow.locks.list()) found.push(key);
       expect(found.sort()).toEqual(['a', 'b']);
@@ -218,7 +218,7 @@ describe('the keys on a Redis server', () => {
     });
 
     it('fail to list if the server stops responding mid-scan', async () => {
-      await using wire = await FaultProxy.to(trial.server.port);
+      await using wire = await FaultProxy.to(fixture.server.port);
       const slow = await onASlowServer(wire);
       const failed = failure(slow.locks.list().next());
       await until(() => slow.pages > 20, 'some pages');
@@ -231,21 +231,21 @@ describe('the keys on a Redis server', () => {
   });
 
   it("[5] take the client's own key prefix, also when they are listed", async () => {
-    const { backend } = await trial.connect(redis(trial.server.url, { keyPrefix: 'app[1]:' }));
-    const grant = await granted(backend, trial.claim({ mode: 'shared' }));
-    expect(await trial.names()).toEqual(['app[1]:{trial:key}:group', 'app[1]:{trial:key}:held']);
+    const { backend } = await fixture.connect(redis(fixture.server.url, { keyPrefix: 'app[1]:' }));
+    const grant = await granted(backend, fixture.claim({ mode: 'shared' }));
+    expect(await fixture.names()).toEqual(['app[1]:{trial:key}:group', 'app[1]:{trial:key}:held']);
     expect(await listedKeys(backend, 'trial:')).toEqual(['trial:key']);
     expect(await backend.renew([grant])).toEqual(['renewed']);
     expect(await backend.release(grant)).toBe('released');
-    expect(await trial.admin.keys('*')).toEqual(['app[1]:{trial}:fence']);
+    expect(await fixture.admin.keys('*')).toEqual(['app[1]:{trial}:fence']);
   });
 
   it('[32] show holders, lingering and expired leases, and waiters in every mode', async () => {
-    const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '20s' }));
-    for (const wish of modes) {
-      const key = `trial:${wish.mode}`;
-      const claim = (given: object = {}): Claim => trial.claim({ ...wish, key, take: 1, ...given });
-      const alone = wish.mode === 'exclusive';
+    const { backend } = await fixture.connect(redis(fixture.server.url, { lockDelay: '20s' }));
+    for (const claimOptions of modes) {
+      const key = `trial:${claimOptions.mode}`;
+      const claim = (given: object = {}): Claim => fixture.claim({ ...claimOptions, key, take: 1, ...given });
+      const alone = claimOptions.mode === 'exclusive';
       const dead = await granted(backend, claim({ ttlMs: 50 }));
       await sleep(60);
       const holders: object[] = [{ owner: dead.claim.owner, fence: dead.fence, state: 'delayed' }];
@@ -256,9 +256,9 @@ describe('the keys on a Redis server', () => {
         holders.push({ owner: lingering.claim.owner, state: 'lingering' });
         holders.push({ owner: holder.claim.owner, fence: holder.fence });
       }
-      await busy(backend, trial.claim({ key, queue: true }));
+      await busy(backend, fixture.claim({ key, queue: true }));
       const snapshot = await backend.inspect(key);
-      expect(snapshot).toMatchObject({ key, mode: wish.mode, waiting: 1 });
+      expect(snapshot).toMatchObject({ key, mode: claimOptions.mode, waiting: 1 });
       expect(snapshot?.holders).toHaveLength(holders.length);
       expect(snapshot?.holders).toEqual(
         expect.arrayContaining(holders.map((holder) => expect.objectContaining(holder))),
@@ -273,32 +273,32 @@ describe('the keys on a Redis server', () => {
     }
   });
 
-  it.each(modes)('all expire after a lockDelay in mode $mode', async (wish) => {
-    const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '300ms' }));
-    const dead = await granted(backend, trial.claim({ ...wish, ttlMs: 100 }));
-    await trial.checkExpiries();
+  it.each(modes)('all expire after a lockDelay in mode $mode', async (claimOptions) => {
+    const { backend } = await fixture.connect(redis(fixture.server.url, { lockDelay: '300ms' }));
+    const dead = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 100 }));
+    await fixture.checkExpiries();
     await sleep(150);
-    await trial.checkExpiries();
+    await fixture.checkExpiries();
     expect(await backend.release(dead, 5_000)).toBe('gone');
     await sleep(300);
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('are as cheap to claim and to release with a lockDelay as without', async () => {
     const cost = async (backend: LockBackend): Promise<string[]> => {
-      await backend.release(await granted(backend, trial.claim()));
-      await trial.admin.config('RESETSTAT');
+      await backend.release(await granted(backend, fixture.claim()));
+      await fixture.admin.config('RESETSTAT');
       // Simulates an instant release, since a longer hold adds a command.
-      const grant = await granted(backend, trial.claim());
+      const grant = await granted(backend, fixture.claim());
       await backend.release({ ...grant, sentAtMs: Infinity });
-      const stats = await trial.admin.info('commandstats');
+      const stats = await fixture.admin.info('commandstats');
       return [...stats.matchAll(/cmdstat_(\w+):calls=(\d+)/g)]
         .map(([, name, calls]) => `${name} ${calls}`)
         .filter((line) => !/^(config|info|pttl)/.test(line))
         .sort();
     };
-    const { backend: plain } = await trial.connect();
-    const { backend: delaying } = await trial.connect(redis(trial.server.url, { lockDelay: '5s' }));
+    const { backend: plain } = await fixture.connect();
+    const { backend: delaying } = await fixture.connect(redis(fixture.server.url, { lockDelay: '5s' }));
     expect(await cost(delaying)).toEqual(await cost(plain));
   });
 });

@@ -19,15 +19,15 @@ interface Work {
 type Step = (nth: number) => Promise<unknown>;
 
 describe('the cost of the Redis wait queue', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let backend: LockBackend;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
-  const wishes: Record<LockMode, Partial<Claim>> = {
+  const claimVariants: Record<LockMode, Partial<Claim>> = {
     exclusive: {},
     shared: { mode: 'shared' },
     permits: { mode: 'permits', take: 1, of: 20_000 },
@@ -54,10 +54,10 @@ describe('the cost of the Redis wait queue', () => {
 
   /** Measures each operation on a held lock with this many waiters. */
   async function workByStep(mode: LockMode, places: number): Promise<Map<string, Work>> {
-    ({ backend } = await trial.connect());
-    const wish = wishes[mode];
-    const holder = await granted(backend, trial.claim({ ttlMs: 60_000 }));
-    const claims = Array.from({ length: places }, () => trial.claim({ ...wish, queue: true }));
+    ({ backend } = await fixture.connect());
+    const claimOptions = claimVariants[mode];
+    const holder = await granted(backend, fixture.claim({ ttlMs: 60_000 }));
+    const claims = Array.from({ length: places }, () => fixture.claim({ ...claimOptions, queue: true }));
     const line: Place[] = [];
     for (let at = 0; at < places; at += 500) {
       line.push(...(await Promise.all(claims.slice(at, at + 500).map((claim) => busy(backend, claim)))));
@@ -65,12 +65,12 @@ describe('the cost of the Redis wait queue', () => {
     }
     const last = line.length - 1;
     const steps: [string, Step][] = [
-      ['a newcomer without a place', () => busy(backend, trial.claim(wish))],
-      ['a newcomer', () => busy(backend, trial.claim({ ...wish, queue: true }))],
+      ['a newcomer without a place', () => busy(backend, fixture.claim(claimOptions))],
+      ['a newcomer', () => busy(backend, fixture.claim({ ...claimOptions, queue: true }))],
       ['the last asks', (nth) => line[last - nth]!.retry()],
       ['the first asks', (nth) => line[nth]!.retry()],
       ['one in the middle leaves', (nth) => backend.abandon(claims[places / 2 + nth]!)],
-      ['one who never came leaves', () => backend.abandon(trial.claim({ ...wish, queue: true }))],
+      ['one who never came leaves', () => backend.abandon(fixture.claim({ ...claimOptions, queue: true }))],
       ['a look', () => backend.inspect('trial:key')],
       ['a renewal', () => backend.renew([holder])],
     ];
@@ -80,7 +80,7 @@ describe('the cost of the Redis wait queue', () => {
     work.set('the last asks when it is open', await measured(claims, (nth) => line[last - nth]!.retry()));
     work.set(
       'a newcomer when it is open',
-      await measured(claims, () => busy(backend, trial.claim({ ...wish, queue: true }))),
+      await measured(claims, () => busy(backend, fixture.claim({ ...claimOptions, queue: true }))),
     );
     const firsts: unknown[] = [];
     const enter = async (nth: number): Promise<void> => void firsts.push(await line[nth]!.retry());
@@ -89,7 +89,7 @@ describe('the cost of the Redis wait queue', () => {
     const leave: Step = (nth) => backend.release(firsts[nth] as Grant);
     work.set('they leave', await measured(claims, leave, firsts.length));
     work.set('an eviction', await measured(claims, () => backend.evict('trial:key')));
-    await trial.clear();
+    await fixture.clear();
     return work;
   }
 
@@ -98,7 +98,7 @@ describe('the cost of the Redis wait queue', () => {
     const works: Work[] = [];
     for (let nth = 0; nth < samples; nth++) {
       await backend.stay?.(claims);
-      await trial.admin.config('RESETSTAT');
+      await fixture.admin.config('RESETSTAT');
       await step(nth);
       works.push(await workSoFar());
     }
@@ -107,7 +107,7 @@ describe('the cost of the Redis wait queue', () => {
   }
 
   async function workSoFar(): Promise<Work> {
-    const stats = await trial.admin.info('commandstats');
+    const stats = await fixture.admin.info('commandstats');
     let commands = 0;
     let timeUs = 0;
     for (const [, name, calls, usec] of stats.matchAll(/cmdstat_(\S+):calls=(\d+),usec=(\d+)/g)) {
@@ -120,33 +120,33 @@ describe('the cost of the Redis wait queue', () => {
   it('[39] admits many readers through notifications alone, in any retry order', () =>
     // Waiters without a heartbeat for a second are not notified.
     retryOnOverload(async () => {
-      await trial.clear();
-      ({ backend } = await trial.connect());
-      const writer = await granted(backend, trial.claim());
-      const claims = Array.from({ length: 300 }, () => trial.claim({ mode: 'shared', queue: true }));
+      await fixture.clear();
+      ({ backend } = await fixture.connect());
+      const writer = await granted(backend, fixture.claim());
+      const claims = Array.from({ length: 300 }, () => fixture.claim({ mode: 'shared', queue: true }));
       const readers = await Promise.all(claims.map((claim) => busy(backend, claim)));
       const inside = new Set<Place>();
-      const told: Place[] = [];
-      for (const place of readers) place.onHint(() => void told.push(place));
+      const notified: Place[] = [];
+      for (const place of readers) place.onHint(() => void notified.push(place));
       await backend.stay?.(claims);
       await backend.release(writer);
       while (inside.size < readers.length) {
-        await until(() => told.length > 0, `a hint for more than ${inside.size} of them`, 10_000);
+        await until(() => notified.length > 0, `a hint for more than ${inside.size} of them`, 10_000);
         // The last one notified retries first.
-        for (let place = told.pop(); place; place = told.pop())
+        for (let place = notified.pop(); place; place = notified.pop())
           if ('fence' in (await place.retry())) inside.add(place);
       }
       expect((await backend.inspect('trial:key'))?.holders).toHaveLength(300);
     }));
 
   it('[37] purges many dead waiters in batches and serves the next live one', async () => {
-    ({ backend } = await trial.connect());
-    const holder = await granted(backend, trial.claim());
-    const { backend: there } = await trial.connect();
-    const dead = Array.from({ length: 1_000 }, () => trial.claim({ queue: true }));
+    ({ backend } = await fixture.connect());
+    const holder = await granted(backend, fixture.claim());
+    const { backend: there } = await fixture.connect();
+    const dead = Array.from({ length: 1_000 }, () => fixture.claim({ queue: true }));
     await Promise.all(dead.map((claim) => busy(there, claim)));
     await there.stop();
-    const claim = trial.claim({ queue: true });
+    const claim = fixture.claim({ queue: true });
     const next = await busy(backend, claim);
     await backend.release(holder);
     const freedMs = performance.now();

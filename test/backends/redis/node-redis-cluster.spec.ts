@@ -11,30 +11,30 @@ const clusterOf = ({ nodes }: RedisClusterTopology, options: object) =>
 type ClusterClient = ReturnType<typeof clusterOf>;
 
 describe('locks on a Redis cluster with node-redis', () => {
-  const trial = new BackendFixture();
+  const fixture = new BackendFixture();
   const clients: ClusterClient[] = [];
-  let world: RedisClusterTopology;
+  let topology: RedisClusterTopology;
   beforeAll(async () => {
-    world = await RedisClusterTopology.start();
+    topology = await RedisClusterTopology.start();
   });
   afterEach(async () => {
-    await trial.stopAll();
+    await fixture.stopAll();
     for (const client of clients.splice(0)) if (client.isOpen) client.destroy();
-    await world.heal();
-    for (const primary of await world.primaries()) await primary.call('FLUSHALL');
+    await topology.heal();
+    for (const primary of await topology.primaries()) await primary.call('FLUSHALL');
   });
-  afterAll(() => world.stop());
+  afterAll(() => topology.stop());
 
   const client = (options: object = {}): ClusterClient => {
-    const made = clusterOf(world, options);
+    const made = clusterOf(topology, options);
     made.on('error', () => undefined);
     clients.push(made);
     return made;
   };
   const connect = (options?: object, settings?: RedisLockSettings): Promise<Client> =>
-    trial.start(redis(client(options), settings));
+    fixture.start(redis(client(options), settings));
 
-  testMoves(trial, () => world, connect);
+  testMoves(fixture, () => topology, connect);
 
   it('reports all nodes and roles without connections to the replicas', async () => {
     const { backend } = await connect();
@@ -51,8 +51,8 @@ describe('locks on a Redis cluster with node-redis', () => {
     { what: 'that speaks RESP2', options: { RESP: 2 } },
   ])('[46] has grants acknowledged with a client $what', async ({ options }) => {
     const { backend, reports } = await connect(options, { replicas: 1 });
-    for (const [nth, wish] of [...modes, ...modes, ...modes].entries()) {
-      const grant = await granted(backend, trial.claim({ ...wish, key: `trial:${nth}` }));
+    for (const [nth, claimOptions] of [...modes, ...modes, ...modes].entries()) {
+      const grant = await granted(backend, fixture.claim({ ...claimOptions, key: `trial:${nth}` }));
       expect(await backend.renew([grant])).toEqual(['renewed']);
       expect(await backend.release(grant)).toBe('released');
     }
@@ -66,8 +66,8 @@ describe('locks on a Redis cluster with node-redis', () => {
     const listeners = (): number[] =>
       emitters.flatMap((emitter) => emitter.eventNames().map((event) => emitter.listenerCount(event)));
     const before = listeners();
-    const { backend } = await trial.start(redis(mine));
-    await granted(backend, trial.claim());
+    const { backend } = await fixture.start(redis(mine));
+    await granted(backend, fixture.claim());
     await backend.stop();
     expect(listeners()).toEqual(before);
     expect(await mine.set('news', 'one')).toBe('OK');
@@ -76,12 +76,12 @@ describe('locks on a Redis cluster with node-redis', () => {
   it('starts while the application is connecting it', async () => {
     const mine = client();
     const connecting = mine.connect();
-    const { backend } = await trial.start(redis(mine));
+    const { backend } = await fixture.start(redis(mine));
     await connecting;
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
     mine.destroy();
     await until(() => !mine.isOpen, 'the end');
-    await expect(backend.claim(trial.claim())).rejects.toThrow(
+    await expect(backend.claim(fixture.claim())).rejects.toThrow(
       'the application has closed the client that the locks use',
     );
   });

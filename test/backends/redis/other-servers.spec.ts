@@ -8,11 +8,11 @@ import { RedisServer } from '../../support/servers/redis-server.js';
 import { failureOf, granted, RedisFixture, until, waitFor } from '../../support/backends/redis-fixture.js';
 
 it('warns if the server ignores min-replicas-to-write for scripts', async () => {
-  const trial = await RedisFixture.open('--min-replicas-to-write', '1');
+  const fixture = await RedisFixture.open('--min-replicas-to-write', '1');
   const warningsOf = async (version: string): Promise<string[]> => {
     const info = (text: string): string => text.replace(/redis_version:.*/, `redis_version:${version}`);
-    await using wire = await emulate({ info }, trial.server.port);
-    const { backend, reports } = await trial.connect(redis(wire.url));
+    await using wire = await emulate({ info }, fixture.server.port);
+    const { backend, reports } = await fixture.connect(redis(wire.url));
     await backend.stop();
     return reports.map(({ message }) => message);
   };
@@ -24,13 +24,13 @@ it('warns if the server ignores min-replicas-to-write for scripts', async () => 
     ]);
     for (const version of ['6.2.7', '7.0.0', '8.2.1']) expect(await warningsOf(version)).toEqual([]);
   } finally {
-    await trial.close();
+    await fixture.close();
   }
 });
 
 describe('a cluster behind one address', () => {
   let server: RedisServer;
-  const trial = new BackendFixture();
+  const fixture = new BackendFixture();
   beforeAll(async () => {
     server = await RedisServer.start('--cluster-enabled', 'yes');
     await server.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16_383);
@@ -39,7 +39,7 @@ describe('a cluster behind one address', () => {
     await until(isWell, 'the cluster is well');
   });
   afterEach(async () => {
-    await trial.stopAll();
+    await fixture.stopAll();
     await server.call('FLUSHALL');
   });
   afterAll(() => server.stop());
@@ -56,15 +56,17 @@ describe('a cluster behind one address', () => {
     ['scripts without keys either', { info, refusal: withoutKeys }],
   ])('supports locks although it accepts no %s', async (_, dialect) => {
     await using wire = await emulate(dialect, server.port);
-    const { backend, reports } = await trial.start(redis(wire.url));
+    const { backend, reports } = await fixture.start(redis(wire.url));
     const grants = [];
     for (let n = 0; n < 5; n++) {
-      for (const wish of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const)
-        grants.push(await granted(backend, trial.claim({ key: `trial:${wish.mode}:${n}`, ...wish })));
+      for (const claimOptions of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const)
+        grants.push(
+          await granted(backend, fixture.claim({ key: `trial:${claimOptions.mode}:${n}`, ...claimOptions })),
+        );
     }
     expect(await backend.renew(grants)).toEqual(grants.map(() => 'renewed'));
     const [first] = grants;
-    const next = waitFor(backend, trial.claim({ key: 'trial:undefined:0', queue: true }));
+    const next = waitFor(backend, fixture.claim({ key: 'trial:undefined:0', queue: true }));
     expect(await backend.release(first as Grant)).toBe('released');
     expect((await next).fence).toBeGreaterThan(first?.fence ?? 0n);
     expect(await listed(backend, 'trial:')).toHaveLength(grants.length);
@@ -76,12 +78,12 @@ describe('a cluster behind one address', () => {
     await server.call('ACL', 'SETUSER', 'ann', ...rules, '~{trial*');
     await using wire = await emulate({ info }, server.port);
     const url = wire.url.replace('//', '//ann:x@');
-    const { backend } = await trial.start(redis(url));
-    const { certainty, message } = await failureOf(backend.claim(trial.claim()));
+    const { backend } = await fixture.start(redis(url));
+    const { certainty, message } = await failureOf(backend.claim(fixture.claim()));
     expect(message).toContain("add the key pattern ~{#* to the user's ACL (CROSSSLOT");
     expect(certainty).toBe('denied');
     await server.call('ACL', 'SETUSER', 'ann', '~{#*');
-    await granted((await trial.start(redis(url))).backend, trial.claim());
+    await granted((await fixture.start(redis(url))).backend, fixture.claim());
   });
 
   it('is rejected at startup if scripts cannot access undeclared keys', async () => {
@@ -90,7 +92,7 @@ describe('a cluster behind one address', () => {
         ? 'ERR script tried accessing undeclared key'
         : undefined;
     await using wire = await emulate({ info, refusal }, server.port);
-    const { certainty, message } = await failureOf(trial.start(redis(wire.url)));
+    const { certainty, message } = await failureOf(fixture.start(redis(wire.url)));
     expect(message).toContain(
       'its scripts cannot access the keys of a lock (ERR script tried accessing undeclared key)',
     );

@@ -13,12 +13,12 @@ import {
 } from '../../support/backends/redis-fixture.js';
 
 describe('a release directly followed by a claim of the same key', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   interface Outcome {
     readonly released: Promise<'released' | 'gone'>;
@@ -26,7 +26,7 @@ describe('a release directly followed by a claim of the same key', () => {
   }
 
   /** Issues both in one tick, like the core. */
-  function handOn(backend: LockBackend, grant: Grant, claim: Claim): Outcome {
+  function releaseAndClaim(backend: LockBackend, grant: Grant, claim: Claim): Outcome {
     return { released: backend.release(grant, 0, true), next: backend.claim(claim) };
   }
 
@@ -34,17 +34,17 @@ describe('a release directly followed by a claim of the same key', () => {
   it.each(['our own client', 'a client that was handed in'])(
     'takes one script call and yields a new lease with a higher token (%s)',
     async (whose) => {
-      const client = new Redis({ port: trial.server.port });
-      const { backend } = await trial.connect(whose === 'our own client' ? undefined : redis(client));
-      const first = await granted(backend, trial.claim());
-      await trial.admin.config('RESETSTAT');
-      const claim = trial.claim({ ttlMs: 5000 });
-      const { released, next } = handOn(backend, first, claim);
+      const client = new Redis({ port: fixture.server.port });
+      const { backend } = await fixture.connect(whose === 'our own client' ? undefined : redis(client));
+      const first = await granted(backend, fixture.claim());
+      await fixture.admin.config('RESETSTAT');
+      const claim = fixture.claim({ ttlMs: 5000 });
+      const { released, next } = releaseAndClaim(backend, first, claim);
       expect(await released).toBe('released');
       const second = (await next) as Grant;
       expect(second).toMatchObject({ claim, fence: expect.any(BigInt), sentAtMs: expect.any(Number) });
       expect(second.fence > first.fence).toBe(true);
-      expect(await trial.scriptCalls()).toBe(1);
+      expect(await fixture.scriptCalls()).toBe(1);
       const snapshot = await backend.inspect('trial:key');
       expect(snapshot?.holders).toMatchObject([{ owner: claim.owner, fence: second.fence }]);
       expect(snapshot?.holders[0]?.expiresInMs).toBeLessThanOrEqual(5000);
@@ -60,10 +60,10 @@ describe('a release directly followed by a claim of the same key', () => {
     ['is a pattern for', 'a.n', 'ann'],
     ['is stored behind', '20000', 'ann-1'],
   ])("does not release for an owner name that %s the holder's", async (_, owner, holder) => {
-    const { backend } = await trial.connect();
-    const held = await granted(backend, trial.claim({ owner: holder, ttlMs: 20_000 }));
+    const { backend } = await fixture.connect();
+    const held = await granted(backend, fixture.claim({ owner: holder, ttlMs: 20_000 }));
     const stale = { ...held, claim: { ...held.claim, owner } };
-    const { released, next } = handOn(backend, stale, trial.claim());
+    const { released, next } = releaseAndClaim(backend, stale, fixture.claim());
     expect(await released).toBe('gone');
     expect(await next).toMatchObject({ busy: { holder } });
     expect(await backend.release(stale)).toBe('gone');
@@ -71,9 +71,9 @@ describe('a release directly followed by a claim of the same key', () => {
   });
 
   it('respects the lockDelay of an expired lease', async () => {
-    const { backend } = await trial.connect(redis(trial.server.url, { lockDelay: '5s' }));
-    const first = await granted(backend, trial.claim({ ttlMs: 100 }));
-    const place = await busy(backend, trial.claim({ queue: true }));
+    const { backend } = await fixture.connect(redis(fixture.server.url, { lockDelay: '5s' }));
+    const first = await granted(backend, fixture.claim({ ttlMs: 100 }));
+    const place = await busy(backend, fixture.claim({ queue: true }));
     await sleep(150);
     const released = backend.release(first, 0, true);
     expect(await place.retry()).toMatchObject({ busy: { expiresInMs: expect.any(Number) } });
@@ -81,29 +81,33 @@ describe('a release directly followed by a claim of the same key', () => {
   });
 
   it('respects a remote waiter whose entry was temporarily evicted', async () => {
-    const [here, elsewhere] = [await trial.connect(), await trial.connect()];
-    const first = await granted(here.backend, trial.claim());
-    const patient = await busy(elsewhere.backend, trial.claim({ queue: true }));
-    await trial.admin.del('{trial:key}:beat');
-    const second = (await handOn(here.backend, first, trial.claim()).next) as Grant;
+    const [here, elsewhere] = [await fixture.connect(), await fixture.connect()];
+    const first = await granted(here.backend, fixture.claim());
+    const waiter = await busy(elsewhere.backend, fixture.claim({ queue: true }));
+    await fixture.admin.del('{trial:key}:beat');
+    const second = (await releaseAndClaim(here.backend, first, fixture.claim()).next) as Grant;
     expect(second.fence).toBeGreaterThan(first.fence);
-    await patient.retry();
-    expect(await handOn(here.backend, second, trial.claim()).next).toHaveProperty('busy');
+    await waiter.retry();
+    expect(await releaseAndClaim(here.backend, second, fixture.claim()).next).toHaveProperty('busy');
   });
 
   it('makes waiters retry if the queue was evicted', async () => {
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim());
-    const claim = trial.claim({ queue: true });
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim());
+    const claim = fixture.claim({ queue: true });
     await busy(backend, claim);
     expect(await backend.stay?.([claim])).toEqual([false]);
-    await trial.admin.del('{trial:key}:line');
+    await fixture.admin.del('{trial:key}:line');
     expect(await backend.stay?.([claim])).toEqual([true]);
   });
 
   it('resumes the new holder before the previous one', async () => {
-    const { backend } = await trial.connect();
-    const { released, next } = handOn(backend, await granted(backend, trial.claim()), trial.claim());
+    const { backend } = await fixture.connect();
+    const { released, next } = releaseAndClaim(
+      backend,
+      await granted(backend, fixture.claim()),
+      fixture.claim(),
+    );
     const order: string[] = [];
     const comesBack = released.then((outcome) => order.push(outcome));
     // The number of microtasks until the result reaches the core's caller.
@@ -116,48 +120,48 @@ describe('a release directly followed by a claim of the same key', () => {
   });
 
   it('does not overtake a remote waiter', async () => {
-    const [here, elsewhere] = [await trial.connect(), await trial.connect()];
-    const first = await granted(here.backend, trial.claim());
-    const claim = trial.claim({ queue: true });
-    const patient = await busy(elsewhere.backend, claim);
-    const ear = listenTo(patient);
-    const { released, next } = handOn(here.backend, first, trial.claim({ queue: true }));
+    const [here, elsewhere] = [await fixture.connect(), await fixture.connect()];
+    const first = await granted(here.backend, fixture.claim());
+    const claim = fixture.claim({ queue: true });
+    const waiter = await busy(elsewhere.backend, claim);
+    const listener = listenTo(waiter);
+    const { released, next } = releaseAndClaim(here.backend, first, fixture.claim({ queue: true }));
     expect(await released).toBe('released');
     expect(await next).toMatchObject({ busy: { holder: claim.owner } });
-    await until(() => ear.hints === 1, 'the hint');
-    expect(await patient.retry()).toMatchObject({ fence: expect.any(BigInt) });
+    await until(() => listener.hints === 1, 'the hint');
+    expect(await waiter.retry()).toMatchObject({ fence: expect.any(BigInt) });
   });
 
   it('dequeues the claimant if it is the queue head', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
-    const place = await busy(backend, trial.claim({ queue: true }));
-    expect(await trial.names()).toEqual(['{trial:key}', '{trial:key}:beat', '{trial:key}:line']);
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
+    expect(await fixture.names()).toEqual(['{trial:key}', '{trial:key}:beat', '{trial:key}:line']);
     const released = backend.release(first, 0, true);
     expect(await place.retry()).toMatchObject({ fence: expect.any(BigInt) });
     expect(await released).toBe('released');
-    expect(await trial.names()).toEqual(['{trial:key}']);
+    expect(await fixture.names()).toEqual(['{trial:key}']);
   });
 
   it('decides the claim independently of a late release', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
     await backend.evict('trial:key');
-    const freed = handOn(backend, first, trial.claim());
+    const freed = releaseAndClaim(backend, first, fixture.claim());
     expect(await freed.released).toBe('gone');
     const second = (await freed.next) as Grant;
     expect(second.fence > first.fence).toBe(true);
 
-    const taken = handOn(backend, first, trial.claim());
+    const taken = releaseAndClaim(backend, first, fixture.claim());
     expect(await taken.released).toBe('gone');
     expect(await taken.next).toMatchObject({ busy: { holder: second.claim.owner } });
   });
 
   it('confirms the release even if the backend stops before the claim is retried', async () => {
-    const [here, elsewhere] = [await trial.connect(), await trial.connect()];
-    const first = await granted(here.backend, trial.claim());
-    await busy(elsewhere.backend, trial.claim({ queue: true }));
-    const { released, next } = handOn(here.backend, first, trial.claim({ queue: true }));
+    const [here, elsewhere] = [await fixture.connect(), await fixture.connect()];
+    const first = await granted(here.backend, fixture.claim());
+    await busy(elsewhere.backend, fixture.claim({ queue: true }));
+    const { released, next } = releaseAndClaim(here.backend, first, fixture.claim({ queue: true }));
     const refused = failureOf(next);
     const stopped = here.backend.stop();
     expect(await released).toBe('released');
@@ -166,51 +170,51 @@ describe('a release directly followed by a claim of the same key', () => {
   });
 
   it('releases but refuses an abandoned claimant', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
-    const claim = trial.claim();
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
+    const claim = fixture.claim();
     await backend.abandon(claim);
-    const { released, next } = handOn(backend, first, claim);
+    const { released, next } = releaseAndClaim(backend, first, claim);
     const failure = failureOf(next);
     expect(await released).toBe('released');
     expect(await failure).toMatchObject({ certainty: 'denied' });
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('releases but refuses the claim when the server is out of memory', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
-    await trial.admin.config('SET', 'maxmemory', '1');
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
+    await fixture.admin.config('SET', 'maxmemory', '1');
     try {
-      const { released, next } = handOn(backend, first, trial.claim());
+      const { released, next } = releaseAndClaim(backend, first, fixture.claim());
       const failure = failureOf(next);
       expect(await released).toBe('released');
       expect(await failure).toMatchObject({ certainty: 'denied', message: expect.stringContaining('OOM') });
     } finally {
-      await trial.admin.config('SET', 'maxmemory', '0');
+      await fixture.admin.config('SET', 'maxmemory', '0');
     }
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('is not merged across keys or modes', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
     const others = {
       released: backend.release(first, 0, true),
-      next: backend.claim(trial.claim({ key: 'trial:b' })),
+      next: backend.claim(fixture.claim({ key: 'trial:b' })),
     };
-    const shared = backend.claim(trial.claim({ mode: 'shared' }));
+    const shared = backend.claim(fixture.claim({ mode: 'shared' }));
     expect(await others.released).toBe('released');
     expect(await others.next).toMatchObject({ claim: { key: 'trial:b' } });
     expect(await shared).toMatchObject({ claim: { mode: 'shared' } });
-    expect(await trial.names()).toEqual(['{trial:b}', '{trial:key}:group', '{trial:key}:held']);
+    expect(await fixture.names()).toEqual(['{trial:b}', '{trial:key}:group', '{trial:key}:held']);
   });
 
   it('still releases if no claim follows', async () => {
-    const { backend } = await trial.connect();
-    const first = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    const first = await granted(backend, fixture.claim());
     expect(await backend.release(first, 0, true)).toBe('released');
-    const late = await granted(backend, trial.claim());
+    const late = await granted(backend, fixture.claim());
     expect(late.fence > first.fence).toBe(true);
   });
 });

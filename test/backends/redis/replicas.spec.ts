@@ -10,31 +10,31 @@ import { busy, failureOf, granted, RedisFixture, until } from '../../support/bac
 const NAME = '{trial:key}';
 
 describe('locks that replicas have to acknowledge', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let replica: RedisServer;
   const services: Locks[] = [];
   const own: Redis[] = [];
 
   beforeAll(async () => {
-    trial = await RedisFixture.open('--repl-diskless-sync-delay', '0');
+    fixture = await RedisFixture.open('--repl-diskless-sync-delay', '0');
     replica = await RedisServer.start();
-    await replica.call('REPLICAOF', '127.0.0.1', trial.server.port);
+    await replica.call('REPLICAOF', '127.0.0.1', fixture.server.port);
     await until(() => isFollowing(), 'the replica to follow');
   });
   afterEach(async () => {
     replica.thaw();
-    await trial.admin.config('SET', 'min-replicas-to-write', '0');
+    await fixture.admin.config('SET', 'min-replicas-to-write', '0');
     await Promise.all(services.splice(0).map((locks) => locks.stop()));
-    await trial.clear();
+    await fixture.clear();
     for (const client of own.splice(0)) client.disconnect();
   });
   afterAll(async () => {
-    await trial.close();
+    await fixture.close();
     await replica.stop();
   });
 
   const one = (settings: RedisLockSettings = {}): ReturnType<typeof redis> =>
-    redis(trial.server.url, { replicas: 1, replicaTimeout: '300ms', ...settings });
+    redis(fixture.server.url, { replicas: 1, replicaTimeout: '300ms', ...settings });
 
   async function service(settings: object = {}): Promise<Locks> {
     const locks = new Locks(one(), { prefix: 'trial', ...settings });
@@ -44,20 +44,20 @@ describe('locks that replicas have to acknowledge', () => {
   }
 
   async function isFollowing(): Promise<boolean> {
-    const info = await trial.admin.info('replication');
+    const info = await fixture.admin.info('replication');
     if (!/state=online/.test(info)) return false;
-    await trial.admin.set('probe', '', 'PX', 1_000);
-    return Number(await trial.admin.call('WAIT', '1', '1000')) === 1;
+    await fixture.admin.set('probe', '', 'PX', 1_000);
+    return Number(await fixture.admin.call('WAIT', '1', '1000')) === 1;
   }
 
   const modes = [{ mode: 'exclusive' }, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const;
 
   it.each(modes)(
     '[46] are on a replica when they are granted, and when they are renewed ($mode)',
-    async (wish) => {
-      const { backend } = await trial.connect(one());
-      const grant = await granted(backend, trial.claim({ ...wish, ttlMs: 5_000 }));
-      const name = wish.mode === 'exclusive' ? NAME : `${NAME}:held`;
+    async (claimOptions) => {
+      const { backend } = await fixture.connect(one());
+      const grant = await granted(backend, fixture.claim({ ...claimOptions, ttlMs: 5_000 }));
+      const name = claimOptions.mode === 'exclusive' ? NAME : `${NAME}:held`;
       expect(await replica.call('EXISTS', name)).toBe(1);
       const longer = { ...grant, claim: { ...grant.claim, ttlMs: 50_000 } };
       expect(await backend.renew([longer])).toEqual(['renewed']);
@@ -67,19 +67,19 @@ describe('locks that replicas have to acknowledge', () => {
   );
 
   it('[46] are not granted with too few acknowledgements, and the error gives the count', async () => {
-    const { backend } = await trial.connect(one());
+    const { backend } = await fixture.connect(one());
     replica.freeze();
-    const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+    const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
     expect(certainty).toBe('unknown');
     expect(message).toBe(
-      `Redis at ${trial.server.address} granted trial:key, but 0 of 1 replicas acknowledged it within 300 ms, so the write is unconfirmed.`,
+      `Redis at ${fixture.server.address} granted trial:key, but 0 of 1 replicas acknowledged it within 300 ms, so the write is unconfirmed.`,
     );
   });
 
   it('[46] are waited for no longer than the ttl allows', async () => {
-    const { backend } = await trial.connect(one({ replicaTimeout: '1m' }));
+    const { backend } = await fixture.connect(one({ replicaTimeout: '1m' }));
     replica.freeze();
-    const { message } = await failureOf(backend.claim(trial.claim({ ttlMs: 500 })));
+    const { message } = await failureOf(backend.claim(fixture.claim({ ttlMs: 500 })));
     expect(message).toContain('within 100 ms');
   });
 
@@ -90,15 +90,15 @@ describe('locks that replicas have to acknowledge', () => {
     expect(failure).toBeInstanceOf(LockUnavailableError);
     expect(String(failure)).toContain('0 of 1 replicas acknowledged it');
     await until(() => locks.gauges.owed === 0, 'the clean-up');
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim());
   });
 
   it('[46] are granted to waiters once the replicas return', async () => {
     const locks = await service();
     replica.freeze();
     const waiting = locks.acquire('key', { wait: '30s' });
-    await until(async () => (await trial.admin.exists(NAME)) === 1, 'the first try');
+    await until(async () => (await fixture.admin.exists(NAME)) === 1, 'the first try');
     replica.thaw();
     const lease = await waiting;
     expect(await replica.call('EXISTS', NAME)).toBe(1);
@@ -106,12 +106,12 @@ describe('locks that replicas have to acknowledge', () => {
   });
 
   it('[46] need acknowledgement to confirm a renewal, but not a loss', async () => {
-    const { backend } = await trial.connect(one());
+    const { backend } = await fixture.connect(one());
     const grants = [
-      await granted(backend, trial.claim()),
-      await granted(backend, trial.claim({ key: 'trial:lost' })),
+      await granted(backend, fixture.claim()),
+      await granted(backend, fixture.claim({ key: 'trial:lost' })),
     ];
-    await trial.admin.del('{trial:lost}');
+    await fixture.admin.del('{trial:lost}');
     replica.freeze();
     expect(await backend.renew(grants)).toEqual(['unknown', 'gone']);
     replica.thaw();
@@ -128,8 +128,8 @@ describe('locks that replicas have to acknowledge', () => {
   });
 
   it('reserve fencing tokens for `turns` only with acknowledgement', async () => {
-    const { backend } = await trial.connect(one());
-    const grant = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect(one());
+    const grant = await granted(backend, fixture.claim());
     expect(await backend.reserve?.(grant, 10)).toBeGreaterThan(grant.fence);
     replica.freeze();
     const { certainty } = await failureOf(Promise.resolve(backend.reserve?.(grant, 10)));
@@ -139,9 +139,9 @@ describe('locks that replicas have to acknowledge', () => {
   });
 
   it('are released, abandoned and inspected without replicas', async () => {
-    const { backend } = await trial.connect(one());
-    const grant = await granted(backend, trial.claim());
-    await busy(backend, trial.claim({ queue: true }));
+    const { backend } = await fixture.connect(one());
+    const grant = await granted(backend, fixture.claim());
+    await busy(backend, fixture.claim({ queue: true }));
     replica.freeze();
     expect((await backend.inspect('trial:key'))?.waiting).toBe(1);
     expect(await backend.release(grant)).toBe('released');
@@ -149,41 +149,41 @@ describe('locks that replicas have to acknowledge', () => {
   });
 
   it('[46] need acknowledgement for handoffs within a process', async () => {
-    const { backend } = await trial.connect(one());
-    const first = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect(one());
+    const first = await granted(backend, fixture.claim());
     replica.freeze();
     const released = backend.release(first);
-    const next = failureOf(backend.claim(trial.claim()));
+    const next = failureOf(backend.claim(fixture.claim()));
     expect(await released).toBe('released');
     expect(await next).toMatchObject({ certainty: 'unknown' });
   });
 
   it('share one WAIT among the claims of a tick', async () => {
-    const { backend } = await trial.connect(one());
-    await trial.admin.config('RESETSTAT');
-    const claims = Array.from({ length: 500 }, (_, n) => trial.claim({ key: `trial:${n}` }));
+    const { backend } = await fixture.connect(one());
+    await fixture.admin.config('RESETSTAT');
+    const claims = Array.from({ length: 500 }, (_, n) => fixture.claim({ key: `trial:${n}` }));
     await Promise.all(claims.map((claim) => granted(backend, claim)));
-    const stats = await trial.admin.info('commandstats');
+    const stats = await fixture.admin.info('commandstats');
     expect(Number(/cmdstat_wait:calls=(\d+)/.exec(stats)?.[1])).toBeLessThan(100);
     for (const { key } of claims.slice(-20)) expect(await replica.call('EXISTS', `{${key}}`)).toBe(1);
   });
 
   it('[46] are denied if min-replicas-to-write is not met', async () => {
-    const { backend } = await trial.connect(one());
-    await trial.admin.config('SET', 'min-replicas-to-write', '2');
-    const { message, certainty } = await failureOf(backend.claim(trial.claim()));
+    const { backend } = await fixture.connect(one());
+    await fixture.admin.config('SET', 'min-replicas-to-write', '2');
+    const { message, certainty } = await failureOf(backend.claim(fixture.claim()));
     expect(certainty).toBe('denied');
     expect(message).toContain('too few of its replicas are reachable');
   });
 
   it('[46] are unconfirmed if the connection breaks during WAIT', async () => {
-    const client = new Redis(trial.server.url, { retryStrategy: () => 20 });
+    const client = new Redis(fixture.server.url, { retryStrategy: () => 20 });
     own.push(client);
     client.on('error', () => undefined);
-    const { backend } = await trial.connect(redis(client, { replicas: 1, replicaTimeout: '5s' }));
+    const { backend } = await fixture.connect(redis(client, { replicas: 1, replicaTimeout: '5s' }));
     replica.freeze();
-    const failure = failureOf(backend.claim(trial.claim()));
-    await until(async () => /cmd=wait/.test(String(await trial.admin.client('LIST'))), 'the wait');
+    const failure = failureOf(backend.claim(fixture.claim()));
+    await until(async () => /cmd=wait/.test(String(await fixture.admin.client('LIST'))), 'the wait');
     // This client resends in-flight commands after a reconnect.
     const broken = client.stream;
     client.disconnect(true);
@@ -194,20 +194,20 @@ describe('locks that replicas have to acknowledge', () => {
 
   it('[46] fail at startup if too few replicas are connected', async () => {
     const { message } = await failureOf(
-      redis(trial.server.url, { replicas: 2 }).start({
-        clock: trial.clock,
+      redis(fixture.server.url, { replicas: 2 }).start({
+        clock: fixture.clock,
         identity: 'trial',
         doubt: () => undefined,
         report: () => undefined,
       }),
     );
     expect(message).toBe(
-      `Redis at ${trial.server.address} has 1 connected replica(s), but \`replicas: 2\` requires 2 to acknowledge each grant, so no lock can be acquired. Add replicas, or lower the setting.`,
+      `Redis at ${fixture.server.address} has 1 connected replica(s), but \`replicas: 2\` requires 2 to acknowledge each grant, so no lock can be acquired. Add replicas, or lower the setting.`,
     );
   });
 
   it.each([-1, 1.5, NaN, '1', 101])('refuse replicas: %p', (replicas) => {
-    expect(() => redis(trial.server.url, { replicas: replicas as number })).toThrow(
+    expect(() => redis(fixture.server.url, { replicas: replicas as number })).toThrow(
       /^replicas is .*; use an integer: the number of replicas that must acknowledge a grant, or 0\.$/,
     );
   });

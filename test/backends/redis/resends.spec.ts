@@ -19,26 +19,26 @@ const runs =
     name === 'evalsha' && hash === sha;
 
 describe('a user-supplied client that resends in-flight commands', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let wire: FaultProxy;
   let client: Redis;
   let locks: Locks | undefined;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   beforeEach(async () => {
-    wire = await FaultProxy.to(trial.server.port);
+    wire = await FaultProxy.to(fixture.server.port);
     client = new Redis({ port: wire.port, retryStrategy: () => 200 });
     client.on('error', () => undefined);
   });
   afterEach(async () => {
     await locks?.stop();
     locks = undefined;
-    await trial.clear();
+    await fixture.clear();
     client.disconnect();
     await wire.stop();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   async function service(): Promise<Locks> {
     locks = new Locks(redis(client), { prefix: 'trial' });
@@ -61,18 +61,18 @@ describe('a user-supplied client that resends in-flight commands', () => {
     const lost = wire.loseReply(runs(releaseScript));
     const released = lease.release();
     await lost.arrived;
-    await trial.admin.script('FLUSH');
+    await fixture.admin.script('FLUSH');
     expect(await released).toBe(true);
   });
 
   it('[32] does not evict the next holder with a resent eviction', async () => {
     const self = await service();
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim());
     const lost = wire.loseReply(runs(evictScript));
     const forced = self.forceRelease('key');
     await lost.arrived;
-    const next = await granted(backend, trial.claim());
+    const next = await granted(backend, fixture.claim());
     expect(await forced).toBe(true);
     expect(await backend.release(next)).toBe('released');
   });
@@ -92,12 +92,12 @@ describe('a user-supplied client that resends in-flight commands', () => {
   });
 
   it('does not report a granted claim as denied if its resend is refused', async () => {
-    const { backend } = await trial.connect(redis(client));
-    const claim = trial.claim();
+    const { backend } = await fixture.connect(redis(client));
+    const claim = fixture.claim();
     const lost = wire.loseReply(runs(claimScript));
     const failure = failureOf(backend.claim(claim));
     await lost.arrived;
-    await trial.admin.config('SET', 'min-replicas-to-write', '3');
+    await fixture.admin.config('SET', 'min-replicas-to-write', '3');
     try {
       const { certainty, message } = await failure;
       expect(certainty).toBe('unknown');
@@ -105,24 +105,24 @@ describe('a user-supplied client that resends in-flight commands', () => {
         'did not confirm the request (acquire trial:key), so its outcome is unknown: too few of its replicas are reachable (',
       );
     } finally {
-      await trial.admin.config('SET', 'min-replicas-to-write', '0');
+      await fixture.admin.config('SET', 'min-replicas-to-write', '0');
     }
     expect((await backend.inspect('trial:key'))?.holders).toMatchObject([{ owner: claim.owner }]);
   });
 
   it('reports a refusal of the first attempt as denied', async () => {
-    const { backend } = await trial.connect(redis(client));
-    await trial.admin.config('SET', 'min-replicas-to-write', '3');
+    const { backend } = await fixture.connect(redis(client));
+    await fixture.admin.config('SET', 'min-replicas-to-write', '3');
     try {
-      expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
+      expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ certainty: 'denied' });
     } finally {
-      await trial.admin.config('SET', 'min-replicas-to-write', '0');
+      await fixture.admin.config('SET', 'min-replicas-to-write', '0');
     }
   });
 
   it("does not trust a reply from inside the application's transaction", async () => {
-    const { backend } = await trial.connect(redis(client));
-    const grant = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect(redis(client));
+    const grant = await granted(backend, fixture.claim());
     await client.multi({ pipeline: false });
     expect(await backend.renew([grant])).not.toContain('gone');
     expect(await failureOf(backend.release(grant))).toMatchObject({ certainty: 'unknown' });
@@ -131,23 +131,23 @@ describe('a user-supplied client that resends in-flight commands', () => {
   });
 
   it('queues no command while its connection is closing', async () => {
-    const { backend } = await trial.connect(redis(client));
+    const { backend } = await fixture.connect(redis(client));
     wire.pause();
     client.disconnect(true);
     expect(client.status).toBe('ready');
-    const claim = trial.claim();
+    const claim = fixture.claim();
     const { certainty, message } = await failureOf(backend.claim(claim));
     expect(certainty).toBe('denied');
     expect(message).toContain('there is no connection (closing)');
     wire.resume();
     wire.cut();
     const isBack = (): Promise<boolean> =>
-      granted(backend, trial.claim({ key: 'trial:other' })).then(
+      granted(backend, fixture.claim({ key: 'trial:other' })).then(
         () => true,
         () => false,
       );
     await until(isBack, 'the next connection');
-    expect(await trial.admin.exists('{trial:key}')).toBe(0);
+    expect(await fixture.admin.exists('{trial:key}')).toBe(0);
   });
 });
 
@@ -163,9 +163,9 @@ describe('resend detection', () => {
   });
 
   it('is negative if resending is disabled', async () => {
-    const patient = resendTracker(cluster({ retryDelayOnFailover: 0 }), clock)();
+    const waiter = resendTracker(cluster({ retryDelayOnFailover: 0 }), clock)();
     await clock.advance(60_000);
-    expect(patient()).toBe(false);
+    expect(waiter()).toBe(false);
     const careful = new Redis({ lazyConnect: true, autoResendUnfulfilledCommands: false });
     expect(resendTracker(careful, clock)()()).toBe(false);
   });

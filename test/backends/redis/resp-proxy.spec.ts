@@ -76,11 +76,11 @@ describe('the RESP fault proxy', () => {
     it('forwards pub/sub messages', async () => {
       const subscriber = client.duplicate({ lazyConnect: true });
       await subscriber.connect();
-      const heard: string[] = [];
-      subscriber.on('message', (_channel: string, message: string) => void heard.push(message));
+      const received: string[] = [];
+      subscriber.on('message', (_channel: string, message: string) => void received.push(message));
       await subscriber.subscribe('news');
       await server.call('PUBLISH', 'news', 'one');
-      await until(() => heard.length === 1, 'the message');
+      await until(() => received.length === 1, 'the message');
       subscriber.disconnect();
     });
 
@@ -103,16 +103,16 @@ describe('the RESP fault proxy', () => {
     const asking = new Redis({ port: wire.port, protocol: 2 });
     const listening = new Redis({ port: wire.port, protocol: 2 });
     try {
-      const heard: string[] = [];
-      listening.on('message', (_channel, message) => void heard.push(message));
+      const received: string[] = [];
+      listening.on('message', (_channel, message) => void received.push(message));
       await listening.subscribe('news');
       wire.holdMessages();
       await asking.publish('news', 'late');
       await until(() => wire.messagesHeld > 0, 'the message');
       expect(await asking.echo('at once')).toBe('at once');
-      expect(heard).toEqual([]);
+      expect(received).toEqual([]);
       wire.releaseMessages();
-      await until(() => heard.length > 0, 'the late message');
+      await until(() => received.length > 0, 'the late message');
       expect(wire.messagesHeld).toBe(0);
     } finally {
       asking.disconnect();
@@ -122,14 +122,14 @@ describe('the RESP fault proxy', () => {
 
   it('cuts, refuses and accepts', async () => {
     const client = new Redis({ port: wire.port, retryStrategy: () => 10, maxRetriesPerRequest: null });
-    const troubles: string[] = [];
-    client.on('error', ({ message }: Error) => void troubles.push(message));
+    const errors: string[] = [];
+    client.on('error', ({ message }: Error) => void errors.push(message));
     await client.ping();
     wire.cut();
     await until(() => wire.connections === 0, 'the end of the connection');
     await client.ping();
     await wire.refuse();
-    await until(() => troubles.some((message) => message.includes('ECONNREFUSED')), 'the refusal');
+    await until(() => errors.some((message) => message.includes('ECONNREFUSED')), 'the refusal');
     await wire.accept();
     await client.ping();
     client.disconnect();

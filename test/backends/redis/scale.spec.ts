@@ -10,19 +10,19 @@ import { RedisFixture, until } from '../../support/backends/redis-fixture.js';
 const SECOND_MS = 1_000;
 
 describe('the Redis backend at scale', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   const services: Locks[] = [];
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   afterEach(async () => {
     await Promise.all(services.splice(0).map((locks) => locks.stop()));
-    await trial.clear();
+    await fixture.clear();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   async function service(): Promise<Locks> {
-    const locks = new Locks(redis(trial.server.url), { callTimeout: '20s', ttl: '60s' });
+    const locks = new Locks(redis(fixture.server.url), { callTimeout: '20s', ttl: '60s' });
     services.push(locks);
     await locks.start();
     return locks;
@@ -40,7 +40,7 @@ describe('the Redis backend at scale', () => {
   const named = (count: number): string[] => Array.from({ length: count }, (_, n) => `k${n}`);
 
   async function connections(): Promise<number> {
-    const list = String(await trial.admin.client('LIST')).trim();
+    const list = String(await fixture.admin.client('LIST')).trim();
     return list.split('\n').length;
   }
 
@@ -53,14 +53,14 @@ describe('the Redis backend at scale', () => {
     const waits = async (key: string): Promise<boolean> => (await holder.inspect(key))?.waiting === 1;
     await until(() => waits('k4999'), 'the last place');
     await sleep(SECOND_MS);
-    await trial.admin.config('RESETSTAT');
+    await fixture.admin.config('RESETSTAT');
     const startMs = performance.now();
     await sleep(5 * SECOND_MS);
     const seconds = (performance.now() - startMs) / SECOND_MS;
     // Per 300 ms: 20 heartbeat batches, and 500 retries (a tenth of the waiters).
-    expect((await trial.scriptCalls()) / seconds).toBeLessThan(1.25 * (520 / 0.3));
+    expect((await fixture.scriptCalls()) / seconds).toBeLessThan(1.25 * (520 / 0.3));
     expect(await connections()).toBe(before);
-    expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(2);
+    expect(await fixture.admin.pubsub('CHANNELS', '*')).toHaveLength(2);
     for (const key of [keys[0]!, keys[2_500]!, keys[4_999]!])
       await until(() => waits(key), `a place for ${key}`);
     await Promise.all(leases.map((lease) => lease.release()));
@@ -76,11 +76,11 @@ describe('the Redis backend at scale', () => {
     );
     await until(async () => (await holder.inspect('k'))?.waiting === 1, 'a place');
     expect(crowd.gauges.waiting).toBe(10_000);
-    await trial.admin.config('RESETSTAT');
+    await fixture.admin.config('RESETSTAT');
     await lease.release();
     await Promise.all(callers);
     expect(served).toEqual(callers.map((_, n) => n));
-    expect(await trial.scriptCalls()).toBeLessThan(2.2 * 10_000);
+    expect(await fixture.scriptCalls()).toBeLessThan(2.2 * 10_000);
   });
 
   it('[28] renews 10,000 leases for three TTLs, in batches and with 2 KB each', async () => {
@@ -90,12 +90,12 @@ describe('the Redis backend at scale', () => {
     const heapBefore = usedHeap();
     const leases = await hold(locks, keys, 10_000);
     const heapPerLease = (usedHeap() - heapBefore) / keys.length;
-    await trial.admin.config('RESETSTAT');
+    await fixture.admin.config('RESETSTAT');
     await sleep(30 * SECOND_MS);
     const lost = leases.filter((lease) => !lease.held);
     expect(lost).toHaveLength(0);
     // nine renewals, of 40 calls each when all are due together
-    expect(await trial.scriptCalls()).toBeLessThan(10 * 100);
+    expect(await fixture.scriptCalls()).toBeLessThan(10 * 100);
     expect(heapPerLease).toBeLessThan(3 * 1_024);
     await Promise.all(leases.map((lease) => lease.release()));
   });

@@ -9,20 +9,20 @@ import { busy, failureOf, granted, listenTo, until } from '../../support/backend
 import { freePort } from '../../support/network/ports.js';
 
 describe('locks behind Redis Sentinels', () => {
-  const trial = new BackendFixture();
-  let world: RedisSentinelTopology;
+  const fixture = new BackendFixture();
+  let topology: RedisSentinelTopology;
   beforeAll(async () => {
-    world = await RedisSentinelTopology.start();
+    topology = await RedisSentinelTopology.start();
   });
   afterEach(async () => {
-    await trial.stopAll();
-    await world.heal();
-    await (await world.primary()).call('FLUSHALL');
+    await fixture.stopAll();
+    await topology.heal();
+    await (await topology.primary()).call('FLUSHALL');
   });
-  afterAll(() => world.stop());
+  afterAll(() => topology.stop());
 
   const connect = (more: object = {}): Promise<Client> =>
-    trial.start(redis({ sentinels: world.sentinels, name: world.name, ...more }));
+    fixture.start(redis({ sentinels: topology.sentinels, name: topology.name, ...more }));
 
   it('reports the primary, replicas and Sentinels, including dead ones', async () => {
     const { backend } = await connect();
@@ -35,8 +35,8 @@ describe('locks behind Redis Sentinels', () => {
       'sentinel up',
       'sentinel up',
     ]);
-    const [replica] = await world.replicas();
-    const [, guard] = world.sentinelServers;
+    const [replica] = await topology.replicas();
+    const [, guard] = topology.sentinelServers;
     await Promise.all([replica!.kill(), guard!.kill()]);
     const after = await backend.nodes();
     expect(after.filter(({ state }) => state === 'down')).toEqual([
@@ -46,41 +46,44 @@ describe('locks behind Redis Sentinels', () => {
   });
 
   it('takes everything but the address from an additional URL', async () => {
-    const { backend } = await trial.start(
-      redis('redis://ignored/2', { sentinels: world.sentinels, name: world.name }),
+    const { backend } = await fixture.start(
+      redis('redis://ignored/2', { sentinels: topology.sentinels, name: topology.name }),
     );
-    await granted(backend, trial.claim());
-    expect(await (await world.primary()).call('INFO', 'keyspace')).toMatch(/^db2:keys=[^0]/m);
+    await granted(backend, fixture.claim());
+    expect(await (await topology.primary()).call('INFO', 'keyspace')).toMatch(/^db2:keys=[^0]/m);
   });
 
   const targets = [
-    { what: 'a client of our own', target: () => redis({ sentinels: world.sentinels, name: world.name }) },
+    {
+      what: 'a client of our own',
+      target: () => redis({ sentinels: topology.sentinels, name: topology.name }),
+    },
     { what: 'a client of the application', target: () => redis(client({})) },
   ];
 
   it.each(targets)('continues after a clean failover, with $what', async ({ target }) => {
-    const { backend, doubts } = await trial.start(target());
-    const holder = await granted(backend, trial.claim());
-    const place = await busy(backend, trial.claim({ queue: true }));
-    const ear = listenTo(place);
-    const before = await world.primary();
+    const { backend, doubts } = await fixture.start(target());
+    const holder = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
+    const listener = listenTo(place);
+    const before = await topology.primary();
     await before.call('WAIT', 2, 1000);
-    await world.failOver();
-    await until(() => doubts.includes(undefined) && ear.hints > 0, 'the doubt and a hint');
+    await topology.failOver();
+    await until(() => doubts.includes(undefined) && listener.hints > 0, 'the doubt and a hint');
     await renewed(backend, holder);
     // Its queue entry has expired by now.
     await place.retry();
-    const { hints } = ear;
+    const { hints } = listener;
     expect(await backend.release(holder)).toBe('released');
-    await until(() => ear.hints > hints, 'a hint over the new subscription');
+    await until(() => listener.hints > hints, 'a hint over the new subscription');
     const next = (await place.retry()) as Grant;
     expect(next.fence).toBeGreaterThan(holder.fence);
   });
 
   it.each(targets)('continues after the primary dies, with $what', async ({ target }) => {
-    const { backend, doubts } = await trial.start(target());
-    const holder = await granted(backend, trial.claim());
-    const before = await world.primary();
+    const { backend, doubts } = await fixture.start(target());
+    const holder = await granted(backend, fixture.claim());
+    const before = await topology.primary();
     await before.call('WAIT', 2, 1000);
     await before.kill();
     await until(() => doubts.includes(undefined), 'the doubt');
@@ -89,35 +92,35 @@ describe('locks behind Redis Sentinels', () => {
 
   it('leaves a paused primary', async () => {
     const { backend } = await connect();
-    const holder = await granted(backend, trial.claim());
-    const before = await world.primary();
+    const holder = await granted(backend, fixture.claim());
+    const before = await topology.primary();
     await before.call('WAIT', 2, 1000);
     before.freeze();
-    await world.successorOf(before);
+    await topology.successorOf(before);
     await renewed(backend, holder);
   });
 
   it("leaves a paused primary during a user-supplied client's handshake", async () => {
     const mine = client({ disconnectTimeout: 50 });
-    const { backend } = await trial.start(redis(mine));
-    const holder = await granted(backend, trial.claim());
-    const before = await world.primary();
+    const { backend } = await fixture.start(redis(mine));
+    const holder = await granted(backend, fixture.claim());
+    const before = await topology.primary();
     await before.call('WAIT', 2, 1000);
     before.freeze();
     mine.disconnect(true);
     await until(() => mine.status === 'connect', 'a handshake with the frozen one');
-    await world.successorOf(before);
+    await topology.successorOf(before);
     await renewed(backend, holder);
   });
 
   it.each(targets)('leaves an old primary that was not demoted, with $what', async ({ target }) => {
-    const { backend } = await trial.start(target());
-    const before = await world.primary();
+    const { backend } = await fixture.start(target());
+    const before = await topology.primary();
     await before.call('ACL', 'SETUSER', 'default', '-slaveof', '-replicaof');
     try {
-      const after = await world.failOver();
+      const after = await topology.failOver();
       const arrives = async (): Promise<boolean> => {
-        const claim = trial.claim({ key: `trial:${performance.now()}` });
+        const claim = fixture.claim({ key: `trial:${performance.now()}` });
         await backend.claim(claim).catch(() => undefined);
         return (await after.call('EXISTS', `{${claim.key}}`)) === 1;
       };
@@ -135,9 +138,9 @@ describe('locks behind Redis Sentinels', () => {
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });
     const sentinels = [{ host: '127.0.0.1', port: guard.port }];
     for (const target of [redis({ sentinels, name: 'lone' }), redis(client({ sentinels, name: 'lone' }))]) {
-      const { backend, doubts } = await trial.start(target);
+      const { backend, doubts } = await fixture.start(target);
       await primary.call('REPLICAOF', '127.0.0.1', 1);
-      const refusal = await failureOf(backend.claim(trial.claim()));
+      const refusal = await failureOf(backend.claim(fixture.claim()));
       expect(refusal).toMatchObject({
         certainty: 'denied',
         message: expect.stringContaining('it is a read-only replica'),
@@ -145,8 +148,8 @@ describe('locks behind Redis Sentinels', () => {
       await primary.call('REPLICAOF', 'NO', 'ONE');
       // nothing but the refusal can have cut the connection
       await until(() => doubts.includes(undefined), 'the doubt after the connection was found again');
-      await granted(backend, trial.claim());
-      await trial.stopAll();
+      await granted(backend, fixture.claim());
+      await fixture.stopAll();
       await primary.call('FLUSHALL');
     }
   });
@@ -167,42 +170,42 @@ describe('locks behind Redis Sentinels', () => {
   });
 
   it('explains an address that leads to the wrong kind of server', async () => {
-    const [guard] = world.sentinelServers;
-    const [server] = world.servers;
+    const [guard] = topology.sentinelServers;
+    const [server] = topology.servers;
     const address = (of: RedisServer | undefined): object => ({ host: '127.0.0.1', port: of!.port });
-    expect((await failureOf(trial.start(redis(guard!.url)))).message).toContain(
+    expect((await failureOf(fixture.start(redis(guard!.url)))).message).toContain(
       'it is a Sentinel; use redis({ sentinels: [address], name }) with the name of the primary',
     );
     expect((await failureOf(connect({ sentinels: [address(server)] }))).message).toContain(
       'it is not a Sentinel: pass its address to redis() without `sentinels`',
     );
     for (const wrong of [guard, server]) {
-      expect((await failureOf(trial.start(redis({ cluster: [address(wrong)] })))).message).toContain(
+      expect((await failureOf(fixture.start(redis({ cluster: [address(wrong)] })))).message).toContain(
         'it is not a cluster node: pass its address to redis() without `cluster`',
       );
     }
-    const [replica] = await world.replicas();
-    expect((await failureOf(trial.start(redis(replica!.url)))).message).toContain(
+    const [replica] = await topology.replicas();
+    expect((await failureOf(fixture.start(redis(replica!.url)))).message).toContain(
       'it is a read-only replica: connect to the primary',
     );
   });
 
   it('works if the first Sentinel is dead or paused', async () => {
-    const [first] = world.sentinelServers;
+    const [first] = topology.sentinelServers;
     await first!.kill();
     const { backend } = await connect();
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
     await first!.restart();
     first!.freeze();
     const other = await connect();
-    await granted(other.backend, trial.claim({ key: 'trial:other' }));
+    await granted(other.backend, fixture.claim({ key: 'trial:other' }));
   });
 
   const clients: Redis[] = [];
   afterEach(() => clients.splice(0).forEach((made) => made.disconnect()));
 
   function client(options: object): Redis {
-    const made = new Redis({ sentinels: world.sentinels, name: world.name, ...options });
+    const made = new Redis({ sentinels: topology.sentinels, name: topology.name, ...options });
     made.on('error', () => undefined);
     clients.push(made);
     return made;

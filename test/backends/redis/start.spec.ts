@@ -26,15 +26,15 @@ const page = readFileSync(new URL('../../../docs/backends/redis.md', import.meta
 const rulesOnPage = /^ACL SETUSER locks on >secret (.+)$/m.exec(page)?.[1] ?? '';
 
 describe('starting on a Redis server', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   const refusal = async (backend: LockBackend): Promise<string> => {
-    const { message, certainty } = await failureOf(trial.connect(backend));
+    const { message, certainty } = await failureOf(fixture.connect(backend));
     // Retryable: a server may come up, and a replica may be promoted.
     expect(certainty).toBe(
       /cannot be reached|it is a read-only replica/.test(message) ? 'unknown' : 'denied',
@@ -50,54 +50,54 @@ describe('starting on a Redis server', () => {
   });
 
   it('explains a wrong password without printing it', async () => {
-    await trial.admin.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
-    const backend = redis(`redis://ann:wr0ng@127.0.0.1:${trial.server.port}`);
-    const failure: unknown = await trial.connect(backend).catch((error: unknown) => error);
+    await fixture.admin.call('ACL', 'SETUSER', 'ann', 'on', '>right', '~*', '&*', '+@all');
+    const backend = redis(`redis://ann:wr0ng@127.0.0.1:${fixture.server.port}`);
+    const failure: unknown = await fixture.connect(backend).catch((error: unknown) => error);
     expect(String(failure)).toContain('cannot be used: the user name or the password is wrong (WRONGPASS');
     expect(inspect(failure, { depth: 9 })).not.toContain('wr0ng');
   });
 
   it('explains a missing password', async () => {
-    await trial.admin.config('SET', 'requirepass', 'secret');
+    await fixture.admin.config('SET', 'requirepass', 'secret');
     try {
-      expect(await refusal(redis(trial.server.url))).toContain(
+      expect(await refusal(redis(fixture.server.url))).toContain(
         'it requires a password: pass one to redis() (NOAUTH',
       );
     } finally {
-      await trial.admin.config('SET', 'requirepass', '');
+      await fixture.admin.config('SET', 'requirepass', '');
     }
   });
 
   it('explains an ACL that denies scripts', async () => {
-    await trial.admin.call('ACL', 'SETUSER', 'bob', 'on', '>x', '~*', '&*', '+@all', '-@scripting');
-    const backend = redis(`redis://bob:x@127.0.0.1:${trial.server.port}`);
+    await fixture.admin.call('ACL', 'SETUSER', 'bob', 'on', '>x', '~*', '&*', '+@all', '-@scripting');
+    const backend = redis(`redis://bob:x@127.0.0.1:${fixture.server.port}`);
     expect(await refusal(backend)).toContain("cannot be used: the user's ACL does not allow it (NOPERM");
   });
 
   it('names the commands that the user may not run', async () => {
     const rules = ['on', '>x', '~{trial*', '&interlock:*', '+@all', '-zadd', '-zrange'];
-    await trial.admin.call('ACL', 'SETUSER', 'dan', ...rules);
-    expect(await refusal(redis(`redis://dan:x@127.0.0.1:${trial.server.port}`))).toMatch(
+    await fixture.admin.call('ACL', 'SETUSER', 'dan', ...rules);
+    expect(await refusal(redis(`redis://dan:x@127.0.0.1:${fixture.server.port}`))).toMatch(
       /cannot be used: the user's ACL does not allow ZADD, ZRANGE, which the locks need\.$/,
     );
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('works with the documented ACL', async () => {
     const rules = ['on', '>x', ...rulesOnPage.replace('{shop', '{trial').split(' ')];
     // as it is before Redis 7
-    await trial.admin.config('SET', 'acl-pubsub-default', 'allchannels');
-    await trial.admin.call('ACL', 'SETUSER', 'fay', ...rules);
-    await trial.admin.config('SET', 'acl-pubsub-default', 'resetchannels');
-    const target = redis(`redis://fay:x@127.0.0.1:${trial.server.port}`);
-    const { backend, reports } = await trial.connect(target);
-    for (const wish of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const) {
-      const holder = await granted(backend, trial.claim(wish));
-      const place = await busy(backend, trial.claim({ queue: true }));
-      const ear = listenTo(place);
+    await fixture.admin.config('SET', 'acl-pubsub-default', 'allchannels');
+    await fixture.admin.call('ACL', 'SETUSER', 'fay', ...rules);
+    await fixture.admin.config('SET', 'acl-pubsub-default', 'resetchannels');
+    const target = redis(`redis://fay:x@127.0.0.1:${fixture.server.port}`);
+    const { backend, reports } = await fixture.connect(target);
+    for (const claimOptions of [{}, { mode: 'shared' }, { mode: 'permits', of: 2 }] as const) {
+      const holder = await granted(backend, fixture.claim(claimOptions));
+      const place = await busy(backend, fixture.claim({ queue: true }));
+      const listener = listenTo(place);
       expect(await backend.renew([holder])).toEqual(['renewed']);
       expect(await backend.release(holder)).toBe('released');
-      await until(() => ear.hints === 1, 'the hint');
+      await until(() => listener.hints === 1, 'the hint');
       expect(await place.retry()).toHaveProperty('fence');
       expect(await backend.evict('trial:key')).toBe(true);
     }
@@ -107,15 +107,17 @@ describe('starting on a Redis server', () => {
 
   it('warns and polls if the ACL denies publishing', async () => {
     const rules = ['on', '>x', '~*', '&*', '+@all', '-publish'];
-    await trial.admin.call('ACL', 'SETUSER', 'gus', ...rules);
-    const { backend, reports } = await trial.connect(redis(`redis://gus:x@127.0.0.1:${trial.server.port}`));
+    await fixture.admin.call('ACL', 'SETUSER', 'gus', ...rules);
+    const { backend, reports } = await fixture.connect(
+      redis(`redis://gus:x@127.0.0.1:${fixture.server.port}`),
+    );
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringContaining(
         'denies publishing to channels "interlock:*", so waiting falls back to polling',
       ),
     ]);
-    const holder = await granted(backend, trial.claim());
-    await busy(backend, trial.claim({ queue: true }));
+    const holder = await granted(backend, fixture.claim());
+    await busy(backend, fixture.claim({ queue: true }));
     expect(await backend.release(holder)).toBe('released');
   });
 
@@ -130,7 +132,7 @@ describe('starting on a Redis server', () => {
       .spyOn(Date, 'now')
       .mockImplementation(() => performance.timeOrigin + performance.now() - 3_600_000);
     try {
-      const { reports } = await trial.connect();
+      const { reports } = await fixture.connect();
       expect(reports.map(({ message }) => message)).toEqual([
         expect.stringMatching(
           /^The clock of Redis at .* is 3600 s ahead of the local clock\. Locks are not affected/,
@@ -143,8 +145,8 @@ describe('starting on a Redis server', () => {
 
   it('warns of client settings that cause late resends', async () => {
     const warningsOf = async (options: object): Promise<string[]> => {
-      const client = new Redis({ port: trial.server.port, ...options });
-      const { reports, backend } = await trial.connect(redis(client));
+      const client = new Redis({ port: fixture.server.port, ...options });
+      const { reports, backend } = await fixture.connect(redis(client));
       await backend.stop();
       client.disconnect();
       return reports.map(({ message }) => message);
@@ -164,65 +166,65 @@ describe('starting on a Redis server', () => {
   });
 
   it('refuses a URL beside a cluster, which it would not use', () => {
-    expect(() => redis(trial.server.url, { cluster: [trial.server.url] })).toThrow(
+    expect(() => redis(fixture.server.url, { cluster: [fixture.server.url] })).toThrow(
       'redis() received both a URL and `cluster`; pass only the cluster addresses',
     );
   });
 
   it('reconnects after a demotion, in case the address leads to the new primary', async () => {
     const next = await RedisServer.start();
-    await using tunnel = await Tunnel.to(trial.server.port);
-    const { backend } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}`));
+    await using tunnel = await Tunnel.to(fixture.server.port);
+    const { backend } = await fixture.connect(redis(`redis://127.0.0.1:${tunnel.port}`));
     try {
       tunnel.redirectTo(next.port);
-      await trial.admin.call('REPLICAOF', '127.0.0.1', String(next.port));
-      const { message } = await failureOf(backend.claim(trial.claim()));
+      await fixture.admin.call('REPLICAOF', '127.0.0.1', String(next.port));
+      const { message } = await failureOf(backend.claim(fixture.claim()));
       expect(message).toContain('READONLY');
-      await until(() => backend.claim(trial.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
+      await until(() => backend.claim(fixture.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
     } finally {
-      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
-      await trial.stopAll();
+      await fixture.admin.call('REPLICAOF', 'NO', 'ONE');
+      await fixture.stopAll();
       await next.stop();
     }
   });
 
   it('refuses a database that the server does not have', async () => {
-    const client = new Redis({ port: trial.server.port, db: 99 });
+    const client = new Redis({ port: fixture.server.port, db: 99 });
     client.on('error', () => undefined);
-    for (const target of [redis(`${trial.server.url}/99`), redis(client)]) {
+    for (const target of [redis(`${fixture.server.url}/99`), redis(client)]) {
       expect(await refusal(target)).toContain(
         'cannot be used: database 99 cannot be selected (ERR DB index is out of range)',
       );
     }
     client.disconnect();
-    expect(await trial.admin.dbsize()).toBe(0);
+    expect(await fixture.admin.dbsize()).toBe(0);
   });
 
   it('keeps the locks in the database that the address names', async () => {
-    const url = trial.server.url.replace('redis:', 'valkey:');
-    const { backend } = await trial.connect(redis(`${url}/3`));
-    await granted(backend, trial.claim());
-    expect(await trial.admin.info('keyspace')).toMatch(/db3:keys=2/);
-    expect(await trial.admin.dbsize()).toBe(0);
+    const url = fixture.server.url.replace('redis:', 'valkey:');
+    const { backend } = await fixture.connect(redis(`${url}/3`));
+    await granted(backend, fixture.claim());
+    expect(await fixture.admin.info('keyspace')).toMatch(/db3:keys=2/);
+    expect(await fixture.admin.dbsize()).toBe(0);
   });
 
   it('grants nothing after reconnecting to a server that lacks the database', async () => {
     await using next = await RedisServer.start('--databases', '2');
-    await using tunnel = await Tunnel.to(trial.server.port);
-    const { backend, reports } = await trial.connect(redis(`redis://127.0.0.1:${tunnel.port}/3`));
+    await using tunnel = await Tunnel.to(fixture.server.port);
+    const { backend, reports } = await fixture.connect(redis(`redis://127.0.0.1:${tunnel.port}/3`));
     tunnel.redirectTo(next.port);
     tunnel.heal();
     await until(() => reports.length > 0, 'the report');
     for (let tries = 0; tries < 20; tries++) {
-      await failureOf(backend.claim(trial.claim()));
+      await failureOf(backend.claim(fixture.claim()));
       await sleep(20);
     }
     expect(reports.map(({ message }) => message)).toContainEqual(
       expect.stringContaining('ERR DB index is out of range'),
     );
     expect(await next.call('DBSIZE')).toBe(0);
-    tunnel.redirectTo(trial.server.port);
-    await until(() => backend.claim(trial.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
+    tunnel.redirectTo(fixture.server.port);
+    await until(() => backend.claim(fixture.claim({ key: 'k' })).then(isGrant, () => false), 'a grant');
   });
 
   it.each([
@@ -240,20 +242,20 @@ describe('starting on a Redis server', () => {
   });
 
   it('explains that the server is a replica', async () => {
-    await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
+    await fixture.admin.call('REPLICAOF', '127.0.0.1', '1');
     try {
-      expect(await refusal(redis(trial.server.url))).toContain(
+      expect(await refusal(redis(fixture.server.url))).toContain(
         'cannot be used: it is a read-only replica: connect to the primary.',
       );
     } finally {
-      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      await fixture.admin.call('REPLICAOF', 'NO', 'ONE');
     }
   });
 
   it("waits for a replica's promotion, and otherwise reports its role", async () => {
-    await trial.admin.call('REPLICAOF', '127.0.0.1', '1');
+    await fixture.admin.call('REPLICAOF', '127.0.0.1', '1');
     const start = async (startTimeout: '300ms' | '60s'): Promise<boolean> => {
-      const locks = new Locks(redis(trial.server.url), { startTimeout });
+      const locks = new Locks(redis(fixture.server.url), { startTimeout });
       try {
         return await locks.using('key', () => true);
       } finally {
@@ -264,28 +266,28 @@ describe('starting on a Redis server', () => {
       await expect(start('300ms')).rejects.toThrow('it is a read-only replica: connect to the primary.');
       const starting = start('60s');
       await sleep(200);
-      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      await fixture.admin.call('REPLICAOF', 'NO', 'ONE');
       expect(await starting).toBe(true);
     } finally {
-      await trial.admin.call('REPLICAOF', 'NO', 'ONE');
+      await fixture.admin.call('REPLICAOF', 'NO', 'ONE');
     }
   });
 
   it('fails within five seconds when the server does not answer', async () => {
-    trial.server.freeze();
+    fixture.server.freeze();
     const startMs = performance.now();
     try {
-      expect(await refusal(redis(trial.server.url))).toContain(
+      expect(await refusal(redis(fixture.server.url))).toContain(
         'cannot be reached (no response within 5000 ms)',
       );
       expect(performance.now() - startMs).toBeLessThan(20_000);
     } finally {
-      trial.server.thaw();
+      fixture.server.thaw();
     }
   });
 
   it('refuses a closed client', async () => {
-    const closed = new Redis({ port: trial.server.port, lazyConnect: true });
+    const closed = new Redis({ port: fixture.server.port, lazyConnect: true });
     await closed.connect();
     closed.disconnect();
     await until(() => closed.status === 'end', 'the end');
@@ -318,36 +320,38 @@ describe('starting on a Redis server', () => {
   });
 
   it('warns of an eviction policy', async () => {
-    await trial.admin.config('SET', 'maxmemory', '1gb', 'maxmemory-policy', 'volatile-lru');
+    await fixture.admin.config('SET', 'maxmemory', '1gb', 'maxmemory-policy', 'volatile-lru');
     try {
-      const { reports } = await trial.connect();
+      const { reports } = await fixture.connect();
       expect(reports.map(({ message }) => message)).toEqual([
         expect.stringContaining('may evict locks when its memory is full (maxmemory-policy volatile-lru)'),
       ]);
     } finally {
-      await trial.admin.config('SET', 'maxmemory', '0', 'maxmemory-policy', 'noeviction');
+      await fixture.admin.config('SET', 'maxmemory', '0', 'maxmemory-policy', 'noeviction');
     }
   });
 
   it('warns and polls if the ACL denies subscribing', async () => {
-    await trial.admin.call('ACL', 'SETUSER', 'eve', 'on', '>x', '~*', 'resetchannels', '+@all');
-    const { backend, reports } = await trial.connect(redis(`redis://eve:x@127.0.0.1:${trial.server.port}`));
+    await fixture.admin.call('ACL', 'SETUSER', 'eve', 'on', '>x', '~*', 'resetchannels', '+@all');
+    const { backend, reports } = await fixture.connect(
+      redis(`redis://eve:x@127.0.0.1:${fixture.server.port}`),
+    );
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringContaining('denies publishing to channels "interlock:*"'),
       expect.stringContaining(
         'denies subscribing to channels "interlock:*", so waiting falls back to polling',
       ),
     ]);
-    const holder = await granted(backend, trial.claim());
-    const place = await busy(backend, trial.claim({ queue: true }));
+    const holder = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
     expect(await backend.release(holder)).toBe('released');
     expect(await place.retry()).toHaveProperty('fence');
   });
 
   it('reports "not running" before start and after stop', async () => {
-    const backend = redis(trial.server.url);
-    expect((await failureOf(backend.claim(trial.claim()))).message).toContain('is not running');
-    await trial.connect(backend);
+    const backend = redis(fixture.server.url);
+    expect((await failureOf(backend.claim(fixture.claim()))).message).toContain('is not running');
+    await fixture.connect(backend);
     await backend.stop();
     expect((await failureOf(backend.inspect('trial:key'))).message).toContain('is not running');
     expect(await backend.nodes()).toMatchObject([{ state: 'down' }]);

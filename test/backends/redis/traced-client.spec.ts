@@ -32,26 +32,26 @@ function trace(client: Redis): string[] {
 }
 
 describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i', (protocol) => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   let client: Redis;
   let spans: string[];
   let backend: LockBackend;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   beforeEach(async () => {
-    client = new Redis({ port: trial.server.port, protocol });
-    ({ backend } = await trial.connect(redis(client)));
+    client = new Redis({ port: fixture.server.port, protocol });
+    ({ backend } = await fixture.connect(redis(client)));
     spans = trace(client);
   });
   afterEach(async () => {
-    await trial.clear();
+    await fixture.clear();
     client.disconnect();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   it('records a span for each lock operation', async () => {
-    const grant = await granted(backend, trial.claim());
+    const grant = await granted(backend, fixture.claim());
     expect(spans).toEqual(['evalsha']);
     await sleep(5);
     expect(await backend.release(grant)).toBe('released');
@@ -59,8 +59,8 @@ describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i'
   });
 
   it('recovers from SCRIPT FLUSH', async () => {
-    await trial.admin.script('FLUSH');
-    const grant = await granted(backend, trial.claim());
+    await fixture.admin.script('FLUSH');
+    const grant = await granted(backend, fixture.claim());
     expect(spans).toEqual(['evalsha failed', 'eval']);
     expect(await backend.release(grant)).toBe('released');
   });
@@ -70,10 +70,10 @@ describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i'
     client.sendCommand = () => {
       throw new Error('no tracer');
     };
-    await expect(backend.claim(trial.claim())).rejects.toThrow('no tracer');
+    await expect(backend.claim(fixture.claim())).rejects.toThrow('no tracer');
     client.sendCommand = send;
     const grants = await Promise.all(
-      [1, 2, 3].map((n) => granted(backend, trial.claim({ key: `trial:${n}` }))),
+      [1, 2, 3].map((n) => granted(backend, fixture.claim({ key: `trial:${n}` }))),
     );
     expect(grants).toHaveLength(3);
   });

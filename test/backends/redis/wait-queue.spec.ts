@@ -11,24 +11,24 @@ import {
 } from '../../support/backends/redis-fixture.js';
 
 describe('the Redis wait queue', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
-  afterEach(() => trial.clear());
-  afterAll(() => trial.close());
+  afterEach(() => fixture.clear());
+  afterAll(() => fixture.close());
 
   it('[36] serves several processes in FIFO order', async () => {
     const clients: Client[] = [];
-    for (let i = 0; i < 3; i++) clients.push(await trial.connect());
+    for (let i = 0; i < 3; i++) clients.push(await fixture.connect());
     const backends = clients.map(({ backend }) => backend);
     const first = backends[0]!;
-    const holder = await granted(first, trial.claim());
+    const holder = await granted(first, fixture.claim());
     const served: number[] = [];
     const waiters: Promise<void>[] = [];
     for (let i = 0; i < 12; i++) {
       const backend = backends[i % 3]!;
-      const wait = waitFor(backend, trial.claim({ queue: true })).then(async (grant) => {
+      const wait = waitFor(backend, fixture.claim({ queue: true })).then(async (grant) => {
         served.push(i);
         await backend.release(grant);
       });
@@ -44,23 +44,23 @@ describe('the Redis wait queue', () => {
   });
 
   it('[36] prevents barging, and stores nothing for a non-waiting claim', async () => {
-    const { backend } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    const head = trial.claim({ queue: true });
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    const head = fixture.claim({ queue: true });
     await busy(backend, head);
     await backend.release(holder);
-    const { busy: why } = await busy(backend, trial.claim());
+    const { busy: why } = await busy(backend, fixture.claim());
     expect(why).toEqual({ holder: head.owner, expiresInMs: expect.any(Number), ahead: 0 });
     expect((await backend.inspect('trial:key'))?.waiting).toBe(0);
   });
 
   it('[37] skips a dead queue head within a second of its last heartbeat', async () => {
-    const [{ backend }, { backend: dead }] = [await trial.connect(), await trial.connect()];
-    const holder = await granted(backend, trial.claim());
+    const [{ backend }, { backend: dead }] = [await fixture.connect(), await fixture.connect()];
+    const holder = await granted(backend, fixture.claim());
     const claimedMs = performance.now();
-    await busy(dead, trial.claim({ queue: true }));
+    await busy(dead, fixture.claim({ queue: true }));
     await dead.stop();
-    const next = waitFor(backend, trial.claim({ queue: true }));
+    const next = waitFor(backend, fixture.claim({ queue: true }));
     await backend.release(holder);
     await next;
     expect(performance.now() - claimedMs).toBeGreaterThan(990);
@@ -69,25 +69,25 @@ describe('the Redis wait queue', () => {
   });
 
   it('[10] neither notifies nor retains a waiter that has left', async () => {
-    const { backend } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
     const [leaver, next] = [
-      await busy(backend, trial.claim({ queue: true })),
-      await busy(backend, trial.claim({ queue: true })),
+      await busy(backend, fixture.claim({ queue: true })),
+      await busy(backend, fixture.claim({ queue: true })),
     ];
-    const [gone, ear] = [listenTo(leaver), listenTo(next)];
+    const [gone, listener] = [listenTo(leaver), listenTo(next)];
     leaver.leave?.();
     await backend.release(holder);
     // Its entry remains until abandoned, and receives the lock.
     await until(async () => (await backend.inspect('trial:key'))?.waiting === 1, 'the hand-over');
-    expect([gone.hints, ear.hints]).toEqual([0, 0]);
+    expect([gone.hints, listener.hints]).toEqual([0, 0]);
   });
 
   it('[37] requeues an expired waiter at the tail', async () => {
-    const { backend } = await trial.connect();
-    await granted(backend, trial.claim());
-    const early = await busy(backend, trial.claim({ queue: true }));
-    const late = await busy(backend, trial.claim({ queue: true }));
+    const { backend } = await fixture.connect();
+    await granted(backend, fixture.claim());
+    const early = await busy(backend, fixture.claim({ queue: true }));
+    const late = await busy(backend, fixture.claim({ queue: true }));
     for (let i = 0; i < 4; i++) {
       await sleep(300);
       await late.retry();
@@ -98,32 +98,32 @@ describe('the Redis wait queue', () => {
   });
 
   it('[39] blocks new readers while a writer waits, then admits them together', async () => {
-    const { backend } = await trial.connect();
-    const reader = await granted(backend, trial.claim({ mode: 'shared' }));
-    const writer = await busy(backend, trial.claim({ queue: true }));
+    const { backend } = await fixture.connect();
+    const reader = await granted(backend, fixture.claim({ mode: 'shared' }));
+    const writer = await busy(backend, fixture.claim({ queue: true }));
     const readers = [];
     for (let i = 0; i < 40; i++)
-      readers.push(await busy(backend, trial.claim({ mode: 'shared', queue: true })));
+      readers.push(await busy(backend, fixture.claim({ mode: 'shared', queue: true })));
     await backend.release(reader);
     const written = await writer.retry();
     expect(written).toHaveProperty('fence');
-    const ears = readers.map(listenTo);
+    const listeners = readers.map(listenTo);
     await backend.release(written as never);
-    await until(() => ears.every(({ hints }) => hints === 1), 'a hint for each reader');
+    await until(() => listeners.every(({ hints }) => hints === 1), 'a hint for each reader');
     // in any order
     const answers = await Promise.all(readers.reverse().map((place) => place.retry()));
     for (const answer of answers) expect(answer).toHaveProperty('fence');
   });
 
   it('[42] does not let small requests for permits starve a large one', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const permits = (take: number): object => ({ mode: 'permits', take, of: 4, queue: true });
     const small = [
-      await granted(backend, trial.claim(permits(1))),
-      await granted(backend, trial.claim(permits(1))),
+      await granted(backend, fixture.claim(permits(1))),
+      await granted(backend, fixture.claim(permits(1))),
     ];
-    const large = await busy(backend, trial.claim(permits(3)));
-    const later = await busy(backend, trial.claim(permits(1)));
+    const large = await busy(backend, fixture.claim(permits(3)));
+    const later = await busy(backend, fixture.claim(permits(1)));
     expect(later.busy).toMatchObject({ ahead: 1 });
     await backend.release(small[0]!);
     expect(await later.retry()).not.toHaveProperty('fence');
@@ -134,90 +134,94 @@ describe('the Redis wait queue', () => {
   });
 
   it('[42] applies the smallest permit limit among the current holders', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     const permits = (of: number): object => ({ mode: 'permits', of });
-    const modest = await granted(backend, trial.claim(permits(2)));
-    await granted(backend, trial.claim(permits(5)));
-    await busy(backend, trial.claim(permits(5)));
+    const modest = await granted(backend, fixture.claim(permits(2)));
+    await granted(backend, fixture.claim(permits(5)));
+    await busy(backend, fixture.claim(permits(5)));
     expect((await backend.inspect('trial:key'))?.of).toBe(2);
     await backend.release(modest);
-    for (let i = 0; i < 4; i++) await granted(backend, trial.claim(permits(5)));
-    await busy(backend, trial.claim(permits(5)));
+    for (let i = 0; i < 4; i++) await granted(backend, fixture.claim(permits(5)));
+    await busy(backend, fixture.claim(permits(5)));
     expect((await backend.inspect('trial:key'))?.of).toBe(5);
   });
 
   it('[42] frees the permits of expired holders', async () => {
-    const { backend } = await trial.connect();
-    for (let i = 0; i < 3; i++) await granted(backend, trial.claim({ mode: 'permits', of: 3, ttlMs: 80 }));
+    const { backend } = await fixture.connect();
+    for (let i = 0; i < 3; i++) await granted(backend, fixture.claim({ mode: 'permits', of: 3, ttlMs: 80 }));
     await sleep(100);
-    await granted(backend, trial.claim({ mode: 'permits', take: 3, of: 3 }));
+    await granted(backend, fixture.claim({ mode: 'permits', take: 3, of: 3 }));
   });
 
   it('[15] needs one connection and one subscription, however many keys are waited for', async () => {
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     for (let i = 0; i < 50; i++) {
-      await granted(backend, trial.claim({ key: `trial:${i}` }));
-      listenTo(await busy(backend, trial.claim({ key: `trial:${i}`, queue: true })));
+      await granted(backend, fixture.claim({ key: `trial:${i}` }));
+      listenTo(await busy(backend, fixture.claim({ key: `trial:${i}`, queue: true })));
     }
-    const connections = String(await trial.admin.client('LIST'))
+    const connections = String(await fixture.admin.client('LIST'))
       .trim()
       .split('\n');
     // The backend's connection and the test's.
     expect(connections).toHaveLength(1 + 1);
-    expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
+    expect(await fixture.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
   it('[15] hands off in two server calls without direct handoff', async () => {
-    const { backend } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    const next = waitFor(backend, trial.claim({ queue: true, firm: true }));
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    const next = waitFor(backend, fixture.claim({ queue: true, firm: true }));
     await until(async () => (await backend.inspect('trial:key'))?.waiting === 1, 'a place');
-    await trial.admin.config('RESETSTAT');
+    await fixture.admin.config('RESETSTAT');
     await backend.release(holder);
     await next;
-    expect(await trial.scriptCalls()).toBe(2);
+    expect(await fixture.scriptCalls()).toBe(2);
   });
 
   it('[12] retains a notification that arrives before its listener', async () => {
-    const { backend } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    const place = await busy(backend, trial.claim({ queue: true }));
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    const place = await busy(backend, fixture.claim({ queue: true }));
     await backend.release(holder);
     await sleep(50);
-    const ear = listenTo(place);
-    await until(() => ear.hints === 1, 'the hint');
+    const listener = listenTo(place);
+    await until(() => listener.hints === 1, 'the hint');
   });
 
   it('[13] keeps notifying other waiters when one gives up', async () => {
-    const { backend } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    const leaver = trial.claim({ queue: true });
+    const { backend } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    const leaver = fixture.claim({ queue: true });
     const gone = listenTo(await busy(backend, leaver));
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const listener = listenTo(await busy(backend, fixture.claim({ queue: true })));
     await backend.abandon(leaver);
-    expect(ear.hints).toBe(0);
+    expect(listener.hints).toBe(0);
     await backend.release(holder);
-    await until(() => ear.hints === 1, 'the hint');
+    await until(() => listener.hints === 1, 'the hint');
     expect(gone.hints).toBe(0);
   });
 
   it('[14] resubscribes and wakes all waiters after the subscription is killed', async () => {
-    const { backend, doubts } = await trial.connect();
-    const holder = await granted(backend, trial.claim());
-    const ears: { hints: number }[] = [];
-    for (let i = 0; i < 3; i++) ears.push(listenTo(await busy(backend, trial.claim({ queue: true }))));
-    await trial.admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
-    await until(() => ears.every(({ hints }) => hints === 1), 'a hint for everybody');
+    const { backend, doubts } = await fixture.connect();
+    const holder = await granted(backend, fixture.claim());
+    const listeners: { hints: number }[] = [];
+    for (let i = 0; i < 3; i++) listeners.push(listenTo(await busy(backend, fixture.claim({ queue: true }))));
+    await fixture.admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
+    await until(() => listeners.every(({ hints }) => hints === 1), 'a hint for everybody');
     expect(doubts).toEqual([undefined]);
     await backend.release(holder);
-    await until(() => ears[0]!.hints === 2, 'a hint over the new subscription');
-    expect(await trial.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
+    await until(() => listeners[0]!.hints === 2, 'a hint over the new subscription');
+    expect(await fixture.admin.pubsub('CHANNELS', '*')).toHaveLength(1);
   });
 
   it('[32] makes holders revalidate evicted leases', async () => {
-    const [one, other, bystander] = [await trial.connect(), await trial.connect(), await trial.connect()];
-    const first = await granted(one.backend, trial.claim({ mode: 'shared' }));
-    const second = await granted(other.backend, trial.claim({ mode: 'shared' }));
+    const [one, other, bystander] = [
+      await fixture.connect(),
+      await fixture.connect(),
+      await fixture.connect(),
+    ];
+    const first = await granted(one.backend, fixture.claim({ mode: 'shared' }));
+    const second = await granted(other.backend, fixture.claim({ mode: 'shared' }));
     expect(await bystander.backend.evict('trial:key')).toBe(true);
     await until(() => one.doubts.length + other.doubts.length === 2, 'both doubts');
     expect(one.doubts).toEqual([first.claim.owner]);

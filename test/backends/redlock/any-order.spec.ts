@@ -12,7 +12,7 @@ import { Random } from '../../faults/simulator/random.js';
 import { SimulatedQuorum, type SimulatedClient } from '../../support/backends/simulated-quorum.js';
 
 const TTL_MS = 1_000;
-const PLAYS = 60;
+const RUNS = 60;
 const STEPS = 600;
 
 interface Hold {
@@ -21,7 +21,7 @@ interface Hold {
 }
 
 /** Three clients contend for one lock under random node and network faults. */
-class Play {
+class Simulation {
   readonly faults: string[] = [];
   grants = 0;
   /** Grants that arrived by direct handoff. */
@@ -60,15 +60,15 @@ class Play {
   }
 
   private async disturb({ connections }: SimulatedClient): Promise<void> {
-    const road = connections[this.random.integer(0, this.size - 1)]!;
+    const link = connections[this.random.integer(0, this.size - 1)]!;
     const dice = this.random.integer(0, 99);
-    if (this.random.chance(0.1)) road.holdMessages();
-    else if (this.random.chance(0.3)) road.releaseMessages();
-    if (dice < 5) road.freeze();
-    else if (dice < 25) road.thaw();
-    else if (dice < 30) road.holdResponses();
-    else if (dice < 45) road.releaseResponses();
-    else if (dice < 60) road.isDown = dice < 49;
+    if (this.random.chance(0.1)) link.holdMessages();
+    else if (this.random.chance(0.3)) link.releaseMessages();
+    if (dice < 5) link.freeze();
+    else if (dice < 25) link.thaw();
+    else if (dice < 30) link.holdResponses();
+    else if (dice < 45) link.releaseResponses();
+    else if (dice < 60) link.isDown = dice < 49;
     else if (dice < 61)
       this.quorum.nodes[this.random.integer(0, this.size - 1)]!.restartEmpty(this.abstainsForMs);
     else if (dice < 63) this.clock.skip(this.random.integer(0, TTL_MS));
@@ -138,18 +138,18 @@ class Play {
   }
 }
 
-async function playAll(
+async function runAll(
   size: number,
   abstainsForMs: number,
 ): Promise<{ faults: string[]; grants: number; takenOver: number }> {
   const faults: string[] = [];
   let grants = 0;
   let takenOver = 0;
-  for (let seed = 1; seed <= PLAYS; seed++) {
-    const play = await new Play(new Random(seed), size, abstainsForMs).run();
-    grants += play.grants;
-    takenOver += play.takenOver;
-    faults.push(...play.faults.map((fault) => `play ${seed}: ${fault}`));
+  for (let seed = 1; seed <= RUNS; seed++) {
+    const simulation = await new Simulation(new Random(seed), size, abstainsForMs).run();
+    grants += simulation.grants;
+    takenOver += simulation.takenOver;
+    faults.push(...simulation.faults.map((fault) => `play ${seed}: ${fault}`));
   }
   return { faults, grants, takenOver };
 }
@@ -157,14 +157,14 @@ async function playAll(
 it.each([3, 5])(
   '[44, 47] keeps mutual exclusion and increasing tokens under random faults on %d nodes',
   async (size) => {
-    const { faults, grants, takenOver } = await playAll(size, TTL_MS);
+    const { faults, grants, takenOver } = await runAll(size, TTL_MS);
     expect(faults).toEqual([]);
-    expect(grants).toBeGreaterThan(PLAYS);
-    expect(takenOver).toBeGreaterThan(PLAYS);
+    expect(grants).toBeGreaterThan(RUNS);
+    expect(takenOver).toBeGreaterThan(RUNS);
   },
 );
 
 it('[44] violates them without the restart quarantine', async () => {
-  const { faults } = await playAll(3, 0);
+  const { faults } = await runAll(3, 0);
   expect(faults).not.toEqual([]);
 });

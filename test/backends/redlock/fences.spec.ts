@@ -10,7 +10,7 @@ const SEED = 20_261_220;
 const CLIENTS = 5;
 
 /** Counts non-increasing tokens over sequential grants, with failing minorities and skewed node clocks. */
-async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
+async function countRegressions(isFenced: boolean, grants: number): Promise<number> {
   const random = new Random(SEED);
   const clock = new ManualClock();
   const quorum = new SimulatedQuorum(clock);
@@ -22,7 +22,7 @@ async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
     if (n % 10 === 0) {
       const away = [Math.floor(random.next() * 5), Math.floor(random.next() * 5)];
       for (const { connections } of clients)
-        connections.forEach((road, nth) => (road.isDown = away.includes(nth)));
+        connections.forEach((link, nth) => (link.isDown = away.includes(nth)));
     }
     const { backend } = clients[Math.floor(random.next() * CLIENTS)]!;
     const claim: Claim = {
@@ -46,11 +46,11 @@ async function fallsOf(isFenced: boolean, grants: number): Promise<number> {
 }
 
 it('[47] increases fencing tokens over 100,000 grants despite node failures and clock skew', async () => {
-  expect(await fallsOf(true, GRANTS)).toBe(0);
+  expect(await countRegressions(true, GRANTS)).toBe(0);
 });
 
 it('[47] does not with `fenced: false`, as the traits declare', async () => {
-  expect(await fallsOf(false, GRANTS / 10)).toBeGreaterThan(10);
+  expect(await countRegressions(false, GRANTS / 10)).toBeGreaterThan(10);
   const { backend } = await new SimulatedQuorum(new ManualClock()).connect(false);
   expect(backend.traits.fence).toBe('none');
 });

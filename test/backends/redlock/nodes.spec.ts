@@ -19,7 +19,7 @@ import { RedisQuorum } from '../../support/servers/redis-quorum.js';
 import { until } from '../../support/until.js';
 import { FaultProxy } from '../../support/network/fault-proxy.js';
 
-const trial = new BackendFixture();
+const fixture = new BackendFixture();
 const services: Locks[] = [];
 let quorum: RedisQuorum;
 
@@ -36,7 +36,7 @@ const vote = (owner: string, fence = ''): Promise<unknown> =>
   ask(voteScript, `${owner}|1|60000|${fence || 0}|`, '60000', fence);
 
 afterEach(async () => {
-  await trial.stopAll();
+  await fixture.stopAll();
   await Promise.all(services.splice(0).map((locks) => locks.stop()));
   await quorum?.stop();
 });
@@ -91,7 +91,7 @@ describe('redlock() rejects', () => {
     quorum = await RedisQuorum.start(3);
     const [first = '', second = ''] = quorum.urls;
     const nodes = [first, second, first.replace('127.0.0.1', 'localhost')];
-    await expect(trial.start(redlock({ nodes, durable: true }))).rejects.toMatchObject({
+    await expect(fixture.start(redlock({ nodes, durable: true }))).rejects.toMatchObject({
       certainty: 'denied',
       message: expect.stringContaining('the same server, which would vote twice'),
     });
@@ -100,7 +100,7 @@ describe('redlock() rejects', () => {
   it('[44] too many unreachable nodes, describing each', async () => {
     quorum = await RedisQuorum.start(3);
     await Promise.all([quorum.server(0).kill(), quorum.server(1).kill()]);
-    const failure: unknown = await trial.start(quorum.backend()).catch((error: unknown) => error);
+    const failure: unknown = await fixture.start(quorum.backend()).catch((error: unknown) => error);
     expect(failure).toMatchObject({ certainty: 'unknown', message: expect.stringMatching(/^1 of 3 nodes/) });
     for (const nth of [0, 1])
       expect(String(failure)).toContain(`Redis at ${quorum.server(nth).address} cannot be reached`);
@@ -204,8 +204,8 @@ describe('with durable nodes', () => {
   it('[3] refuses a TTL above maxTtl', async () => {
     const locks = await serve();
     await expect(locks.acquire('seat', { ttl: '1m' })).rejects.toThrow('raise maxTtl of redlock()');
-    const patient = await serve({ maxTtl: '1m' });
-    expect(await (await patient.acquire('seat', { ttl: '1m' })).release()).toBe(true);
+    const waiter = await serve({ maxTtl: '1m' });
+    expect(await (await waiter.acquire('seat', { ttl: '1m' })).release()).toBe(true);
     // For an unrenewed lock, its own TTL sets the quarantine.
     const firm = await locks.acquire('seat', { ttl: '1m', renew: false });
     const adopted = await (await serve()).adopt(firm.handle());
@@ -215,7 +215,7 @@ describe('with durable nodes', () => {
 
 it('warns of an even number of nodes', async () => {
   quorum = await RedisQuorum.start(4);
-  const { reports } = await trial.start(quorum.backend());
+  const { reports } = await fixture.start(quorum.backend());
   expect(reports.map(({ message }) => message)).toEqual([
     'redlock() has 4 nodes, which tolerate the loss of 1, the same as 3 nodes; use an odd number.',
   ]);
@@ -229,13 +229,13 @@ describe('with non-durable nodes', () => {
   });
 
   it('[44] grants nothing during the restart quarantine and logs its end', async () => {
-    const { backend, reports } = await trial.start(quorum.backend({ durable: false, maxTtl: TTL_MS }));
+    const { backend, reports } = await fixture.start(quorum.backend({ durable: false, maxTtl: TTL_MS }));
     expect(reports.map(({ message }) => message)).toEqual([
       expect.stringMatching(
         /no locks are granted until 20\d\d-.*Z: a restarted node may have lost its votes/,
       ),
     ]);
-    const claim = trial.claim({ ttlMs: 1_000 });
+    const claim = fixture.claim({ ttlMs: 1_000 });
     await expect(backend.claim(claim)).rejects.toMatchObject({
       certainty: 'denied',
       message: expect.stringMatching(
@@ -273,32 +273,34 @@ describe('with non-durable nodes', () => {
       new Redis(url, { disconnectTimeout: 100 }).on('error', () => undefined),
     );
     try {
-      const { backend } = await trial.start(redlock({ nodes: clients, maxTtl: TTL_MS, nodeTimeout: '10s' }));
+      const { backend } = await fixture.start(
+        redlock({ nodes: clients, maxTtl: TTL_MS, nodeTimeout: '10s' }),
+      );
       await until(async () => (await backend.nodes()).every(({ state }) => state === 'up'), 'the votes');
       await quorum.server(2).kill();
       quorum.server(0).freeze();
-      const answer = backend.claim(trial.claim({ ttlMs: TTL_MS })).catch((error: Error) => error);
+      const answer = backend.claim(fixture.claim({ ttlMs: TTL_MS })).catch((error: Error) => error);
       await quorum.server(0).kill();
       await quorum.server(0).restart();
       expect(await answer).toMatchObject({ message: expect.stringContaining('2 of 3 nodes are needed') });
       await until(async () => (await quorum.names(0)).length === 0, 'no vote on it');
     } finally {
-      await trial.stopAll();
+      await fixture.stopAll();
       for (const client of clients) client.disconnect();
     }
   });
 
   it('ignores `durable` for a node without AOF', async () => {
-    const { backend } = await trial.start(quorum.backend({ durable: true, maxTtl: '1h' }));
+    const { backend } = await fixture.start(quorum.backend({ durable: true, maxTtl: '1h' }));
     expect(await backend.nodes()).toEqual(Array(3).fill(expect.objectContaining({ state: 'down' })));
   });
 });
 
 it("[44, 45] counts a cluster node's deciding vote", async () => {
   quorum = await RedisQuorum.start(2);
-  const world = await RedisClusterTopology.start();
+  const topology = await RedisClusterTopology.start();
   try {
-    const nodes = [...quorum.urls, { cluster: world.nodes }];
+    const nodes = [...quorum.urls, { cluster: topology.nodes }];
     const [one, other] = [
       await serve({ nodes, maxTtl: '3s' }, 3_000),
       await serve({ nodes, maxTtl: '3s' }, 3_000),
@@ -314,6 +316,6 @@ it("[44, 45] counts a cluster node's deciding vote", async () => {
     expect((await next).fence).toBeGreaterThan(lease.fence);
   } finally {
     await Promise.all(services.splice(0).map((locks) => locks.stop()));
-    await world.stop();
+    await topology.stop();
   }
 });

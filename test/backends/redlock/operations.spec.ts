@@ -18,11 +18,11 @@ import { FaultProxy } from '../../support/network/fault-proxy.js';
 
 const LIMIT_MS = 15_000;
 const DURABLE = ['--appendonly', 'yes'];
-const trial = new BackendFixture();
+const fixture = new BackendFixture();
 let quorum: RedisQuorum;
 
 afterEach(async () => {
-  await trial.stopAll();
+  await fixture.stopAll();
   await quorum.stop();
 });
 
@@ -49,8 +49,10 @@ it('counts a server once while a repointed address leads to it too', async () =>
   quorum = await RedisQuorum.start(3, DURABLE);
   using address = await addressOf(quorum.server(0).port);
   const nodes = [address.url, ...quorum.urls.slice(1)];
-  const { backend, doubts } = await trial.start(quorum.backend({ nodes, maxTtl: 1_000, nodeTimeout: '2s' }));
-  const grant = granted(await backend.claim(trial.claim({ ttlMs: 60_000, firm: true })));
+  const { backend, doubts } = await fixture.start(
+    quorum.backend({ nodes, maxTtl: 1_000, nodeTimeout: '2s' }),
+  );
+  const grant = granted(await backend.claim(fixture.claim({ ttlMs: 60_000, firm: true })));
   // waits for the responses of all nodes
   await backend.inspect(grant.claim.key);
   address.pointTo(quorum.server(1).port);
@@ -58,7 +60,7 @@ it('counts a server once while a repointed address leads to it too', async () =>
   await quorum.server(2).kill();
 
   expect(await backend.renew([grant])).toEqual(['unknown']);
-  const claim = () => backend.claim(trial.claim({ key: 'trial:other', ttlMs: 1_000 }));
+  const claim = () => backend.claim(fixture.claim({ key: 'trial:other', ttlMs: 1_000 }));
   await expect(claim()).rejects.toThrow('the same server');
   await expect(backend.inspect(grant.claim.key)).rejects.toThrow('the same server');
   expect(await backend.nodes()).toMatchObject([
@@ -78,14 +80,14 @@ it('does not count a vote in a renewal while its withdrawal waits for the reconn
   const backend = quorum.backend({ nodes: [wire.url, ...quorum.urls.slice(1)], nodeTimeout: '2s' });
   let onDoubt: (() => void) | undefined;
   await backend.start({
-    clock: trial.clock,
+    clock: fixture.clock,
     identity: 'trial',
     doubt: () => onDoubt?.(),
     report: () => undefined,
   });
   await using _ = { [Symbol.asyncDispose]: () => backend.stop() };
   const reply = wire.holdReply((words) => words.includes('{trial:key}:vote'));
-  const grant = granted(await backend.claim(trial.claim()));
+  const grant = granted(await backend.claim(fixture.claim()));
   await reply.arrived;
   await quorum.server(2).kill();
   const renewal = new Promise((resolve) => {
@@ -101,7 +103,7 @@ it('does not count a vote in a renewal while its withdrawal waits for the reconn
 it('runs cron ticks on fresh nodes after maxTtl, but refuses long locks that may predate the nodes', async () => {
   quorum = await RedisQuorum.start(3, []);
   const options = { durable: false, maxTtl: 1_000 };
-  const { backend } = await trial.start(quorum.backend(options));
+  const { backend } = await fixture.start(quorum.backend(options));
   let runs = 0;
   @Injectable()
   class Jobs {
@@ -120,8 +122,8 @@ it('runs cron ticks on fresh nodes after maxTtl, but refuses long locks that may
   await until(() => runs > 0, 'a tick', LIMIT_MS).finally(() => app.close());
 
   const long = { ttlMs: 600_000, firm: true };
-  await expect(backend.claim(trial.claim(long))).rejects.toThrow('on a lock longer than maxTtl');
-  await expect(backend.claim(trial.claim({ ...long, keyAgeMs: 300_000 }))).rejects.toThrow(
+  await expect(backend.claim(fixture.claim(long))).rejects.toThrow('on a lock longer than maxTtl');
+  await expect(backend.claim(fixture.claim({ ...long, keyAgeMs: 300_000 }))).rejects.toThrow(
     'on a tick that was due before',
   );
 });
@@ -154,8 +156,11 @@ it.each([...variants([1, 2, 3, 4, 5])])(
     const { port } = quorum.server(0);
     using address = await addressOf(port);
     const options = { nodes: [address.url, ...quorum.urls.slice(1)], maxTtl: 86_400_000 };
-    const clients = [await trial.start(quorum.backend(options)), await trial.start(quorum.backend(options))];
-    const outcomes = await runAttemptMix(trial, {
+    const clients = [
+      await fixture.start(quorum.backend(options)),
+      await fixture.start(quorum.backend(options)),
+    ];
+    const outcomes = await runAttemptMix(fixture, {
       seed,
       backends: clients.map(({ backend }) => backend),
       ttlsMs: [100, 30_000, 600_000, 86_400_000],

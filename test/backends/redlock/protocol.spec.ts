@@ -46,16 +46,16 @@ async function refused(backend: LockBackend, claim = claimOf()): Promise<void> {
 /** Node numbers start at 1. */
 function set(
   numbers: readonly number[],
-  change: (road: SimulatedClient['connections'][number]) => void,
+  change: (link: SimulatedClient['connections'][number]) => void,
 ): void {
   for (const number of numbers) change(client.connections[number - 1]!);
 }
 
 /** Acquires with a bare majority while nodes 4 and 5 are temporarily unreachable. */
 async function grantedByThree(): Promise<Grant> {
-  set([4, 5], (road) => (road.isDown = true));
+  set([4, 5], (link) => (link.isDown = true));
   const grant = await granted(client.backend);
-  set([4, 5], (road) => (road.isDown = false));
+  set([4, 5], (link) => (link.isDown = false));
   return grant;
 }
 
@@ -74,11 +74,11 @@ describe('a holder', () => {
       await clock.advance(6_000);
       set(
         [1, 2, 3, 4, 5].filter((number) => !renewed.includes(number)),
-        (road) => (road.isDown = true),
+        (link) => (link.isDown = true),
       );
       await client.backend.renew([grant]).catch(() => undefined);
       client = await quorum.connect();
-      set(down, (road) => (road.isDown = true));
+      set(down, (link) => (link.isDown = true));
       const sinceMs = clock.now();
       for (let asked = 1; ; asked++) {
         const answer = await client.backend.claim(claimOf());
@@ -105,11 +105,11 @@ describe('a holder', () => {
     // Lets it learn the node clocks.
     await granted(backend, claimOf({ key: 'app:other' }));
     await clock.advance(1);
-    for (const road of connections) road.holdResponses();
+    for (const link of connections) link.holdResponses();
     const claim = claimOf({ queue: true });
     void backend.claim(claim);
     void backend.abandon(claim);
-    for (const road of connections) road.releaseResponses();
+    for (const link of connections) link.releaseResponses();
     await clock.advance(100);
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
@@ -135,34 +135,34 @@ describe('a holder', () => {
 
   it('[20] gets an unknown outcome, not a loss, while a majority is unresponsive', async () => {
     const grant = await granted(client.backend);
-    set([1, 2, 3], (road) => road.freeze());
+    set([1, 2, 3], (link) => link.freeze());
     const renewed = client.backend.renew([grant]);
     await clock.advance(NODE_TIMEOUT_MS);
     expect(await renewed).toEqual(['unknown']);
-    set([1, 2, 3], (road) => road.thaw());
+    set([1, 2, 3], (link) => link.thaw());
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
   });
 
   it('[44] is renewed without waiting for a minority that hangs', async () => {
     const grant = await grantedByThree();
-    set([5], (road) => road.freeze());
-    const told = jest.fn();
-    void client.backend.renew([grant]).then(told);
+    set([5], (link) => link.freeze());
+    const notified = jest.fn();
+    void client.backend.renew([grant]).then(notified);
     await clock.settle();
-    expect(told).toHaveBeenCalledWith(['renewed']);
-    set([5], (road) => road.thaw());
+    expect(notified).toHaveBeenCalledWith(['renewed']);
+    set([5], (link) => link.thaw());
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(grant.claim.owner));
   });
 
   it('[19] gets no vote back from a renewal during which it was released', async () => {
     const grant = await grantedByThree();
-    set([5], (road) => road.freeze());
+    set([5], (link) => link.freeze());
     const renewed = client.backend.renew([grant]);
     expect(await client.backend.release(grant)).toBe('released');
     await clock.advance(NODE_TIMEOUT_MS);
     await renewed;
-    set([5], (road) => road.thaw());
+    set([5], (link) => link.thaw());
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
@@ -176,10 +176,10 @@ describe('a holder', () => {
   it('[32] regains no vote after an eviction, however late that reaches the other nodes', async () => {
     const grant = await granted(client.backend);
     const { backend, connections } = await quorum.connect();
-    for (const road of connections) road.freeze();
+    for (const link of connections) link.freeze();
     const evicted = backend.evict(KEY);
-    for (const road of connections) {
-      road.thaw();
+    for (const link of connections) {
+      link.thaw();
       await clock.settle();
       await client.backend.renew([grant]);
     }
@@ -198,7 +198,7 @@ describe('a holder', () => {
     await other.backend.release(later);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
     // Simulates a long-delayed vote.
-    for (const road of client.connections) road.restore(grant);
+    for (const link of client.connections) link.restore(grant);
     expect(await client.backend.renew([grant])).toEqual(['gone']);
   });
 });
@@ -206,10 +206,10 @@ describe('a holder', () => {
 describe('a claim', () => {
   it('[26] fails and leaves no key if voting outlasts its TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
-    set([1, 2, 3], (road) => road.freeze());
+    set([1, 2, 3], (link) => link.freeze());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
     await clock.advance(199);
-    set([1, 2, 3], (road) => road.thaw());
+    set([1, 2, 3], (link) => link.thaw());
     expect(await answer).toMatchObject({
       certainty: 'denied',
       message: expect.stringContaining('took 199 ms'),
@@ -220,19 +220,19 @@ describe('a claim', () => {
 
   it('[26] fails if this process reads the votes after the TTL', async () => {
     const claim = claimOf({ ttlMs: 200 });
-    set([1, 2, 3, 4, 5], (road) => road.holdResponses());
+    set([1, 2, 3, 4, 5], (link) => link.holdResponses());
     const answer = client.backend.claim(claim).catch((error: Error) => error);
     clock.skip(5_000);
-    set([1, 2, 3, 4, 5], (road) => road.releaseResponses());
+    set([1, 2, 3, 4, 5], (link) => link.releaseResponses());
     expect(await answer).toMatchObject({ certainty: 'denied' });
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
   it('[44] does not wait for a minority that hangs, nor leave a key on it', async () => {
-    set([4, 5], (road) => road.freeze());
+    set([4, 5], (link) => link.freeze());
     const grant = await granted(client.backend);
     expect(await client.backend.release(grant)).toBe('released');
-    set([4, 5], (road) => road.thaw());
+    set([4, 5], (link) => link.thaw());
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(undefined));
     await clock.advance(2 * NODE_TIMEOUT_MS);
@@ -241,11 +241,11 @@ describe('a claim', () => {
 
   it('[44] waits once for a node that hangs, where its vote would decide', async () => {
     const other = await quorum.connect();
-    set([4, 5], (road) => road.freeze());
+    set([4, 5], (link) => link.freeze());
     // Two votes for another owner and one free: the paused nodes decide.
     const rival = claimOf();
-    for (const road of other.connections.slice(0, 1))
-      await road.vote({ claim: rival, round: '1' }, undefined);
+    for (const link of other.connections.slice(0, 1))
+      await link.vote({ claim: rival, round: '1' }, undefined);
     const first = client.backend.claim(claimOf());
     await clock.advance(NODE_TIMEOUT_MS);
     assert(!isGrant(await first));
@@ -253,8 +253,8 @@ describe('a claim', () => {
   });
 
   it('[44] fails in bounded time, describing each node, if half are unavailable', async () => {
-    set([1, 2], (road) => (road.isDown = true));
-    set([3], (road) => road.freeze());
+    set([1, 2], (link) => (link.isDown = true));
+    set([3], (link) => link.freeze());
     const answer = client.backend.claim(claimOf()).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
     const failure = (await answer) as Error;
@@ -262,19 +262,19 @@ describe('a claim', () => {
     expect(failure.message).toBe(
       `Could not acquire ${KEY}: 3 of 5 nodes are needed. node-1: there is no connection; node-2: there is no connection; node-3: it did not respond within 250 ms; node-4: voted for it; node-5: voted for it.`,
     );
-    set([3], (road) => road.thaw());
+    set([3], (link) => link.thaw());
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(undefined));
   });
 
   it('[44] fails without waiting again for unresponsive nodes, and says so', async () => {
-    set([3, 4, 5], (road) => road.freeze());
+    set([3, 4, 5], (link) => link.freeze());
     const first = client.backend.claim(claimOf()).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
     await first;
-    set([3], (road) => road.thaw());
+    set([3], (link) => link.thaw());
     await clock.settle();
-    set([3], (road) => (road.isDown = true));
+    set([3], (link) => (link.isDown = true));
     await expect(client.backend.claim(claimOf())).rejects.toThrow(
       'node-3: there is no connection; node-4: it has been unresponsive; node-5: it has been unresponsive.',
     );
@@ -282,11 +282,11 @@ describe('a claim', () => {
 
   it('[44] is not blocked by votes that it got before', async () => {
     const claim = claimOf({ queue: true });
-    set([1, 2, 3], (road) => road.holdResponses());
+    set([1, 2, 3], (link) => link.holdResponses());
     const lost = client.backend.claim(claim).catch((error: Error) => error);
     await clock.advance(NODE_TIMEOUT_MS);
     expect(await lost).toMatchObject({ certainty: 'unknown' });
-    set([1, 2, 3], (road) => road.releaseResponses());
+    set([1, 2, 3], (link) => link.releaseResponses());
     const grant = await granted(client.backend, claim);
     expect(holders()).toEqual(Array(5).fill(claim.owner));
     expect(await client.backend.renew([grant])).toEqual(['renewed']);
@@ -297,29 +297,29 @@ describe('a claim', () => {
     // Lets both learn the node clocks.
     for (const { backend } of [client, other])
       await backend.release(await granted(backend, claimOf({ key: 'app:other' })));
-    set([5], (road) => (road.isDown = true));
+    set([5], (link) => (link.isDown = true));
     other.connections[4]!.isDown = true;
     // each reaches two nodes before the other
-    set([3, 4], (road) => road.freeze());
-    for (const road of other.connections.slice(0, 2)) road.freeze();
+    set([3, 4], (link) => link.freeze());
+    for (const link of other.connections.slice(0, 2)) link.freeze();
     const sinceMs = clock.now();
     const asked = [client, other].map(({ backend }, nth) =>
       backend.claim(claimOf({ queue: true, sinceMs: sinceMs - nth })),
     );
-    for (const road of [...client.connections, ...other.connections]) road.thaw();
+    for (const link of [...client.connections, ...other.connections]) link.thaw();
     const places = await Promise.all(asked);
-    const told = new Set<Place>();
+    const notified = new Set<Place>();
     for (const place of places) {
       assert(!isGrant(place));
       expect(place.busy.holder).toBeUndefined();
       // should the messages get lost
       expect(place.busy.expiresInMs).toBeLessThanOrEqual(16);
-      place.onHint(() => told.add(place));
+      place.onHint(() => notified.add(place));
     }
     await clock.advance(5);
     const [first, second] = places as Place[];
     assert(first && second);
-    expect([...told]).toEqual([second]);
+    expect([...notified]).toEqual([second]);
     assert(!isGrant(await first.retry()));
     assert(isGrant(await second.retry()));
   });
@@ -327,23 +327,23 @@ describe('a claim', () => {
 
 describe('a waiter', () => {
   /** Refused by all nodes, and listening. */
-  async function waitBehind(holder: Grant): Promise<{ place: Place; roads: SimulatedClient['connections'] }> {
+  async function waitBehind(holder: Grant): Promise<{ place: Place; links: SimulatedClient['connections'] }> {
     const { backend, connections } = await quorum.connect();
     const place = await backend.claim(claimOf({ queue: true }));
     assert(!isGrant(place), `${holder.claim.owner} has it`);
     place.onHint(() => undefined);
-    return { place, roads: connections };
+    return { place, links: connections };
   }
 
   it('[15] receives the lock and a higher token by direct handoff', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
-    const stoodAtMs = clock.now();
+    const heartbeatAtMs = clock.now();
     await clock.advance(100);
     await client.backend.release(grant);
     await clock.settle();
     const next = place.takeOver?.();
-    expect(next).toMatchObject({ sentAtMs: stoodAtMs, cameAtMs: clock.now() });
+    expect(next).toMatchObject({ sentAtMs: heartbeatAtMs, cameAtMs: clock.now() });
     expect(next?.fence).toBeGreaterThan(grant.fence);
     expect(new Set(holders())).toEqual(new Set([next?.claim.owner]));
   });
@@ -434,47 +434,47 @@ describe('a waiter', () => {
   it('[44] stays queued if only a minority handed off its votes', async () => {
     const grant = await granted(client.backend);
     const { place } = await waitBehind(grant);
-    set([1, 2, 3], (road) => road.freeze());
+    set([1, 2, 3], (link) => link.freeze());
     void client.backend.release(grant);
     await clock.settle();
     expect(place.takeOver?.()).toBeUndefined();
     assert(!isGrant(await place.retry()));
-    set([1, 2, 3], (road) => road.thaw());
+    set([1, 2, 3], (link) => link.thaw());
     await clock.settle();
     assert(isGrant(await place.retry()));
   });
 
   it('[44] ignores a handoff message that arrives after its lease expired', async () => {
     const grant = await granted(client.backend);
-    const { place, roads } = await waitBehind(grant);
-    for (const road of roads) road.holdMessages();
+    const { place, links } = await waitBehind(grant);
+    for (const link of links) link.holdMessages();
     await client.backend.release(grant);
     await clock.advance(TTL_MS + 1);
     await granted(client.backend);
     assert(!isGrant(await place.retry()));
-    for (const road of roads) road.releaseMessages();
+    for (const link of links) link.releaseMessages();
     await clock.settle();
     expect(place.takeOver?.()).toBeUndefined();
   });
 
   it('[44] does not count withdrawn votes after a late response to an earlier attempt', async () => {
     const grant = await granted(client.backend);
-    const { place, roads } = await waitBehind(grant);
-    for (const road of roads) {
-      road.holdResponses();
-      road.holdMessages();
+    const { place, links } = await waitBehind(grant);
+    for (const link of links) {
+      link.holdResponses();
+      link.holdMessages();
     }
     void place.retry();
-    set([3, 4, 5], (road) => road.freeze());
+    set([3, 4, 5], (link) => link.freeze());
     await clock.advance(1);
     void client.backend.release(grant);
     // The first request has timed out.
     const second = place.retry();
     await clock.advance(1);
-    set([3], (road) => road.thaw());
-    for (const road of roads) road.releaseResponses();
+    set([3], (link) => link.thaw());
+    for (const link of links) link.releaseResponses();
     assert(!isGrant(await second));
-    for (const road of roads) road.releaseMessages();
+    for (const link of links) link.releaseMessages();
     await clock.settle();
     expect(holders().slice(0, 2)).toEqual([undefined, undefined]);
     expect(place.takeOver?.()).toBeUndefined();
@@ -482,16 +482,16 @@ describe('a waiter', () => {
 
   it('[44] keeps a vote that arrives after the handoff', async () => {
     const grant = await granted(client.backend);
-    const { place, roads } = await waitBehind(grant);
+    const { place, links } = await waitBehind(grant);
     quorum.nodes[4]!.restartEmpty(0);
-    roads[4]!.holdResponses();
+    links[4]!.holdResponses();
     assert(!isGrant(await place.retry()));
     await clock.advance(1);
     await client.backend.release(grant);
     await clock.settle();
     const next = place.takeOver?.();
     assert(next);
-    roads[4]!.releaseResponses();
+    links[4]!.releaseResponses();
     await clock.settle();
     expect(holders()).toEqual(Array(5).fill(next.claim.owner));
   });
@@ -549,8 +549,8 @@ describe('a fencing token', () => {
 
   it('[47] is not reused if a vote arrives after it was chosen', async () => {
     // Nodes 1 to 3 vote for it; the request to node 4 is delayed.
-    set([4, 5], (road) => road.freeze());
-    set([1, 2, 3], (road) => road.holdResponses());
+    set([4, 5], (link) => link.freeze());
+    set([1, 2, 3], (link) => link.holdResponses());
     const slow = client.backend.claim(claimOf());
     // Node 3 loses its vote, and nodes 3 to 5 grant the lock to another owner.
     quorum.nodes[2]!.restartEmpty(0);
@@ -558,9 +558,9 @@ describe('a fencing token', () => {
     const other = await quorum.connect();
     const between = await granted(other.backend);
     await other.backend.release(between);
-    set([1, 2, 3], (road) => road.releaseResponses());
+    set([1, 2, 3], (link) => link.releaseResponses());
     await clock.settle();
-    set([4, 5], (road) => road.thaw());
+    set([4, 5], (link) => link.thaw());
     const answer = await slow;
     assert(isGrant(answer));
     expect(answer.fence).toBeGreaterThan(between.fence);

@@ -11,14 +11,14 @@ import { SimulatedNode, SimulatedVoter } from '../../support/backends/simulated-
 import { until } from '../../support/until.js';
 
 /** Two clients of one node. */
-interface World {
+interface Topology {
   open(): Promise<readonly [Voter, Voter]>;
   close(): Promise<void>;
 }
 
 const clock = new SystemClock();
 
-function simulated(): World {
+function simulated(): Topology {
   const node = new SimulatedNode(clock);
   return {
     open: async () => [new SimulatedVoter(node, 'one'), new SimulatedVoter(node, 'two')],
@@ -26,7 +26,7 @@ function simulated(): World {
   };
 }
 
-function real(): World {
+function real(): Topology {
   const closing: (() => Promise<void>)[] = [];
   return {
     open: async () => {
@@ -57,15 +57,15 @@ describe.each([
   { what: 'a Redis server', make: real },
   { what: 'the simulated node of these tests', make: simulated },
 ])('as a voter, $what', ({ make }) => {
-  const world = make();
+  const topology = make();
   let one: Voter;
   let two: Voter;
   let count = 0;
 
   beforeAll(async () => {
-    [one, two] = await world.open();
+    [one, two] = await topology.open();
   });
-  afterAll(() => world.close());
+  afterAll(() => topology.close());
 
   const tryOf = (given: Partial<Claim> = {}, round = '1'): VoteAttempt => {
     const owner = `owner-${++count}`;
@@ -172,13 +172,13 @@ describe.each([
     const second = tryOf({ key, ttlMs: 15_000 });
     const refusal = await two.vote(second, '');
     assert(refusal.kind === 'no');
-    const heard: (Handoff | undefined)[] = [];
-    const hint = (handedOver?: Handoff): void => void heard.push(handedOver);
+    const received: (Handoff | undefined)[] = [];
+    const hint = (handedOver?: Handoff): void => void received.push(handedOver);
     two.listen(second.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     expect(await one.release(first.claim, 0, fence)).toBe(true);
-    await until(() => heard.length > 0, 'the hint');
-    expect(heard).toEqual([{ fence: BigInt(fence), aliveUntil: expect.any(Number) }]);
-    expect(heard[0]?.aliveUntil).toBeGreaterThan(refusal.atUs);
+    await until(() => received.length > 0, 'the hint');
+    expect(received).toEqual([{ fence: BigInt(fence), aliveUntil: expect.any(Number) }]);
+    expect(received[0]?.aliveUntil).toBeGreaterThan(refusal.atUs);
     const { holder, leftMs, waiting, fence: known } = await one.inspect(key);
     expect({ holder, waiting, known }).toEqual({ holder: second.claim.owner, waiting: 0, known: fence });
     expect(leftMs).toBeGreaterThan(10_000);
@@ -232,15 +232,15 @@ describe.each([
       fence,
     });
     expect(await one.inspect(key)).toMatchObject({ holder: second.claim.owner, waiting: 1 });
-    const heard: (Handoff | undefined)[] = [];
-    const hint = (handedOver?: Handoff): void => void heard.push(handedOver);
+    const received: (Handoff | undefined)[] = [];
+    const hint = (handedOver?: Handoff): void => void received.push(handedOver);
     two.listen(waiter.claim.owner, { notify: hint, recordHeartbeat: () => undefined });
     const third = { ...tryOf({ key }), fence: fence + 2 };
     const { released, vote } = one.releaseAndVote(second.claim, fence + 3, third, String(fence + 1_100));
     expect(await released).toBe(true);
     expect(await vote).toMatchObject({ kind: 'no', holder: waiter.claim.owner });
-    await until(() => heard.length > 0, 'the hint');
-    expect(heard).toEqual([{ fence: BigInt(fence + 3), aliveUntil: expect.any(Number) }]);
+    await until(() => received.length > 0, 'the hint');
+    expect(received).toEqual([{ fence: BigInt(fence + 3), aliveUntil: expect.any(Number) }]);
     // A non-queuing claim does not overtake either.
     const brief = tryOf({ key });
     expect(await two.releaseAndVote(waiter.claim, fence + 4, brief, undefined).vote).toMatchObject({
@@ -301,13 +301,13 @@ describe.each([
     for (const refusal of refusals)
       expect(refusal).toMatchObject({ kind: 'no', ticket: expect.stringMatching(/\d/) });
     expect(await one.inspect(key)).toMatchObject({ waiting: 2 });
-    const heard: string[] = [];
+    const received: string[] = [];
     two.listen(second.claim.owner, {
-      notify: () => void heard.push('second'),
+      notify: () => void received.push('second'),
       recordHeartbeat: () => undefined,
     });
     one.listen(third.claim.owner, {
-      notify: () => void heard.push('third'),
+      notify: () => void received.push('third'),
       recordHeartbeat: () => undefined,
     });
     await one.release(first.claim, 0, 0);
@@ -315,8 +315,8 @@ describe.each([
       kind: 'no',
       holder: `?${second.claim.owner}`,
     });
-    await until(() => heard.length > 0, 'the hint');
-    expect(heard).toEqual(['second']);
+    await until(() => received.length > 0, 'the hint');
+    expect(received).toEqual(['second']);
     const [ticket] = refusals.map((refusal) => (refusal.kind === 'no' ? refusal.ticket : ''));
     expect(await two.vote(second, ticket)).toMatchObject({ kind: 'yes' });
     two.withdraw(second, ticket);
@@ -324,8 +324,8 @@ describe.each([
     const brief = tryOf({ key });
     await one.vote(brief, undefined);
     await one.release(brief.claim, 0, 0);
-    await until(() => heard.length > 1, 'the next hint');
-    expect(heard).toEqual(['second', 'second']);
+    await until(() => received.length > 1, 'the next hint');
+    expect(received).toEqual(['second', 'second']);
     for (const { claim } of [second, third]) await one.abandon(claim);
     await two.abandon(second.claim);
   });

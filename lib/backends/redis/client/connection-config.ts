@@ -90,9 +90,9 @@ function checkNodes(given: DriverOptions, diagnostics: ConnectionDiagnostics): D
     if (options[name]) options[name] = [options[name]].flat().map(check);
   if ([options['sentinels']].flat().some((node) => typeof node === 'string'))
     diagnostics.suspect('`sentinels` takes { host, port } objects, not strings');
-  const ofNodes = (options['redisOptions'] ?? {}) as DriverOptions;
+  const nodeOptions = (options['redisOptions'] ?? {}) as DriverOptions;
   for (const name of options['cluster'] ? NODE_OPTIONS : [])
-    if (options[name] && !ofNodes[name])
+    if (options[name] && !nodeOptions[name])
       diagnostics.warn(`redis() ignores \`${name}\` beside \`cluster\`. Move it into \`redisOptions\`.`);
   return options;
 }
