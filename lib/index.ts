@@ -35,7 +35,7 @@ export type { ElectionSettings, LeadershipSettings } from './leadership/leadersh
 export type { Leader } from './leadership/leader-watcher.js';
 export type { Leadership } from './leadership/term.js';
 export { JobService } from './jobs/job.service.js';
-export { jobServiceToken } from './jobs/job.tokens.js';
+export { jobServiceToken, shardServiceToken } from './jobs/job.tokens.js';
 export type {
   JobActor,
   JobInfo,
@@ -50,7 +50,6 @@ export type { JobHandler, RegisterJobOptions } from './jobs/registry/registered-
 export type { JobPlace } from './jobs/registry/job-definition.js';
 export type { CurrentJobRun, JobRun } from './jobs/run-scope.js';
 export { ShardService } from './jobs/shards/shard.service.js';
-export { shardServiceToken } from './jobs/shard.tokens.js';
 export type { ShardOptions } from './jobs/shards/shard-settings.js';
 export type { Shard } from './jobs/shards/shard.js';
 export type { GuardedMethod } from './jobs/inventory/guarded-methods.js';

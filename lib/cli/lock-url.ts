@@ -46,39 +46,22 @@ const FACTORIES: Readonly<Record<string, BackendFactory>> = {
   etcds: etcd,
 };
 
-type Migration = (tables: Tables) => Promise<string>;
-
-const postgresSql: Migration = async (tables) =>
-  (await import('../backends/postgres/index.js')).migration(tables);
-const mysqlSql: Migration = async (tables) => (await import('../backends/mysql/index.js')).migration(tables);
-
-/** By URL scheme. */
-const MIGRATIONS: Readonly<Record<string, Migration>> = {
-  postgres: postgresSql,
-  postgresql: postgresSql,
-  mysql: mysqlSql,
-  mariadb: mysqlSql,
+const POSTGRES = {
+  backend: () => import('../backends/postgres/index.js'),
+  diagnostics: () => import('../backends/postgres/diagnostics.js'),
 };
-
-interface Diagnostics {
-  /** Describes conditions that slow down locking. */
-  warningsAt(url: string, tables: Tables): Promise<readonly string[]>;
-  /** Returns the SQL for missing objects, or '' if there are none. */
-  differenceAt(url: string, tables: Tables): Promise<string>;
-}
-
-const postgresDiagnostics = (): Promise<Diagnostics> => import('../backends/postgres/diagnostics.js');
-const mysqlDiagnostics = (): Promise<Diagnostics> => import('../backends/mysql/diagnostics.js');
-const DIAGNOSTICS: Readonly<Record<string, () => Promise<Diagnostics>>> = {
-  postgres: postgresDiagnostics,
-  postgresql: postgresDiagnostics,
-  mysql: mysqlDiagnostics,
-  mariadb: mysqlDiagnostics,
+const MYSQL = {
+  backend: () => import('../backends/mysql/index.js'),
+  diagnostics: () => import('../backends/mysql/diagnostics.js'),
 };
+/** The modules of each SQL database, by URL scheme. */
+const SQL_MODULES = new Map(
+  Object.entries({ postgres: POSTGRES, postgresql: POSTGRES, mysql: MYSQL, mariadb: MYSQL }),
+);
 
 /** Describes conditions in the database that slow down locking. */
 export async function warningsAt(url = '', tables: Tables): Promise<readonly string[]> {
-  const diagnostics = await DIAGNOSTICS[schemeOf(url)]?.();
+  const diagnostics = await SQL_MODULES.get(schemeOf(url))?.diagnostics();
   return diagnostics ? diagnostics.warningsAt(url, tables) : [];
 }
 
@@ -114,15 +97,15 @@ export function backendAt(url: string | undefined, tables: Tables): Promise<Lock
  * @throws UsageError if the database is unsupported or does not match the URL
  */
 export async function migrationOf(database: string, tables: Tables, url?: string): Promise<string> {
-  const factory = MIGRATIONS[database];
-  if (!factory)
+  const modules = SQL_MODULES.get(database);
+  if (!modules)
     throw new UsageError(
-      `SQL is available for ${Object.keys(MIGRATIONS).join(', ')}, not for ${show(database)}.`,
+      `SQL is available for ${[...SQL_MODULES.keys()].join(', ')}, not for ${show(database)}.`,
     );
-  const diagnostics = DIAGNOSTICS[url === undefined ? database : schemeOf(url)];
-  if (diagnostics === undefined || diagnostics !== DIAGNOSTICS[database])
-    throw new UsageError(`The --url scheme "${schemeOf(url ?? '')}:" does not match ${database}.`);
-  return url === undefined ? factory(tables) : (await diagnostics()).differenceAt(url, tables);
+  if (url === undefined) return (await modules.backend()).migration(tables);
+  if (SQL_MODULES.get(schemeOf(url)) !== modules)
+    throw new UsageError(`The --url scheme "${schemeOf(url)}:" does not match ${database}.`);
+  return (await modules.diagnostics()).differenceAt(url, tables);
 }
 
 async function redisNodes(url: string): Promise<LockBackend> {

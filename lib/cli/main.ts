@@ -1,7 +1,8 @@
 #!/usr/bin/env node
+/** The `nestjs-interlock` executable. */
 import { runCommandLine } from './run.js';
 
-// whoever reads the output may leave early, as in `… | head`
+// the reader may close the pipe early, as in `… | head`
 process.stdout.on('error', () => process.exit(0));
 
 const { stdin: input, stdout: output, stderr: notes, env: environment } = process;

@@ -4,7 +4,7 @@ import { LockService } from '../locks/lock.service.js';
 import { runnerOf } from '../nest/invocation/runner-of.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 
-/** The records of jobs beside some locks. */
+/** Opens the job records of a lock server. A separate module, so that other commands do not load Nest. */
 export function openJobs(
   backend: LockBackend,
   settings: LockSettings,

@@ -60,3 +60,18 @@ export function hasChanged(
 ): boolean {
   return position?.generation !== generation || position.length !== length;
 }
+
+/** The server kinds that have a store. */
+export const JOB_STORE_KINDS = ['memory', 'redis', 'postgres', 'mysql'] as const;
+
+export function hasJobStore(kind: string | undefined): boolean {
+  return JOB_STORE_KINDS.some((supported) => supported === kind);
+}
+
+/** Serializes to ASCII-only JSON, whose length is the same in bytes, characters and UTF-16 units. */
+export function asciiJson(value: unknown): string {
+  return JSON.stringify(value).replace(
+    /[^\x20-\x7e]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+}

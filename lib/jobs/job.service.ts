@@ -12,7 +12,6 @@ import { errorMessage, LockConfigurationError, LockError } from '../common/error
 import { jobRuntimeOf } from './job-runtime.js';
 import { jobServiceToken } from './job.tokens.js';
 import { JOB_FAILED, type JobListenerMetadata } from './on-job-failed.decorator.js';
-import { JOB_STORE_KINDS } from './journal-kinds.js';
 import type {
   JobActor,
   JobInfo,
@@ -27,8 +26,8 @@ import type { RunRecorder } from './records/run-recorder.js';
 import { checkTicks, type JobSchedule } from './registry/job-schedule.js';
 import { registeredJob, type JobHandler, type RegisterJobOptions } from './registry/registered-job.js';
 import { currentRunScope, outsideOfRuns, type CurrentJobRun } from './run-scope.js';
+import { hasJobStore } from './job-log-store.js';
 
-const KINDS: ReadonlySet<string> = new Set(JOB_STORE_KINDS);
 /** The scheduler may create its timers after this service has started. */
 const TIMER_CHECK_DELAY_MS = 1_000;
 
@@ -227,7 +226,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** Undefined if records are kept. */
   private get whyNoRecords(): string | undefined {
-    if (!KINDS.has(this.runner.server.kind ?? ''))
+    if (!hasJobStore(this.runner.server.kind))
       return `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
     return this.recordsEnabled ? undefined : 'LockModule has records: false';
   }

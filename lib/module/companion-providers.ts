@@ -8,10 +8,9 @@ import type { LockService } from '../locks/lock.service.js';
 import { lockServiceToken } from '../nest/tokens/lock.tokens.js';
 import { inventoryToken, LockInventory } from '../jobs/inventory/lock-inventory.js';
 import { JobService } from '../jobs/job.service.js';
-import { jobServiceToken } from '../jobs/job.tokens.js';
+import { shardServiceToken, jobServiceToken } from '../jobs/job.tokens.js';
 import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { ShardService } from '../jobs/shards/shard.service.js';
-import { shardServiceToken } from '../jobs/shard.tokens.js';
 import { HandlerHook } from '../nest/internals/handler-hook.js';
 
 /** The providers that accompany each lock service: elections, shards, inventory, jobs and the request hook. */

@@ -23,8 +23,8 @@ import { ElectionConfig, type LeadershipSettings } from '../leadership/leadershi
 import { leaderServiceToken } from '../leadership/leader.tokens.js';
 import { companionProviders, type CompanionSettings } from './companion-providers.js';
 import { LockService } from '../locks/lock.service.js';
-import { shardServiceToken } from '../jobs/shard.tokens.js';
 import { checkName, isLockServiceToken, lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { shardServiceToken } from '../jobs/job.tokens.js';
 
 /** The options of a lock service. */
 export interface LockModuleOptions extends LockSettings {

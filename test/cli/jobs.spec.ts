@@ -14,25 +14,25 @@ const TICK_MS = Date.parse('2099-06-01T03:00:00Z');
 describe('the command line', () => {
   let server: RedisServer;
   let locks: LockService;
-  let ledger: JobLogClient;
+  let logs: JobLogClient;
 
   /** Simulates the records of a replica. */
   beforeAll(async () => {
     server = await RedisServer.start();
     locks = new LockService(redis(server.url));
-    ledger = new JobLogClient(runnerOf(locks).server);
+    logs = new JobLogClient(runnerOf(locks).server);
     const replica = 'web-1~0123456789';
     const order = { id: `${JOB}@2099-06-01T03:00:00Z`, tickMs: TICK_MS, cause: 'cron', attempt: 1 } as const;
-    await ledger.addReplicaEntry({ type: 'alive', replica, jobs: [JOB] }, []);
-    await ledger.add(JOB, {
+    await logs.addReplicaEntry({ type: 'alive', replica, jobs: [JOB] }, []);
+    await logs.add(JOB, {
       type: 'plan',
       plan: { job: JOB, pattern: '0 3 * * *', timeZone: 'Europe/Berlin' },
       nextMs: TICK_MS,
     });
-    await ledger.add(JOB, { type: 'begin', order, replica, nextMs: TICK_MS + 86_400_000 });
-    await ledger.add(JOB, { type: 'end', id: order.id, replica, outcome: 'failed', error: 'no paper' });
+    await logs.add(JOB, { type: 'begin', order, replica, nextMs: TICK_MS + 86_400_000 });
+    await logs.add(JOB, { type: 'end', id: order.id, replica, outcome: 'failed', error: 'no paper' });
   });
-  beforeEach(() => ledger.addReplicaEntry({ type: 'alive', replica: 'web-1~0123456789' }, []));
+  beforeEach(() => logs.addReplicaEntry({ type: 'alive', replica: 'web-1~0123456789' }, []));
   afterAll(async () => {
     await locks.stop();
     await server.stop();
@@ -74,7 +74,7 @@ describe('the command line', () => {
     expect((await run('pause', JOB)).output).toBe(`Paused ${JOB}; no new runs will start.\n`);
     expect((await run('jobs')).output).toMatch(/ paused by cli:\d+ /);
     const [, id = ''] = /seconds: (\S+)\n$/.exec((await run('trigger', JOB)).output) ?? [];
-    expect((await ledger.read(JOB)).order(id)).toMatchObject({ cause: 'manual' });
+    expect((await logs.read(JOB)).order(id)).toMatchObject({ cause: 'manual' });
     expect(await run('cancel', id)).toMatchObject({ code: 0 });
     expect(await run('cancel', id)).toMatchObject({ code: 1, output: 'That run has already ended.\n' });
     expect((await run('resume', JOB)).output).toBe(`Resumed ${JOB}; it runs again from its next tick.\n`);
@@ -82,7 +82,7 @@ describe('the command line', () => {
 
   it('shows and reruns a failed run', async () => {
     const id = `${JOB}@2099-06-01T03:00:00Z`;
-    await ledger.addOutput(JOB, { type: 'output', id, lines: [[0, TICK_MS, 'page 1']], stack: 'at print' });
+    await logs.addOutput(JOB, { type: 'output', id, lines: [[0, TICK_MS, 'page 1']], stack: 'at print' });
     expect((await run('show', id)).output).toMatch(/failed.*\n2099\S+ {2}page 1\nat print\n$/);
     expect(await run('show', `${id}#9`)).toMatchObject({ code: 1 });
     expect(JSON.parse((await run('rerun', id, '--json')).output)).toEqual({ run: `${id}#2` });
@@ -90,11 +90,11 @@ describe('the command line', () => {
   });
 
   it('validates, stores and resets a schedule', async () => {
-    await ledger.add('sync', {
+    await logs.add('sync', {
       type: 'plan',
       plan: { job: 'sync', pattern: '0 3 * * *', isOncePerTick: true },
     });
-    const override = () => ledger.read('sync').then(() => ledger.control('sync').override);
+    const override = () => logs.read('sync').then(() => logs.control('sync').override);
     expect(await run('reschedule', 'sync')).toMatchObject({ code: 2 });
     expect((await run('reschedule', 'sync', '--cron', 'daily')).notes).toContain('is invalid');
     expect(await run('reschedule', 'sync', '--cron', '0 4 * * *', '--time-zone', 'UTC')).toMatchObject({
@@ -106,9 +106,9 @@ describe('the command line', () => {
   });
 
   it('refuses to trigger a job without replicas, and removes it after confirmation', async () => {
-    await ledger.add('retired', { type: 'plan', plan: { job: 'retired', pattern: '0 3 * * *' } });
+    await logs.add('retired', { type: 'plan', plan: { job: 'retired', pattern: '0 3 * * *' } });
     expect(await run('trigger', 'retired')).toMatchObject({ code: 1 });
-    expect((await ledger.read('retired')).data.orders).toEqual([]);
+    expect((await logs.read('retired')).data.orders).toEqual([]);
     expect(await run('remove', 'retired')).toMatchObject({ code: 1 });
     expect(await run('remove', 'retired', '--yes')).toMatchObject({ code: 0 });
     expect((await run('jobs')).output).not.toContain('retired');

@@ -24,16 +24,16 @@ it('marks the console data as stale during an outage, and infers no missed or de
   const { app, ask } = await consoleApp('Express', { open: true }, { imports });
   const read = async () => (await (await ask('/state')).json()) as ConsoleState;
 
-  const ledger = new JobLogClient(runnerOf(app.get(LockService)).server);
+  const logs = new JobLogClient(runnerOf(app.get(LockService)).server);
   const [job, replica, tickMs] = ['Reports.hourly', 'web-1~0123456789', Date.now()];
   const nextMs = tickMs + HOUR_MS;
-  await ledger.addReplicaEntry({ type: 'alive', replica, jobs: [job] }, []);
-  await ledger.add(job, {
+  await logs.addReplicaEntry({ type: 'alive', replica, jobs: [job] }, []);
+  await logs.add(job, {
     type: 'plan',
     plan: { job, pattern: '0 * * * *', isOncePerTick: true },
     nextMs: tickMs,
   });
-  await ledger.add(job, {
+  await logs.add(job, {
     type: 'begin',
     order: { id: `${job}@now`, tickMs, cause: 'cron', attempt: 1 },
     replica,

@@ -17,7 +17,7 @@ import { variants } from '../support/variants.js';
 /** The repetitions of each fault, as in `INTERLOCK_RUNS=25`. */
 const RUNS = Number(process.env['INTERLOCK_RUNS'] ?? 1);
 /** Concurrent repetitions, each with its own replicas and records. */
-const SIDE_BY_SIDE = 5;
+const CONCURRENCY = 5;
 const EVERY_MS = 5_000;
 /** From a crash to the retry: two leases and the backoff. */
 const SETTLED_LIMIT_MS = 60_000;
@@ -28,7 +28,7 @@ const WORLDS = [
 ];
 
 /** Two replicas and a reader of their records. */
-interface Company {
+interface Deployment {
   readonly records: JobRecords;
   readonly all: readonly RecordReplica[];
   /** Starts two more replicas. */
@@ -41,14 +41,14 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
   /** Sequential, because concurrent starts can stall a small machine for longer than the call timeout. */
   let starting: Promise<unknown> = Promise.resolve();
   const locks: LockService[] = [];
-  const companies: Company[] = [];
+  const deployments: Deployment[] = [];
 
   beforeAll(async () => {
     library = await CompiledLibrary.make(RECORD_CHILD);
     server = await Server.start();
   });
   afterEach(async () => {
-    await Promise.all(companies.splice(0).flatMap(({ all }) => all.map((replica) => replica.kill())));
+    await Promise.all(deployments.splice(0).flatMap(({ all }) => all.map((replica) => replica.kill())));
     await Promise.all(locks.splice(0).map((service) => service.stop()));
   });
   afterAll(async () => {
@@ -56,7 +56,7 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
     await library[Symbol.asyncDispose]();
   });
 
-  async function open(): Promise<Company> {
+  async function open(): Promise<Deployment> {
     const prefix = randomUUID();
     const service = new LockService(backend(server.url), { prefix, callTimeout: '5s' });
     locks.push(service);
@@ -71,33 +71,33 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
       starting = started.catch(() => undefined);
       return started;
     };
-    const company = { records: new JobRecords(runnerOf(service).server), all, start };
-    companies.push(company);
+    const deployment = { records: new JobRecords(runnerOf(service).server), all, start };
+    deployments.push(deployment);
     await start();
-    return company;
+    return deployment;
   }
 
   const numbers = Array.from({ length: RUNS }, (_, nth) => nth + 1);
-  const plays = numbers.filter((nth) => nth % SIDE_BY_SIDE === 1);
+  const batches = numbers.filter((nth) => nth % CONCURRENCY === 1);
   /** One batch of repetitions, from the given index. */
-  const openFrom = (first: number): Promise<readonly Company[]> =>
-    Promise.all(numbers.slice(first - 1, first - 1 + SIDE_BY_SIDE).map(() => open()));
+  const openFrom = (first: number): Promise<readonly Deployment[]> =>
+    Promise.all(numbers.slice(first - 1, first - 1 + CONCURRENCY).map(() => open()));
 
-  it.each(plays)('when a replica is killed during a run (from repetition %i)', async (first) => {
-    const play = async ({ records, all }: Company): Promise<void> => {
+  it.each(batches)('when a replica is killed during a run (from repetition %i)', async (first) => {
+    const repetition = async ({ records, all }: Deployment): Promise<void> => {
       const dying = await hang(records, all);
       await dying.kill();
       await until(() => isDone(records), 'the second attempt', SETTLED_LIMIT_MS, 200);
       expect(outcomes(await records.runs('Jobs.long'))).toEqual(['2 done', '1 died']);
       expect(all.flatMap((one) => one.began('Jobs.long'))).toHaveLength(2);
     };
-    await Promise.all((await openFrom(first)).map(play));
+    await Promise.all((await openFrom(first)).map(repetition));
   });
 
-  it.each(plays)(
+  it.each(batches)(
     'when a replica stalls during a run and reports late (from repetition %i)',
     async (first) => {
-      const play = async ({ records, all }: Company): Promise<void> => {
+      const repetition = async ({ records, all }: Deployment): Promise<void> => {
         const frozen = await hang(records, all);
         frozen.freeze();
         await until(() => isDone(records), 'the second attempt', SETTLED_LIMIT_MS, 200);
@@ -109,18 +109,18 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
         expect(outcomes(await records.runs('Jobs.long'))).toEqual(['2 done', '1 died']);
         expect(all.flatMap((one) => one.began('Jobs.long'))).toHaveLength(2);
       };
-      await Promise.all((await openFrom(first)).map(play));
+      await Promise.all((await openFrom(first)).map(repetition));
     },
   );
 
-  it.each(plays)('when no replica is live for three ticks (from repetition %i)', async (first) => {
-    const play = async (company: Company): Promise<void> => {
-      const { records, all, start } = company;
+  it.each(batches)('when no replica is live for three ticks (from repetition %i)', async (first) => {
+    const repetition = async (deployment: Deployment): Promise<void> => {
+      const { records, all, start } = deployment;
       await until(() => all.some((one) => one.began('Jobs.each').length > 0), 'a first tick');
       await Promise.all(all.map((one) => one.stop()));
       await sleep(3 * EVERY_MS);
       await start();
-      await eachTickOnce(company, Date.now());
+      await eachTickOnce(deployment, Date.now());
       const runs = await records.runs('Jobs.each', { limit: 100 });
       expect(runs.filter(({ cause }) => cause === 'misfire').length).toBeGreaterThanOrEqual(3);
       expect(runs.filter(({ outcome }) => outcome !== 'done' && outcome !== 'running')).toEqual([]);
@@ -134,22 +134,22 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
       );
       expect(await last()).toHaveLength(1);
     };
-    await Promise.all((await openFrom(first)).map(play));
+    await Promise.all((await openFrom(first)).map(repetition));
   });
 
-  it.each(plays)('when the server is unreachable for several ticks (from repetition %i)', async (first) => {
+  it.each(batches)('when the server is unreachable for several ticks (from repetition %i)', async (first) => {
     const all = await openFrom(first);
-    const hasBegun = ({ all }: Company): boolean => all.some((one) => one.began('Jobs.each').length > 0);
+    const hasBegun = ({ all }: Deployment): boolean => all.some((one) => one.began('Jobs.each').length > 0);
     await until(() => all.every(hasBegun), 'a first tick');
     const frozenMs = Date.now();
     await server.freeze();
     await sleep(5 * EVERY_MS);
     await server.thaw();
-    const thawnMs = Date.now();
-    const play = async (company: Company): Promise<void> => {
-      const { records } = company;
+    const resumedMs = Date.now();
+    const repetition = async (deployment: Deployment): Promise<void> => {
+      const { records } = deployment;
       // earlier runs may have left the history by now
-      const ticks = (await eachTickOnce(company, thawnMs)).filter((tick) => Date.parse(tick) > frozenMs);
+      const ticks = (await eachTickOnce(deployment, resumedMs)).filter((tick) => Date.parse(tick) > frozenMs);
       expect(ticks.length).toBeGreaterThanOrEqual(4);
       let known: readonly JobRecord[] = [];
       const areKnown = async (): Promise<boolean> => {
@@ -163,7 +163,7 @@ describe.each(variants(WORLDS))('job records on $name are accurate', ({ Server, 
       const begun = known.map(({ startedAt }) => startedAt.getTime());
       expect(begun).toEqual([...begun].sort((a, b) => b - a));
     };
-    await Promise.all(all.map(play));
+    await Promise.all(all.map(repetition));
   });
 });
 
@@ -185,7 +185,7 @@ async function hang(records: JobRecords, all: readonly RecordReplica[]): Promise
 }
 
 /** Waits until every tick up to that time has run, and checks that none ran twice. */
-async function eachTickOnce({ records, all }: Company, toMs: number): Promise<readonly string[]> {
+async function eachTickOnce({ records, all }: Deployment, toMs: number): Promise<readonly string[]> {
   const each = (): readonly string[] => all.flatMap((one) => one.began('Jobs.each')).sort();
   try {
     await until(() => isComplete(each(), toMs), 'a run for each tick', SETTLED_LIMIT_MS, 200);

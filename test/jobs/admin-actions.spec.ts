@@ -11,7 +11,7 @@ import {
 } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
 import { failureOf, turns } from '../support/apps/guarded-app.js';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: string[];
@@ -122,10 +122,10 @@ describe('a pause', () => {
     await turns(10);
     await jobsOf(one).resume('Reports.slow');
     await apps.pass(5_000);
-    expect(await story(one, 'Reports.slow')).toEqual(['03:00:00 cron 1 done']);
+    expect(await runHistory(one, 'Reports.slow')).toEqual(['03:00:00 cron 1 done']);
     await apps.passUntil('2026-06-01T03:04:00Z');
     await apps.fire('slow', one);
-    expect(await story(one, 'Reports.slow')).toEqual(['03:00:00 cron 1 done', '03:04:00 cron 1 done']);
+    expect(await runHistory(one, 'Reports.slow')).toEqual(['03:00:00 cron 1 done', '03:04:00 cron 1 done']);
   });
 
   it('reaches an unrecorded interval job within seconds', async () => {
@@ -139,7 +139,7 @@ describe('a pause', () => {
     await apps.pass(4_000);
     await one.app.get(Reports).quick();
     expect(quick).toBeGreaterThan(0);
-    expect(await story(one, 'Reports.quick')).toEqual([]);
+    expect(await runHistory(one, 'Reports.quick')).toEqual([]);
   });
 });
 

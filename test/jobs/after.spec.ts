@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { OncePerTick, Sharded, type Shard } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/apps/guarded-app.js';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: string[];
@@ -64,7 +64,7 @@ describe('a job with a dependency', () => {
     loads.open();
     await apps.pass(5_000);
     expect(ran).toEqual(['load', 'nightly']);
-    expect(await story(one, 'Reports.nightly')).toEqual(['03:00:00 after 1 done']);
+    expect(await runHistory(one, 'Reports.nightly')).toEqual(['03:00:00 after 1 done']);
     await apps.pass(60_000);
     expect(ran).toHaveLength(2);
   });
@@ -77,7 +77,7 @@ describe('a job with a dependency', () => {
     await apps.fire('load', one);
     await apps.fire('nightly', one);
     await apps.pass(4_000);
-    expect(await story(one, 'Reports.nightly')).toEqual([]);
+    expect(await runHistory(one, 'Reports.nightly')).toEqual([]);
     await apps.pass(10_000);
     expect(ran).toEqual(['load', 'load']);
     expect(await jobsOf(one).runs('Reports.nightly')).toMatchObject([

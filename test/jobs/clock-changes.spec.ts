@@ -43,8 +43,8 @@ describe('a daily job has one tick per day', () => {
   });
 
   it.each([
-    ['comes twice, at the first of them', '2026-10-23', ['24T00:30', '25T00:30', '26T01:30', '27T01:30']],
-    ['is left out, at the leap', '2026-03-27', ['28T01:30', '29T01:00', '30T00:30', '31T00:30']],
+    ['occurs twice: at the first occurrence', '2026-10-23', ['24T00:30', '25T00:30', '26T01:30', '27T01:30']],
+    ['does not exist: at the end of the gap', '2026-03-27', ['28T01:30', '29T01:00', '30T00:30', '31T00:30']],
   ])('also when its 02:30 %s', (_how, day, expected) => {
     const ticks = ticksOf('30 2 * * *', 'Europe/Berlin', day);
     expect(ticks.map((tick) => tick.toISOString().slice(8, 16))).toEqual(expected);

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { JobService } from 'nestjs-interlock';
 import { OutputState } from '../../lib/jobs/state/output-state.js';
 import { Gate } from '../support/gate.js';
-import { jobsOf, story } from './support/job-apps.js';
+import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
 
 const fixture = new JobFixture();
@@ -98,7 +98,7 @@ describe('rerun', () => {
       await fixture.apps.pass(4_000);
     }
     expect(new Set(fixture.ran)).toEqual(new Set(['load 03:00:00']));
-    expect(await story(replica, 'load')).toEqual([
+    expect(await runHistory(replica, 'load')).toEqual([
       '03:00:00 cron 1 failed',
       '03:00:00 manual 2 failed',
       '03:00:00 manual 3 done',
@@ -139,7 +139,10 @@ describe('a dependent job', () => {
       await fixture.until('03:01:00');
       await fixture.apps.fire('report', replica);
       await fixture.apps.pass(5_000);
-      expect(await story(replica, 'report')).toEqual(['03:00:00 after 1 skipped', '03:01:00 after 1 done']);
+      expect(await runHistory(replica, 'report')).toEqual([
+        '03:00:00 after 1 skipped',
+        '03:01:00 after 1 done',
+      ]);
       expect(fixture.alerts).toMatchObject([{ job: 'load' }, { job: 'report', outcome: 'skipped' }]);
     },
   );
@@ -168,6 +171,6 @@ describe('a job that was removed from the code', () => {
     expect(await jobs.list()).toEqual([]);
     const rolledBack = await apps.start(fixture.job('load', '0 3 * * *'));
     await apps.pass(5_000);
-    expect(await story(rolledBack, 'load')).toEqual([]);
+    expect(await runHistory(rolledBack, 'load')).toEqual([]);
   });
 });

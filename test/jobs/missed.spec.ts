@@ -1,16 +1,16 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: string[];
-let told: JobRecord[];
+let reported: JobRecord[];
 
 beforeEach(() => {
   apps = new JobApps('2026-06-01T00:00:00Z');
   ran = [];
-  told = [];
+  reported = [];
 });
 afterEach(() => apps[Symbol.asyncDispose]());
 
@@ -25,7 +25,7 @@ function release(pattern: string, misfire: 'skip' | 'last' | 'all' = 'last') {
 
     @OnJobFailed()
     tell(record: JobRecord): void {
-      told.push(record);
+      reported.push(record);
     }
   }
   return Reports;
@@ -59,11 +59,11 @@ describe('a tick without a live replica', () => {
     const two = await apps.start(Reports);
     await apps.pass(10_000);
     expect(ran).toEqual([]);
-    expect(await story(one, 'Reports.nightly')).toEqual(['03:00:00 cron 1 missed']);
+    expect(await runHistory(one, 'Reports.nightly')).toEqual(['03:00:00 cron 1 missed']);
     expect([...one.events, ...two.events].filter(({ type }) => type === 'job-failed')).toMatchObject([
       { job: 'Reports.nightly', outcome: 'missed' },
     ]);
-    expect(told).toMatchObject([
+    expect(reported).toMatchObject([
       {
         outcome: 'missed',
         error: 'No replica ran it or the 2 ticks before it, starting at 2026-06-01T01:00:00Z.',
@@ -94,7 +94,7 @@ describe('a tick without a live replica', () => {
       await apps.fire('nightly', one);
     }
     await apps.pass(4_000);
-    const lines = await story(one, 'Reports.nightly');
+    const lines = await runHistory(one, 'Reports.nightly');
     expect(lines.filter((line) => line.includes('misfire'))).toEqual(['00:05:00 misfire 1 done']);
     expect(ran).toHaveLength(6);
   });
@@ -103,7 +103,7 @@ describe('a tick without a live replica', () => {
     const Reports = release('0 0 1 7 *');
     const before = await apps.start(Reports);
     await apps.pass(20_000);
-    expect([ran, await story(before, 'Reports.nightly')]).toEqual([[], []]);
+    expect([ran, await runHistory(before, 'Reports.nightly')]).toEqual([[], []]);
     await apps.stop(before);
     await apps.leapTo('2026-07-01T08:00:00Z');
     await apps.start(Reports);
@@ -118,6 +118,6 @@ describe('a tick without a live replica', () => {
     const after = await apps.start(release('0 9 * * *'));
     await apps.stop(before);
     await apps.pass(60_000);
-    expect([ran, await story(after, 'Reports.nightly')]).toEqual([[], []]);
+    expect([ran, await runHistory(after, 'Reports.nightly')]).toEqual([[], []]);
   });
 });

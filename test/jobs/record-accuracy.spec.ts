@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { OncePerTick } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
-import { JobApps, story } from './support/job-apps.js';
+import { JobApps, runHistory } from './support/job-apps.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 
 let apps: JobApps;
@@ -51,7 +51,7 @@ describe('a running job', () => {
     apps.heal(one);
     await apps.pass(60_000);
     expect(failures(one, two)).toEqual([]);
-    expect(await story(two, 'Reports.hourly')).toEqual(['03:00:00 cron 1 running']);
+    expect(await runHistory(two, 'Reports.hourly')).toEqual(['03:00:00 cron 1 running']);
   });
 
   it('is not marked as died after all replicas were suspended', async () => {
@@ -74,7 +74,7 @@ describe('a tick', () => {
     expect(failures(one)).toEqual([]);
     await apps.fire('hourly', one);
     expect(ran).toBe(1);
-    expect(await story(one, 'Reports.hourly')).toEqual(['03:00:00 cron 1 done']);
+    expect(await runHistory(one, 'Reports.hourly')).toEqual(['03:00:00 cron 1 done']);
   });
 });
 

@@ -38,8 +38,12 @@ describe.each([
   ['@LeaderOnly', () => LeaderOnly(), 0, 0],
 ])('the record of a run under %s', (_name, guard, lockCalls, lockCallsWithout) => {
   it.each([
-    [`takes two calls beside the ${lockCalls} of its lock`, true, [lockCalls, 2]],
-    [`takes none beside the ${lockCallsWithout} of its lock where it is off`, false, [lockCallsWithout, 0]],
+    [`takes two calls in addition to the ${lockCalls} of its lock`, true, [lockCalls, 2]],
+    [
+      `takes none in addition to the ${lockCallsWithout} of its lock with records: false`,
+      false,
+      [lockCallsWithout, 0],
+    ],
   ])('%s', async (_what, records, expected) => {
     apps.records = records;
     const { replica, run } = await jobWith(guard);

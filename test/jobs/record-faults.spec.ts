@@ -4,7 +4,7 @@ import { Cron } from '@nestjs/schedule';
 import { BackendError, OncePerTick } from 'nestjs-interlock';
 import { MemoryJobLogStore } from '../../lib/jobs/stores/memory/memory-job-log-store.js';
 import { Gate } from '../support/gate.js';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: number;
@@ -49,11 +49,11 @@ describe('failed record writes', () => {
       await apps.fire('often', one, two);
     }
     expect(ran).toBe(3);
-    expect(await story(two, 'Reports.often')).toEqual([]);
+    expect(await runHistory(two, 'Reports.often')).toEqual([]);
     apps.heal(one);
     await apps.pass(30_000);
     expect(ran).toBe(3);
-    expect(await story(two, 'Reports.often')).toEqual([
+    expect(await runHistory(two, 'Reports.often')).toEqual([
       '03:00:00 cron 1 done',
       '03:01:00 cron 1 done',
       '03:02:00 cron 1 done',
@@ -78,7 +78,7 @@ describe('failed record writes', () => {
     expect([ran, length]).toEqual([1, 8]);
     expect(lines).toEqual([expect.stringMatching(/^Could not monitor the jobs/)]);
     await apps.pass(8 * 60_000);
-    expect(await story(one, 'Reports.often')).toContain('02:59:00 cron 1 done');
+    expect(await runHistory(one, 'Reports.often')).toContain('02:59:00 cron 1 done');
   });
 
   it('only delay the outcome of a run that has started', async () => {
@@ -90,10 +90,10 @@ describe('failed record writes', () => {
     await apps.pass(5_000);
     gate.open();
     await apps.pass(20_000);
-    expect(await story(two, 'Reports.long')).toEqual(['03:00:00 cron 1 died']);
+    expect(await runHistory(two, 'Reports.long')).toEqual(['03:00:00 cron 1 died']);
     apps.heal(one);
     await apps.pass(5_000);
-    expect(await story(two, 'Reports.long')).toEqual(['03:00:00 cron 1 done']);
+    expect(await runHistory(two, 'Reports.long')).toEqual(['03:00:00 cron 1 done']);
   });
 });
 
@@ -134,14 +134,14 @@ describe('the stored history of a job', () => {
     }
     const exchange = jest.spyOn(MemoryJobLogStore.prototype, 'exchange');
     const one = await apps.start(Pulse);
-    const journal = exchange.mock.contexts[0] as MemoryJobLogStore;
+    const store = exchange.mock.contexts[0] as MemoryJobLogStore;
     exchange.mockRestore();
     /** The total stored size, which bounds what any query reads. */
     const lengths: number[] = [];
     for (let nth = 0; nth < 3_000; nth++) {
       await apps.pass(5_000);
       await apps.fire('beat', one);
-      lengths.push(JSON.stringify(await journal.exchange(undefined, 'all')).length);
+      lengths.push(JSON.stringify(await store.exchange(undefined, 'all')).length);
     }
     expect(ran).toBe(3_000);
     // counters gain a digit

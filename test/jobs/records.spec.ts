@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { LockModule, memory, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/apps/guarded-app.js';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: string[];
@@ -86,14 +86,14 @@ describe('job records', () => {
     await apps.passUntil('2026-06-01T12:00:00Z');
     await apps.fire('slow', one);
     await apps.pass(60_000);
-    expect(await story(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 running']);
+    expect(await runHistory(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 running']);
     gate.open();
     await turns(10);
-    expect(await story(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 done']);
+    expect(await runHistory(two, 'Reports.slow')).toEqual(['12:00:00 cron 1 done']);
   });
 
   it('show a run that exceeds atMost as timed-out, and notify only the listeners of that job', async () => {
-    const told: string[] = [];
+    const reported: string[] = [];
     class Limited {
       @Cron('0 * * * *', { name: 'limited' })
       @OncePerTick({ atMost: '5s' })
@@ -103,12 +103,12 @@ describe('job records', () => {
 
       @OnJobFailed('Limited.limited')
       ofThis({ outcome }: JobRecord): void {
-        told.push(outcome);
+        reported.push(outcome);
       }
 
       @OnJobFailed('Reports.failing')
       ofAnother(): void {
-        told.push('another');
+        reported.push('another');
       }
     }
     const one = await apps.start(Limited, Reports);
@@ -117,8 +117,8 @@ describe('job records', () => {
     await apps.pass(6_000);
     gate.open();
     await turns(10);
-    expect(await story(one, 'Limited.limited')).toEqual(['12:00:00 cron 1 timed-out']);
-    expect(told).toEqual(['timed-out']);
+    expect(await runHistory(one, 'Limited.limited')).toEqual(['12:00:00 cron 1 timed-out']);
+    expect(reported).toEqual(['timed-out']);
   });
 
   it.each([

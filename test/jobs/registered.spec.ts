@@ -3,7 +3,7 @@ import { Inject } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { JobService, type RegisterJobOptions } from 'nestjs-interlock';
 import { MemoryJobLogStore } from '../../lib/jobs/stores/memory/memory-job-log-store.js';
-import { jobsOf, story } from './support/job-apps.js';
+import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
 import { LeaderApps, type LeaderApp } from '../support/apps/leader-app.js';
 
@@ -36,7 +36,7 @@ describe('register', () => {
     await fixture.until('03:00:10');
     await jobsOf(other).trigger('solo');
     await fixture.apps.pass(4_000);
-    expect(await story(other, 'solo')).toEqual([
+    expect(await runHistory(other, 'solo')).toEqual([
       '03:00:00 cron 1 failed',
       '03:00:00 retry 2 done',
       '03:00:10 manual 1 done',
@@ -50,7 +50,7 @@ describe('register', () => {
     await jobsOf(one).register('sync', MINUTELY, fixture.handler);
     fixture.apps.heal(one);
     await fixture.until('03:00:05');
-    expect(await story(one, 'sync')).toEqual(['03:00:00 cron 1 done']);
+    expect(await runHistory(one, 'sync')).toEqual(['03:00:00 cron 1 done']);
   });
 
   it('rejects invalid arguments', async () => {

@@ -3,18 +3,18 @@ import { Cron } from '@nestjs/schedule';
 import { currentLease, JobService, Locked, OncePerTick, OnJobFailed, type JobRecord } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
 import { turns } from '../support/apps/guarded-app.js';
-import { JobApps, jobsOf, story } from './support/job-apps.js';
+import { JobApps, jobsOf, runHistory } from './support/job-apps.js';
 
 let apps: JobApps;
 let ran: string[];
-let told: JobRecord[];
+let reported: JobRecord[];
 let gate: Gate;
 let fails: boolean;
 
 beforeEach(async () => {
   apps = new JobApps('2026-06-01T02:59:50Z');
   ran = [];
-  told = [];
+  reported = [];
   gate = new Gate();
   fails = true;
 });
@@ -51,7 +51,7 @@ class Reports {
   @OnJobFailed()
   tell(record: JobRecord): void {
     // the other ticks are not fired here, so they are reported too
-    if (record.outcome !== 'missed') told.push(record);
+    if (record.outcome !== 'missed') reported.push(record);
   }
 }
 Reflect.defineMetadata('design:paramtypes', [JobService], Reports);
@@ -65,15 +65,15 @@ describe('a job with retries', () => {
     await apps.pass(9_000);
     expect(ran).toHaveLength(1);
     await apps.pass(2_000);
-    expect([ran.length, told]).toEqual([2, []]);
+    expect([ran.length, reported]).toEqual([2, []]);
     await apps.pass(60_000);
     expect(ran).toEqual([1, 2, 3].map((attempt) => `attempt ${attempt} of 2026-06-01T03:00:00.000Z`));
-    expect(await story(two, 'Reports.nightly')).toEqual([
+    expect(await runHistory(two, 'Reports.nightly')).toEqual([
       '03:00:00 cron 1 failed',
       '03:00:00 retry 2 failed',
       '03:00:00 retry 3 failed',
     ]);
-    expect(told).toMatchObject([{ attempt: 3, outcome: 'failed', error: 'no paper' }]);
+    expect(reported).toMatchObject([{ attempt: 3, outcome: 'failed', error: 'no paper' }]);
   });
 
   it('does not use up the next tick', async () => {
@@ -84,7 +84,7 @@ describe('a job with retries', () => {
     await apps.leapTo('2026-06-01T04:00:00Z');
     await apps.fire('nightly', one);
     await apps.pass(5_000);
-    expect(await story(one, 'Reports.nightly')).toEqual([
+    expect(await runHistory(one, 'Reports.nightly')).toEqual([
       '03:00:00 cron 1 failed',
       expect.stringMatching(/^0[34]:00:00 (cron 1|retry 2) done$/),
       expect.stringMatching(/^0[34]:00:00 (cron 1|retry 2) done$/),
@@ -111,7 +111,7 @@ describe('a job with retries', () => {
       ['failed', 1],
     ]);
     expect(runs[0]?.replica).not.toMatch(/^replica-1/);
-    expect([ran.length, told]).toEqual([2, []]);
+    expect([ran.length, reported]).toEqual([2, []]);
   });
 
   it('obeys its lock options while another run holds the lock', async () => {
@@ -144,8 +144,11 @@ describe('a job with retries', () => {
     }
     const left = await apps.start(Reports);
     await apps.pass(30_000);
-    expect(await story(left, 'Reports.hanging')).toEqual(['03:00:00 cron 1 died', '03:00:00 retry 2 died']);
-    expect(told).toMatchObject([{ attempt: 2, outcome: 'died' }]);
+    expect(await runHistory(left, 'Reports.hanging')).toEqual([
+      '03:00:00 cron 1 died',
+      '03:00:00 retry 2 died',
+    ]);
+    expect(reported).toMatchObject([{ attempt: 2, outcome: 'died' }]);
     gate.open();
     await turns(10);
   });
@@ -162,9 +165,12 @@ describe('a job with retries', () => {
     gate.open();
     await apps.pass(10_000);
     expect(ran.slice(2).sort()).toEqual(['back, and not held', 'back, and still held']);
-    expect(await story(two, 'Reports.hanging')).toEqual(['03:00:00 cron 1 died', '03:00:00 retry 2 done']);
+    expect(await runHistory(two, 'Reports.hanging')).toEqual([
+      '03:00:00 cron 1 died',
+      '03:00:00 retry 2 done',
+    ]);
     const [, first] = await jobsOf(two).runs('Reports.hanging');
     expect(first?.error).toMatch(/stopped sending heartbeats.* It later reported "done"\./);
-    expect(told).toEqual([]);
+    expect(reported).toEqual([]);
   });
 });

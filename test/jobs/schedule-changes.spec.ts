@@ -3,7 +3,7 @@ import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime, type CronJob } from 'cron';
 import { LeaderOnly, OncePerTick } from 'nestjs-interlock';
 import { Gate } from '../support/gate.js';
-import { jobsOf, story } from './support/job-apps.js';
+import { jobsOf, runHistory } from './support/job-apps.js';
 import { JobFixture } from './support/job-fixture.js';
 import type { LeaderApp } from '../support/apps/leader-app.js';
 import { until } from '../support/until.js';
@@ -65,7 +65,7 @@ describe('a deployment that changes a schedule', () => {
     const leader = await fixture.apps.start(release('0 5 * * *'));
     await fixture.apps.start(release('0 3 * * *'));
     await fixture.until('03:00:30');
-    expect(await story(leader, 'Reports.daily')).toEqual(['03:00:00 cron 1 done']);
+    expect(await runHistory(leader, 'Reports.daily')).toEqual(['03:00:00 cron 1 done']);
   });
 });
 
@@ -125,7 +125,7 @@ describe('a timer that the user controls', () => {
     await fixture.until('03:00:00');
     await apps.fire('daily', one);
     await apps.pass(5_000);
-    expect(await story(one, 'daily')).toEqual(['03:00:00 cron 1 failed', '03:00:00 retry 2 failed']);
+    expect(await runHistory(one, 'daily')).toEqual(['03:00:00 cron 1 failed', '03:00:00 retry 2 failed']);
     expect(fixture.alerts).toHaveLength(1);
   });
 });

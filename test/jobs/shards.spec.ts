@@ -181,21 +181,21 @@ describe('sixteen shards', () => {
       body: async (given) => {
         expect(given).toHaveLength(16);
         await gate.opened;
-        for (const shard of given) seen.push(shard.signal.aborted ? 'told' : 'goes on');
+        for (const shard of given) seen.push(shard.signal.aborted ? 'aborted' : 'active');
       },
     });
     const second = await replica(troupe);
     await troupe.clock.advance(600);
-    const told = shards.filter(({ signal }) => signal.aborted);
-    expect([told.length, owned(second).length]).toEqual([8, 0]);
-    expect(told[0]?.signal.reason).toBeInstanceOf(LockError);
-    expect(() => told[0]?.assertOwned()).toThrow(
+    const reported = shards.filter(({ signal }) => signal.aborted);
+    expect([reported.length, owned(second).length]).toEqual([8, 0]);
+    expect(reported[0]?.signal.reason).toBeInstanceOf(LockError);
+    expect(() => reported[0]?.assertOwned()).toThrow(
       /is being reassigned to another replica; stop working on it/,
     );
     gate.open();
     await run;
     await troupe.until(() => owned(second).length === 8, TTL_MS);
-    expect(seen.filter((word) => word === 'told')).toHaveLength(8);
+    expect(seen.filter((word) => word === 'aborted')).toHaveLength(8);
     // work that ignores the signal delays the release by up to half the ttl
     troupe.cutOff(second);
     const lost = owned(second);

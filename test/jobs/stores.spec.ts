@@ -3,9 +3,14 @@ import { memory, MemoryServer, type LockBackend } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
-import { JOB_STORE_KINDS } from '../../lib/jobs/journal-kinds.js';
 import { createJobLogStore } from '../../lib/jobs/stores/create-store.js';
-import type { ExchangeResult, JobLogStore, LogPosition, LogPage } from '../../lib/jobs/job-log-store.js';
+import {
+  JOB_STORE_KINDS,
+  type ExchangeResult,
+  type JobLogStore,
+  type LogPosition,
+  type LogPage,
+} from '../../lib/jobs/job-log-store.js';
 import { BackendFixture } from '../support/backends/backend-fixture.js';
 import { MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
@@ -91,7 +96,7 @@ it('covers every kind of job log store', () => {
 });
 
 const nothing = (log: string): LogPosition => ({ log, generation: 0, length: 0 });
-const markOf = ({ log, generation, tail }: LogPage): LogPosition => ({
+const positionOf = ({ log, generation, tail }: LogPage): LogPosition => ({
   log,
   generation,
   length: tail.length,
@@ -124,10 +129,10 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
   }
 
   it('returns appended entries with the server time', async () => {
-    const journal = await open();
-    const before = await journal.exchange(undefined, [nothing('a')]);
+    const store = await open();
+    const before = await store.exchange(undefined, [nothing('a')]);
     expect(before.pages).toEqual([]);
-    const answer = await journal.exchange({ log: 'a', entry: '["x"]', position: nothing('a') }, []);
+    const answer = await store.exchange({ log: 'a', entry: '["x"]', position: nothing('a') }, []);
     const page = only(answer);
     expect(page).toMatchObject({ log: 'a', generation: 0, base: undefined });
     expect(page.tail).toMatch(/^\d{13} \["x"\]\n$/);
@@ -136,13 +141,15 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
   });
 
   it('returns only the logs that have changed', async () => {
-    const journal = await open();
+    const store = await open();
     const other = await open(`trial-${prefixes}`);
-    const a = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
+    const a = only(await store.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
     const b = only(await other.exchange({ log: 'a.b', entry: '1', position: nothing('a.b') }, []));
-    expect((await journal.exchange(undefined, [markOf(a), markOf(b)])).pages).toEqual([]);
+    expect((await store.exchange(undefined, [positionOf(a), positionOf(b)])).pages).toEqual([]);
     await other.exchange({ log: 'a', entry: '2', position: nothing('a') }, []);
-    const { pages } = await journal.exchange({ log: 'a.b', entry: '2', position: markOf(b) }, [markOf(a)]);
+    const { pages } = await store.exchange({ log: 'a.b', entry: '2', position: positionOf(b) }, [
+      positionOf(a),
+    ]);
     expect(new Map(pages.map((page) => [page.log, entriesOf(page)]))).toEqual(
       new Map([
         ['a', ['1', '2', '']],
@@ -160,23 +167,23 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
   });
 
   it('omits auxiliary logs from a full read, and finds one change among 2,000 positions', async () => {
-    const journal = await open();
+    const store = await open();
     const log = '~~output:a';
-    const page = only(await journal.exchange({ log, entry: '1', position: nothing(log) }, []));
+    const page = only(await store.exchange({ log, entry: '1', position: nothing(log) }, []));
     const others = Array.from({ length: 2_000 }, (_, index) => nothing(`tenant:${index}`));
-    expect((await journal.exchange(undefined, 'all')).pages).toEqual([]);
-    expect(only(await journal.exchange(undefined, [...others, nothing(log)]))).toEqual(page);
-    expect((await journal.exchange(undefined, [...others, markOf(page)])).pages).toEqual([]);
+    expect((await store.exchange(undefined, 'all')).pages).toEqual([]);
+    expect(only(await store.exchange(undefined, [...others, nothing(log)]))).toEqual(page);
+    expect((await store.exchange(undefined, [...others, positionOf(page)])).pages).toEqual([]);
   });
 
   it('compacts once, up to the position of the writer, and keeps later entries', async () => {
-    const journal = await open();
+    const store = await open();
     const other = await open(`trial-${prefixes}`);
-    const first = only(await journal.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
+    const first = only(await store.exchange({ log: 'a', entry: '1', position: nothing('a') }, []));
     await other.exchange({ log: 'a', entry: '2', position: nothing('a') }, []);
-    const known = markOf(first);
+    const known = positionOf(first);
     const folded = only(
-      await journal.exchange({ log: 'a', entry: '3', position: known, base: '{"sum":1}' }, []),
+      await store.exchange({ log: 'a', entry: '3', position: known, base: '{"sum":1}' }, []),
     );
     expect([folded.generation, entriesOf(folded)]).toEqual([1, ['2', '3', '']]);
     // the loser of the race only appends its entry
@@ -187,12 +194,12 @@ describe.each(WORLDS)('the job log store on $name', ({ start }) => {
   });
 
   it('keeps all concurrent appends in one order', async () => {
-    const journals = await Promise.all([open('crowd'), open('crowd'), open('crowd')]);
+    const stores = await Promise.all([open('crowd'), open('crowd'), open('crowd')]);
     const entries = Array.from({ length: 30 }, (_, nth) => String(nth));
     const add = async (entry: string, nth: number): Promise<unknown> =>
-      journals[nth % 3]?.exchange({ log: 'a', entry, position: nothing('a') }, []);
+      stores[nth % 3]?.exchange({ log: 'a', entry, position: nothing('a') }, []);
     await Promise.all(entries.map(add));
-    const seen = await Promise.all(journals.map((journal) => journal.exchange(undefined, 'all')));
+    const seen = await Promise.all(stores.map((store) => store.exchange(undefined, 'all')));
     const orders = seen.map((answer) => entriesOf(only(answer)));
     expect([...(orders[0] ?? [])].sort()).toEqual([...entries, ''].sort());
     expect(orders[1]).toEqual(orders[0]);

@@ -29,7 +29,7 @@ const PATTERNS: readonly (readonly [source: string, minutes: number])[] = [
   ['0 59 1,2,3 * * *', 120],
   ['5 0 0 * * 0', 120],
 ];
-const MOST_FIRINGS = 90;
+const MAX_FIRINGS = 90;
 
 type Job = ReturnType<typeof CronJob.from>;
 
@@ -47,7 +47,7 @@ function ticksOf(source: string, timeZone?: string, utcOffset?: number): { job: 
 function firings(job: Job, changeMs: number, minutes: number, zone: string): number[] {
   const times: number[] = [];
   let atMs = changeMs - minutes * 60_000;
-  for (let nth = 0; nth < MOST_FIRINGS; nth++) {
+  for (let nth = 0; nth < MAX_FIRINGS; nth++) {
     const nextMs = job.cronTime.getNextDateFrom(new Date(atMs), zone).toMillis();
     // in the repeated hour of southern zones, `cron` returns past times, whose ticks have already run
     if (nextMs <= atMs) {

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { JobReplica, nowMs, type Happening } from '../jobs/support/job-replica.js';
+import { JobReplica, nowMs, type ReplicaEvent } from '../jobs/support/job-replica.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/backends/redis-fixture.js';
 
@@ -14,7 +14,7 @@ const RETRY_MS = 800;
 const AT_ONCE_MS = 3_500;
 
 let server: RedisServer;
-let history: Happening[] = [];
+let history: ReplicaEvent[] = [];
 let replicas: JobReplica[] = [];
 let runs = 0;
 
@@ -37,7 +37,7 @@ async function start(name: string, skewMs = 0): Promise<JobReplica> {
   return replica;
 }
 
-const elections = (): Happening[] => history.filter(({ what }) => what === 'elected');
+const elections = (): ReplicaEvent[] => history.filter(({ what }) => what === 'elected');
 
 async function leader(): Promise<JobReplica> {
   await until(() => replicas.some((replica) => isLeading(replica)), 'somebody leads');

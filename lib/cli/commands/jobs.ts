@@ -1,9 +1,11 @@
 /** The CLI commands that list and control jobs. */
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import type { JobInfo, JobRecord, JobRecords } from '../../jobs/records/job-records.js';
-import { quote } from '../../common/errors.js';
+import { LockConfigurationError, quote } from '../../common/errors.js';
 import type { CommandCall } from '../command-line.js';
 import { msText, oneLine, table, type CommandIo } from '../command-io.js';
-import { installedCronTime } from '../installed-cron.js';
+import type { CronTimeClass } from '../../nest/internals/cron-time-class.js';
 
 export type JobAction = 'trigger' | 'rerun' | 'pause' | 'resume' | 'cancel';
 
@@ -158,4 +160,17 @@ function dateText(date: Date | undefined): string {
 
 function durationText({ startedAt, endedAt }: JobRecord): string {
   return endedAt === undefined ? '' : msText(endedAt.getTime() - startedAt.getTime());
+}
+
+/** Loads `cron` through the project's `@nestjs/schedule`, because pnpm hides it from the project itself. */
+function installedCronTime(): CronTimeClass {
+  try {
+    const scheduler = createRequire(join(process.cwd(), 'package.json')).resolve('@nestjs/schedule');
+    return (createRequire(scheduler)('cron') as { CronTime: CronTimeClass }).CronTime;
+  } catch (cause) {
+    throw new LockConfigurationError(
+      'Cannot validate the cron expression, because @nestjs/schedule was not found; run this command in the directory of your application.',
+      { cause },
+    );
+  }
 }

@@ -1,4 +1,5 @@
 /** The `watch` command: prints lock changes. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockSnapshot } from '../../spi/lock-backend.js';
 import { identityOf } from '../../core/owner.js';
 import type { Locks } from '../../core/locks.js';
@@ -33,7 +34,7 @@ export async function watch(
     } catch (error) {
       io.note(withHints(error));
     }
-    await pause(intervalMs, interruption.signal);
+    await sleep(intervalMs, undefined, { signal: interruption.signal }).catch(() => undefined);
   } while (!interruption.signal.aborted);
   interruption.dispose();
   return 0;
@@ -75,17 +76,4 @@ function textOf(seen: LockSummary | undefined): string {
   const { mode, holders, waiting } = seen;
   const list = holders.map(({ by, fence }) => `${by} (fence ${fence})`).join(', ');
   return `${mode}  ${list === '' ? 'no holder' : `held by ${list}`}${waiting > 0 ? `  ${waitingText(waiting)}` : ''}`;
-}
-
-function pause(ms: number, interruption: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      clearTimeout(timer);
-      interruption.removeEventListener('abort', done);
-      resolve();
-    };
-    const timer = setTimeout(done, ms);
-    if (interruption.aborted) done();
-    else interruption.addEventListener('abort', done, { once: true });
-  });
 }

@@ -2,16 +2,16 @@
 import type { Clock } from '../../common/clock.js';
 import { errorMessage } from '../../common/errors.js';
 import { ellipsize } from '../display-values.js';
+import { Backoff } from '../../common/backoff.js';
 
-const FIRST_PAUSE_MS = 5_000;
 /** Each rejected request adds a line to the server's log. */
-const LONGEST_PAUSE_MS = 60_000;
+const BACKOFF = { initialMs: 5_000, maxMs: 60_000 };
 
 /** Runs a periodic read. After a failure, the previous data stays and reads are skipped with exponential backoff. */
 export class BackoffRefresher {
   /** The error message of the last read, if it failed. */
   problem: string | undefined;
-  private pauseMs = FIRST_PAUSE_MS;
+  private readonly backoff = new Backoff(BACKOFF);
   private nextAtMs = -Infinity;
   private hasData = false;
 
@@ -33,13 +33,12 @@ export class BackoffRefresher {
     try {
       const commands = await read();
       this.problem = undefined;
-      this.pauseMs = FIRST_PAUSE_MS;
+      this.backoff.reset();
       this.hasData ||= commands > 0;
       return commands;
     } catch (error) {
       this.problem = ellipsize(errorMessage(error));
-      this.nextAtMs = this.clock.now() + this.pauseMs;
-      this.pauseMs = Math.min(LONGEST_PAUSE_MS, 2 * this.pauseMs);
+      this.nextAtMs = this.clock.now() + this.backoff.nextMs();
       return 1;
     }
   }

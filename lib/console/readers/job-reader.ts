@@ -1,14 +1,13 @@
 /** Reads jobs, runs and replicas for the console. */
 import type { ServerAccess } from '../../core/server-access.js';
-import { JOB_STORE_KINDS } from '../../jobs/journal-kinds.js';
 import { JobRecords, pendingOf, recordOf, type JobRecord } from '../../jobs/records/job-records.js';
 import { firstAttemptId, replicaName, runId, type JobState } from '../../jobs/state/job-state.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';
 import { GRACE_MS } from '../../jobs/records/missed-ticks.js';
 import type { ConsoleState, JobRow, PendingRunRow, ReplicaRow, RunDetails, RunRow } from '../state.js';
 import { ellipsize } from '../display-values.js';
+import { hasJobStore } from '../../jobs/job-log-store.js';
 
-const KINDS: ReadonlySet<string> = new Set(JOB_STORE_KINDS);
 /** Every nth poll reads all logs, to discover new jobs. */
 const FULL_READ_EVERY = 5;
 /** The budget for all jobs together: with many jobs, each shows fewer runs. */
@@ -31,13 +30,8 @@ export class JobReader {
     this.records = new JobRecords(access, this.logs);
   }
 
-  /** Whether the backend stores job records. */
-  private get isSupported(): boolean {
-    return KINDS.has(this.access.kind ?? '');
-  }
-
   async poll(): Promise<number> {
-    if (!this.isSupported) return 0;
+    if (!hasJobStore(this.access.kind)) return 0;
     await (this.polls++ % FULL_READ_EVERY === 0 ? this.logs.readAll() : this.logs.readChanges());
     this.readAtMs = this.logs.nowMs;
     return 1;

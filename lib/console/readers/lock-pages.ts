@@ -6,6 +6,7 @@ import type { KeyIndex } from './key-index.js';
 import { ReadLimiter } from './read-limiter.js';
 import type { LockPage, LockRow } from '../state.js';
 import { grantTimeOf } from '../display-values.js';
+import { evictOldest } from '../../common/evict-oldest.js';
 
 const PAGE_SIZE = 50;
 /** How long a page is cached for all viewers. */
@@ -44,11 +45,8 @@ export class LockPages {
       return cached.result;
     const result = this.limiter.run(() => this.read(pattern, after, hidesTicks));
     this.pages.delete(name);
-    for (const oldest of this.pages.size >= MAX_PAGES ? this.pages.keys() : []) {
-      this.pages.delete(oldest);
-      break;
-    }
     this.pages.set(name, { atMs: nowMs, result });
+    evictOldest(this.pages, MAX_PAGES);
     result.catch(() => this.pages.delete(name));
     return result;
   }

@@ -20,6 +20,8 @@ import { ellipsize } from '../display-values.js';
 /** The console state without its per-request fields. */
 export type ConsoleSnapshot = Omit<ConsoleState, 'write' | 'title'>;
 
+type Source = 'locks' | 'queueNames' | 'jobs' | 'groups' | 'queues';
+
 const MIN_INTERVAL_MS = 2_000;
 /** The poll interval, per command of the last poll. */
 const INTERVAL_PER_COMMAND_MS = 100;
@@ -39,9 +41,7 @@ export class SnapshotPoller {
   private readonly index: KeyIndex;
   private readonly groups: GroupReader;
   private readonly queueReader: QueueReader;
-  private readonly refreshers: Readonly<
-    Record<'locks' | 'queueNames' | 'jobs' | 'groups' | 'queues', BackoffRefresher>
-  >;
+  private readonly refreshers: Readonly<Record<Source, BackoffRefresher>>;
   private health: LockHealth | undefined;
   private currentAtMs: number | undefined;
   private snapshot: ConsoleSnapshot | undefined;

@@ -7,7 +7,7 @@ import { leaderServiceToken } from '../../leadership/leader.tokens.js';
 import type { Method } from '../../nest/invocation/method-wrapper.js';
 import { AliasFor } from '../../nest/tokens/class-tokens.js';
 import type { LockService } from '../../locks/lock.service.js';
-import { isLockServiceToken, lockServiceToken } from '../../nest/tokens/lock.tokens.js';
+import { serviceToken, isLockServiceToken, lockServiceToken } from '../../nest/tokens/lock.tokens.js';
 import { runnerOf } from '../../nest/invocation/runner-of.js';
 import { ON_INJECTED } from '../../nest/tokens/service-property.js';
 import { ANY_CRON, scheduleOf } from '../../nest/internals/schedule.js';
@@ -18,12 +18,12 @@ import { jobRuntimeOf } from '../job-runtime.js';
 import { addDecoratedJobs } from '../registry/decorated-jobs.js';
 import { NestProviders } from '../../nest/discovery/nest-providers.js';
 import type { ShardService } from '../shards/shard.service.js';
-import { shardServiceToken } from '../shard.tokens.js';
 import { invoke } from '../../nest/invocation/invoke.js';
+import { shardServiceToken } from '../job.tokens.js';
 
 /** Must not share the prefix of lock service tokens, which are discovered by that prefix. */
 export function inventoryToken(name?: string): symbol {
-  return Symbol.for(`nestjs-interlock.inventory${name === undefined ? '' : `:${name}`}`);
+  return serviceToken('inventory', name);
 }
 
 /**

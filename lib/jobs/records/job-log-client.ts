@@ -2,22 +2,22 @@
 import type { ServerAccess } from '../../core/server-access.js';
 import { LockError, quote } from '../../common/errors.js';
 import { canonicalKey } from '../../common/key.js';
-import { asciiJson } from './ascii.js';
 import { ControlState, type ControlEntry } from '../state/control-state.js';
 import type { JobEntry } from '../state/job-entry.js';
 import { JobState } from '../state/job-state.js';
-import { JOB_STORE_KINDS } from '../journal-kinds.js';
 import { createJobLogStore } from '../stores/create-store.js';
 import {
+  JOB_STORE_KINDS,
+  asciiJson,
   UNLISTED,
   type ExchangeResult,
-  type JobLogStore,
   type LogPosition,
   type LogPage,
   type LogAppend,
 } from '../job-log-store.js';
 import { OutputState, type OutputEntry } from '../state/output-state.js';
 import { ReplicaState, type ReplicaEntry } from '../state/replica-state.js';
+import { Lazy } from '../../common/lazy.js';
 
 /** Cannot collide with a job's log, whose name is escaped like a lock key. */
 const REPLICAS = '~replicas';
@@ -57,19 +57,13 @@ export class JobLogClient {
   private readonly controls = new Map<string, CachedLog<ControlState>>();
   private readonly replicaLog = emptyLog(REPLICAS, new ReplicaState(undefined));
   private sent = 0;
-  private opening: Promise<JobLogStore> | undefined;
+  private readonly store = new Lazy(async () =>
+    createJobLogStore(await this.access.link('Job records', JOB_STORE_KINDS), this.access.settings.prefix),
+  );
   /** The server and local times of the last response. */
   private lastResponse = { serverMs: 0, clockMs: 0 };
 
   constructor(private readonly access: ServerAccess) {}
-
-  open(): Promise<JobLogStore> {
-    this.opening ??= this.access
-      .link('Job records', JOB_STORE_KINDS)
-      .then((link) => createJobLogStore(link, this.access.settings.prefix));
-    this.opening.catch(() => (this.opening = undefined));
-    return this.opening;
-  }
 
   /** The estimated server time. */
   get nowMs(): number {
@@ -189,7 +183,7 @@ export class JobLogClient {
     append: LogAppend | undefined,
     wanted: readonly LogPosition[] | 'all',
   ): Promise<ExchangeResult> {
-    const store = await this.open();
+    const store = await this.store.get();
     const sequence = ++this.sent;
     const response = await this.access.ask(operation, () => store.exchange(append, wanted));
     this.applyResponse(sequence, response);

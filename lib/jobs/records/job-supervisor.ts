@@ -11,9 +11,10 @@ import { HEARTBEAT_MS } from './membership.js';
 import { dependencyStatus } from './dependency-status.js';
 import { retryAfter, type RunRecorder } from './run-recorder.js';
 import { TickAuditor, type AuditorHost } from './tick-auditor.js';
+import { Backoff } from '../../common/backoff.js';
 
 /** Each rejected request adds an error to the server's log. Retries continue, because a failover may fix the cause. */
-const REFUSED_PAUSE = { firstMs: HEARTBEAT_MS, longestMs: 3_600_000 };
+const REJECTION_BACKOFF = { initialMs: HEARTBEAT_MS, maxMs: 3_600_000 };
 const MIN_POLL_DELAY_MS = 10;
 const MAX_LOGGED_WARNINGS = 100;
 
@@ -38,7 +39,7 @@ export class JobSupervisor {
   private readonly logged = new Set<string>();
   private dependencies: ReadonlySet<string> = new Set();
   private timer: Timer | undefined;
-  private refusedPauseMs = REFUSED_PAUSE.firstMs;
+  private readonly backoff = new Backoff(REJECTION_BACKOFF);
   /** The server time of the next poll. */
   private nextMs = 0;
   private polling: Promise<void> | undefined;
@@ -106,10 +107,7 @@ export class JobSupervisor {
     this.recorder.isUnavailable = true;
     this.recorder.isRejected = !isOutage(error);
     this.warn('the jobs', error);
-    if (isOutage(error)) return HEARTBEAT_MS;
-    const delayMs = this.refusedPauseMs;
-    this.refusedPauseMs = Math.min(2 * delayMs, REFUSED_PAUSE.longestMs);
-    return delayMs;
+    return isOutage(error) ? HEARTBEAT_MS : this.backoff.nextMs();
   }
 
   /** Outages go to the throttled outage log; other errors are logged once. */
@@ -129,7 +127,7 @@ export class JobSupervisor {
     const names = jobs.map(({ name }) => name);
     this.dependencies = new Set(jobs.flatMap(({ policy }) => policy.after ?? []));
     await membership.beat(names, [...new Set([...names, ...this.dependencies])]);
-    this.refusedPauseMs = REFUSED_PAUSE.firstMs;
+    this.backoff.reset();
     this.host.observeTimers();
     await this.recorder.flushUnsent();
     let nextMs = membership.nextBeatMs;

@@ -17,8 +17,6 @@ import { currentRunScope, outsideOfRuns } from '../run-scope.js';
 import type { JobSupervisor } from '../records/job-supervisor.js';
 import { wallNowMs } from '../wall-clock.js';
 
-/** A run that fires later than this is not attributed to its tick. */
-const LOOK_BACK_MS = 60_000;
 const CLOSE_LIMIT_MS = 2_000;
 /** Exceeds the typical latency difference and clock skew between replicas. */
 const PLACEMENT_DELAY_MS = 50;
@@ -240,15 +238,8 @@ export class JobRegistry {
     }
   }
 
-  private tickOf({ schedule, site }: ScheduledCall): number {
-    const nowMs = wallNowMs();
-    if (schedule.kind !== 'cron') return nowMs;
-    try {
-      return this.times.latest(schedule, site, nowMs, LOOK_BACK_MS) ?? nowMs;
-    } catch {
-      // called directly, without a scheduler
-      return nowMs;
-    }
+  private tickOf(call: ScheduledCall): number {
+    return this.times.currentTick(call) ?? wallNowMs();
   }
 }
 

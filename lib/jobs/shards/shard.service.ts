@@ -11,7 +11,7 @@ import { jobRuntimeOf } from '../job-runtime.js';
 import { ShardGroup } from './shard-group.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
-import { shardServiceToken } from '../shard.tokens.js';
+import { shardServiceToken } from '../job.tokens.js';
 
 /** One call of a method that works on shards. */
 export interface ShardedCall {

@@ -5,12 +5,12 @@ import { scheduleOfMethod } from '../../nest/internals/schedule.js';
 import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
-import { shardServiceToken } from '../shard.tokens.js';
 import { guardedMethod } from '../../nest/invocation/guarded-method.js';
 import { wrapMethod } from '../../nest/invocation/method-wrapper.js';
 import { missingServiceError, injectService, serviceOf } from '../../nest/tokens/service-property.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import { invoke } from '../../nest/invocation/invoke.js';
+import { shardServiceToken } from '../job.tokens.js';
 
 const DECORATOR = "@Sharded({ group: 'imports', shards: 16 })";
 

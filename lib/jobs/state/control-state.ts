@@ -1,5 +1,5 @@
 /** The state of a job's control log: its schedule override and last removal. */
-import { asciiJson } from '../records/ascii.js';
+import { asciiJson } from '../job-log-store.js';
 
 /** A schedule set with `reschedule`. It takes precedence over the schedules that replicas declare. */
 export interface ScheduleOverride {

@@ -1,6 +1,6 @@
 /** The replicated state machine that derives a job's runs and schedule from its log. */
-import { asciiJson } from '../records/ascii.js';
 import type { JobCause, JobEntry, JobOutcome, JobPlan, RunRequest } from './job-entry.js';
+import { asciiJson } from '../job-log-store.js';
 
 /** The number of finished runs, and of failures, retained per job. */
 export const RETAINED_RUNS = 20;
@@ -259,7 +259,7 @@ export class JobState {
     const id = runId(job, latestMs);
     if (lost === 0 || this.run(id)) return;
     const error = missedText(entry);
-    const note = {
+    const record = {
       id,
       tickMs: latestMs,
       cause: 'cron',
@@ -268,7 +268,7 @@ export class JobState {
       foundBy: by,
       error,
     } as const;
-    this.insert({ ...note, beganMs: atMs, endedMs: atMs, outcome: 'missed' });
+    this.insert({ ...record, beganMs: atMs, endedMs: atMs, outcome: 'missed' });
   }
 
   private enqueue(atMs: number, { order, nextMs }: Entry<'order'>): void {

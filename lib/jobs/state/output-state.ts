@@ -1,6 +1,6 @@
 /** The state of a job's output log: log lines and stack traces of recent runs. */
 import { latestLines, type LogLine } from '../run-log.js';
-import { asciiJson } from '../records/ascii.js';
+import { asciiJson } from '../job-log-store.js';
 
 const MAX_RUNS = 30;
 const PROTECTED_FAILURES = 10;

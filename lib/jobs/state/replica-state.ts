@@ -1,5 +1,5 @@
 /** The state of the heartbeat log: which replicas are live, and which jobs they have. */
-import { asciiJson } from '../records/ascii.js';
+import { asciiJson } from '../job-log-store.js';
 
 /** A replica counts as dead after this long without a heartbeat. */
 export const REPLICA_TTL_MS = 10_000;

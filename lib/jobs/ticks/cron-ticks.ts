@@ -13,6 +13,7 @@ import { cronOptionsOf, systemZone } from './job-plan.js';
 import type { PlanSchedule } from '../state/job-entry.js';
 import { outsideOfRuns } from '../run-scope.js';
 import { TickSeries } from './tick-series.js';
+import { wallNowMs } from '../wall-clock.js';
 
 /** Returns the first tick after a time, or undefined if there is none. */
 export type TickFinder = (afterMs: number) => number | undefined;
@@ -27,6 +28,8 @@ type CronSchedule = Extract<Schedule, { kind: 'cron' }>;
 /** Bounds the caches, because patterns can change at run time. */
 const MAX_SERIES = 1_000;
 const MAX_CACHED_TICKS = 64;
+/** A call that fires later than this is not attributed to its tick. */
+const MAX_LAG_MS = 60_000;
 
 /**
  * Computes ticks with the same `cron` package that fires them, so that both agree on pattern syntax, time zones and
@@ -60,6 +63,22 @@ export class CronTicks {
       return atMs <= nowMs && nowMs - atMs <= lookBackMs ? atMs : undefined;
     }
     return this.seriesOf(time).latest(nowMs, lookBackMs);
+  }
+
+  /** The tick that a scheduled call is running for; undefined if it is not known. */
+  currentTick({
+    schedule,
+    site,
+  }: {
+    readonly schedule: Schedule;
+    readonly site: string;
+  }): number | undefined {
+    try {
+      return schedule.kind === 'cron' ? this.latest(schedule, site, wallNowMs(), MAX_LAG_MS) : undefined;
+    } catch {
+      // called directly, without a scheduler
+      return undefined;
+    }
   }
 
   /** The ticks of a stored schedule; none if it is not a cron schedule that this process can evaluate. */

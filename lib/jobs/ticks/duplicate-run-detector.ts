@@ -2,12 +2,9 @@
 import type { Clock } from '../../common/clock.js';
 import type { CronTicks } from './cron-ticks.js';
 import type { Schedule, ScheduledCall } from '../../nest/internals/schedule.js';
-import { wallNowMs } from '../wall-clock.js';
 
 /** If the tick is unknown, cron runs within this time count as the same tick. */
 const ONE_TICK_MS = 500;
-/** A cron job that fires later than this is not recognised as a second run. */
-const LOOK_BACK_MS = 60_000;
 
 /** The monotonic start time of a run, and its wall-clock tick. */
 interface Run {
@@ -47,20 +44,10 @@ export class DuplicateRunDetector {
     const runs = this.lastRuns.get(guard) ?? new Map<unknown, Run>();
     this.lastRuns.set(guard, runs);
     const before = runs.get(constructor);
-    const tickMs = schedule.kind === 'cron' ? this.tickOf(schedule, site) : undefined;
-    const run = { atMs: this.clock.now(), tickMs };
+    const run = { atMs: this.clock.now(), tickMs: this.ticks.currentTick({ schedule, site }) };
     if (before && isSame(schedule, before, run)) return true;
     runs.set(constructor, run);
     return false;
-  }
-
-  private tickOf(schedule: Extract<Schedule, { kind: 'cron' }>, site: string): number | undefined {
-    try {
-      return this.ticks.latest(schedule, site, wallNowMs(), LOOK_BACK_MS);
-    } catch {
-      // called directly, without a scheduler
-      return undefined;
-    }
   }
 }
 

@@ -14,6 +14,7 @@ import type { JobRegistry } from '../registry/job-registry.js';
 import type { RunRequest, JobPlan } from '../state/job-entry.js';
 import type { TickSettings } from './tick-settings.js';
 import { wallNowMs } from '../wall-clock.js';
+import { backoffMs } from '../../common/backoff.js';
 
 /** One call of a job that runs once per tick. */
 export interface TickCall extends ScheduledCall {
@@ -34,7 +35,7 @@ interface TickRun extends ClaimedRun {
 
 /** Failed claims are retried for this long, so that a brief outage loses no tick. */
 const CLAIM_TIMEOUT_MS = 10_000;
-const FIRST_BACKOFF_MS = 100;
+const CLAIM_BACKOFF = { initialMs: 100, maxMs: CLAIM_TIMEOUT_MS };
 const CLOSING = 'the application is closing';
 /** The limit on remote runs monitored for crashes. Further ones are left to other replicas. */
 const MAX_WATCHED = 1_000;
@@ -155,7 +156,7 @@ export class TickRunner {
     const deadlineMs = clock.now() + Math.min(CLAIM_TIMEOUT_MS, timeLeft(call, tickMs));
     let hasUnknownOutcome = false;
     let isLast = false;
-    for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs *= 2) {
+    for (let retries = 0; ; retries++) {
       try {
         const options = {
           wait: 0,
@@ -180,8 +181,9 @@ export class TickRunner {
       }
       const end = hasUnknownOutcome ? work.over : work.closing;
       const leftMs = deadlineMs - clock.now();
-      isLast = leftMs <= backoffMs;
-      await pause(clock, this.runner.spread(Math.min(backoffMs, leftMs)), end);
+      const delayMs = backoffMs(CLAIM_BACKOFF, retries);
+      isLast = leftMs <= delayMs;
+      await pause(clock, this.runner.spread(Math.min(delayMs, leftMs)), end);
       if (end.aborted) return { why: CLOSING };
     }
   }
@@ -256,7 +258,7 @@ export class TickRunner {
     this.watched++;
     const { clock, work } = this.runner;
     const key = tickKey(call.settings.job, tickMs);
-    const maxGraceMs = Math.max(FIRST_BACKOFF_MS, call.settings.ttlMs / 10);
+    const maxGraceMs = Math.max(CLAIM_BACKOFF.initialMs, call.settings.ttlMs / 10);
     try {
       for (let leftMs = runsForMs; ;) {
         // add jitter, because all monitoring replicas see the same expiry

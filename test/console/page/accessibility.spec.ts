@@ -3,17 +3,17 @@ import { createRequire } from 'node:module';
 import { describe, expect, it } from '@jest/globals';
 import type { AxeResults } from 'axe-core';
 import type { Page } from 'playwright-core';
-import { calm, deadLetters, failedRun, locks, troubled } from './sample-data.js';
-import type { Stage } from './stub-server.js';
+import { healthy, deadLetters, failedRun, locks, degraded } from './sample-data.js';
+import type { StubServer } from './stub-server.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
-const prepare = (stage: Stage): void => {
-  stage.locks = locks;
-  stage.run = failedRun;
-  stage.deadLetters = deadLetters;
-  stage.runs = troubled.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
+const prepare = (stub: StubServer): void => {
+  stub.locks = locks;
+  stub.run = failedRun;
+  stub.deadLetters = deadLetters;
+  stub.runs = degraded.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
 };
 const WIDE = { width: 1280, height: 900 };
 const PHONE = { width: 360, height: 740 };
@@ -37,7 +37,7 @@ describe('The console', () => {
     ['on a phone by day', 'light', PHONE],
     ['on a phone by night', 'dark', PHONE],
   ] as const)('has no accessibility violations %s', async (_when, colorScheme, viewport) => {
-    const { page, stage } = await visit(troubled, {
+    const { page, stub } = await visit(degraded, {
       prepare,
       colorScheme,
       viewport,
@@ -55,7 +55,7 @@ describe('The console', () => {
     expect(await barriers(page)).toEqual([]);
 
     await page.keyboard.press('Escape');
-    stage.show({ ...troubled, stale: {} });
+    stub.show({ ...degraded, stale: {} });
     await page
       .getByRole('link', { name: /^Failed/ })
       .first()
@@ -65,7 +65,7 @@ describe('The console', () => {
   });
 
   it('follows the system colour scheme', async () => {
-    const { page } = await visit(calm);
+    const { page } = await visit(healthy);
     const ground = (): Promise<string> =>
       page.evaluate('getComputedStyle(document.documentElement).backgroundColor');
 
@@ -76,7 +76,7 @@ describe('The console', () => {
   });
 
   it.each([320, 360, 600, 900, 1_280])('does not overflow a window of %i pixels', async (width) => {
-    const { page } = await visit(troubled, { prepare, viewport: { width, height: 800 } });
+    const { page } = await visit(degraded, { prepare, viewport: { width, height: 800 } });
     await page.getByText('seat:018').waitFor();
     await page.getByRole('button', { name: 'Runs of Invoices.send' }).click();
     await page.getByText('connect ETIMEDOUT').first().waitFor();
@@ -85,7 +85,7 @@ describe('The console', () => {
   });
 
   it('is usable with only a keyboard', async () => {
-    const { page, stage } = await visit(calm, { prepare });
+    const { page, stub } = await visit(healthy, { prepare });
     await page.getByText('seat:018').waitFor();
 
     const focused = page.locator(':focus');
@@ -112,11 +112,11 @@ describe('The console', () => {
     await page.keyboard.press('Enter');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
     expect(await focused.getAttribute('aria-label')).toBe('Release…: seat:002');
-    expect(stage.actions).toHaveLength(1);
+    expect(stub.actions).toHaveLength(1);
   });
 
   it('respects prefers-reduced-motion', async () => {
-    const { page } = await visit(calm, { reducedMotion: 'reduce' });
+    const { page } = await visit(healthy, { reducedMotion: 'reduce' });
     await page.getByRole('button', { name: 'Runs of Stock.import' }).waitFor();
     expect(await page.evaluate('document.getAnimations().length')).toBe(0);
     await page.emulateMedia({ reducedMotion: 'no-preference' });

@@ -71,11 +71,11 @@ async function start(
   const [locks, jobs, queues] = [app.get(LockService), app.get(JobService), app.get(QueueService)];
   await until(async () => (await jobs.list())[0]?.replicas.length === 1, 'the job is registered');
 
-  const ledger = new JobLogClient(runnerOf(locks).server);
-  await ledger.add(REMOVED_JOB, { type: 'plan', plan: { job: REMOVED_JOB, pattern: '0 3 * * *' } });
+  const logs = new JobLogClient(runnerOf(locks).server);
+  await logs.add(REMOVED_JOB, { type: 'plan', plan: { job: REMOVED_JOB, pattern: '0 3 * * *' } });
   const tickMs = Math.floor(Date.now() / 1_000 - 3_600) * 1_000;
   const missed = { id: runId(JOB, tickMs), tickMs, cause: 'cron', attempt: 1 } as const;
-  await ledger.add(JOB, {
+  await logs.add(JOB, {
     type: 'late',
     order: missed,
     replica: '',

@@ -1,38 +1,38 @@
 import { describe, expect, it } from '@jest/globals';
 import { until } from '../../support/until.js';
-import { calm, troubled } from './sample-data.js';
+import { healthy, degraded } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
 describe('the console page', () => {
   it('shows a lost connection and reconnects', async () => {
-    const { page, stage } = await visit(calm, { fails: true });
+    const { page, stub } = await visit(healthy, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
-    stage.refuse = 503;
-    stage.hangUp();
+    stub.refuse = 503;
+    stub.hangUp();
     await page.getByText('The connection to the console was lost.').waitFor();
     await page.getByText('The console returned an error (503).').waitFor();
     // the previous data stays visible
     await page.getByRole('region', { name: 'Jobs' }).waitFor();
 
-    stage.refuse = undefined;
-    stage.show(troubled);
+    stub.refuse = undefined;
+    stub.show(degraded);
     await page.getByRole('heading', { name: '1 missed run' }).waitFor();
     await page.getByText('live', { exact: true }).waitFor();
   });
 
   it('reconnects with exponential backoff, or at once on demand', async () => {
-    const { page, stage } = await visit(calm, { fails: true });
+    const { page, stub } = await visit(healthy, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
-    stage.refuse = 503;
-    stage.hangUp();
-    await until(() => stage.asked('state') >= 4, 'three attempts');
+    stub.refuse = 503;
+    stub.hangUp();
+    await until(() => stub.requestCount('state') >= 4, 'three attempts');
     await page.getByText(/Retrying in [3-9] s\./).waitFor();
 
-    stage.refuse = undefined;
+    stub.refuse = undefined;
     await page.getByRole('button', { name: 'Retry now' }).click();
     await page.getByText('live', { exact: true }).waitFor();
   });
@@ -41,17 +41,17 @@ describe('the console page', () => {
     [401, 'You are not signed in, or your session has expired. Sign in and reload this page.'],
     [403, 'You do not have access to this console.'],
   ])('explains HTTP status %i', async (status, says) => {
-    const { page, stage } = await visit(calm, { fails: true });
+    const { page, stub } = await visit(healthy, { fails: true });
     await page.getByText('live', { exact: true }).waitFor();
 
-    stage.refuse = status;
-    stage.hangUp();
+    stub.refuse = status;
+    stub.hangUp();
     await page.getByText(says).waitFor();
   });
 
   it('disconnects while hidden', async () => {
-    const { page, stage } = await visit(calm);
-    await until(() => stage.audience === 1, 'a listener');
+    const { page, stub } = await visit(healthy);
+    await until(() => stub.viewerCount === 1, 'a listener');
 
     // an automated browser reports all tabs as visible
     const look = (isHidden: boolean): Promise<unknown> =>
@@ -60,11 +60,11 @@ describe('the console page', () => {
          document.dispatchEvent(new Event('visibilitychange'))`,
       );
     await look(true);
-    await until(() => stage.audience === 0, 'no listener');
-    const asked = stage.asked('state');
+    await until(() => stub.viewerCount === 0, 'no listener');
+    const requestCount = stub.requestCount('state');
 
     await look(false);
-    await until(() => stage.audience === 1, 'a listener again');
-    expect(stage.asked('state')).toBe(asked + 1);
+    await until(() => stub.viewerCount === 1, 'a listener again');
+    expect(stub.requestCount('state')).toBe(requestCount + 1);
   });
 });

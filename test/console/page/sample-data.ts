@@ -109,7 +109,7 @@ const jobs: readonly JobRow[] = [
 ];
 
 /** A healthy shop application. */
-export const calm: ConsoleState = {
+export const healthy: ConsoleState = {
   atMs: AT_MS,
   title: 'shop · production',
   write: true,
@@ -239,10 +239,10 @@ export const deadLetters: readonly DeadLetterRow[] = [
 ];
 
 /** The same application with many failures. */
-export const troubled: ConsoleState = {
-  ...calm,
+export const degraded: ConsoleState = {
+  ...healthy,
   servers: [
-    ...calm.servers,
+    ...healthy.servers,
     { node: 'redis-2:6379', role: 'replica', isUp: false, error: 'connect ECONNREFUSED 10.2.0.14:6379' },
   ],
   replicas: [
@@ -263,7 +263,7 @@ export const troubled: ConsoleState = {
   ],
   missed,
   jobs: jobs.map((job) => (job.job === failedRun.job ? { ...job, pending: [retry] } : job)),
-  leaders: [...(calm.leaders ?? []), { group: 'exchange-rates', candidates: 2 }],
+  leaders: [...(healthy.leaders ?? []), { group: 'exchange-rates', candidates: 2 }],
   shards: [
     {
       group: 'mailboxes',

@@ -10,8 +10,8 @@ import type { ConsoleState } from '../../../lib/console/state.js';
 import { buildPage } from '../../../scripts/page.mjs';
 import { root, script } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/apps/browser.js';
-import { AT_MS, calm, failedRun, locks, troubled } from './sample-data.js';
-import { Stage } from './stub-server.js';
+import { AT_MS, healthy, failedRun, locks, degraded } from './sample-data.js';
+import { StubServer } from './stub-server.js';
 
 const FOLDER = join(root, 'docs/images');
 const LIMIT_BYTES = 150_000;
@@ -48,23 +48,23 @@ interface Shot {
 const SHOTS: readonly Shot[] = [
   {
     name: 'console',
-    state: troubled,
+    state: degraded,
     options: { viewport: { width: 1_200, height: 1_000 }, colorScheme: 'light' },
   },
   {
     name: 'console-night',
-    state: calm,
+    state: healthy,
     options: { viewport: { width: 1_200, height: 1_000 }, colorScheme: 'dark' },
   },
   {
     name: 'console-locks',
-    state: calm,
+    state: healthy,
     options: { viewport: { width: 1_200, height: 640 }, colorScheme: 'light' },
     arrange: (page) => page.evaluate(`document.getElementById('locks').scrollIntoView()`),
   },
   {
     name: 'console-run',
-    state: troubled,
+    state: degraded,
     options: { viewport: { width: 1_200, height: 860 }, colorScheme: 'light' },
     arrange: async (page) => {
       await page.goto(`${page.url()}#run=${encodeURIComponent(failedRun.id)}`);
@@ -73,7 +73,7 @@ const SHOTS: readonly Shot[] = [
   },
   {
     name: 'console-phone',
-    state: troubled,
+    state: degraded,
     options: { viewport: { width: 390, height: 844 }, deviceScaleFactor: 1.5, colorScheme: 'light' },
   },
 ];
@@ -83,15 +83,15 @@ async function take(
   folder: string,
   { name, state, options, arrange }: Shot,
 ): Promise<void> {
-  await using stage = await Stage.open(folder, state);
-  stage.locks = locks;
-  stage.run = failedRun;
+  await using stub = await StubServer.open(folder, state);
+  stub.locks = locks;
+  stub.run = failedRun;
   const context = await browser.newContext({ ...options, reducedMotion: 'reduce' });
   const page = await context.newPage();
   await page.clock.setFixedTime(AT_MS);
-  await page.goto(stage.url);
+  await page.goto(stub.url);
   await page.getByText('live', { exact: true }).waitFor();
-  for (const past of lastMinute(state)) stage.show(past);
+  for (const past of lastMinute(state)) stub.show(past);
   await page.getByText('seat:001').waitFor();
   await page.waitForFunction(
     `document.querySelector('.trail path')?.getAttribute('d').split('L').length >= 60`,

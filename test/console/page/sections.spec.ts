@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import type { ConsoleState } from '../../../lib/console/state.js';
 import { until } from '../../support/until.js';
-import { AT_MS, calm, locks, troubled } from './sample-data.js';
+import { AT_MS, healthy, locks, degraded } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
@@ -14,20 +14,20 @@ const textOf = async (page: Page, name: string): Promise<string> =>
 
 describe('the console page', () => {
   it('shows missed runs first, until they are resolved', async () => {
-    const { page, stage } = await visit(troubled);
+    const { page, stub } = await visit(degraded);
 
     const missed = part(page, '1 missed run');
     await missed.waitFor();
     expect(await missed.innerText()).toMatch(/Reports\.nightly\s+was due 6 h ago\s+2 Mar 2026/);
     expect(await page.getByRole('heading', { level: 2 }).first().innerText()).toContain('1 missed run');
 
-    stage.show(calm);
+    stub.show(healthy);
     await page.getByRole('heading', { name: 'No missed runs.' }).waitFor();
   });
 
   it('keeps "Run now" beside the job when a reason is shown, and banner styles out of the run list', async () => {
-    const runs = troubled.jobs?.flatMap((job) => job.runs) ?? [];
-    const { page } = await visit(troubled, { prepare: (stage) => (stage.runs = runs) });
+    const runs = degraded.jobs?.flatMap((job) => job.runs) ?? [];
+    const { page } = await visit(degraded, { prepare: (stub) => (stub.runs = runs) });
     const button = await page.getByRole('button', { name: /^Run now/ }).boundingBox();
     await page.getByRole('button', { name: 'Runs of Reports.nightly' }).click();
     const missed = await page.locator('.outcome.missed').boundingBox();
@@ -36,19 +36,19 @@ describe('the console page', () => {
   });
 
   it('marks stale data, and neither reassures nor offers to run a job', async () => {
-    const { page, stage } = await visit({ ...calm, stale: { sinceMs: AT_MS - 180_000 } });
+    const { page, stub } = await visit({ ...healthy, stale: { sinceMs: AT_MS - 180_000 } });
     const run = page.getByRole('button', { name: 'Run…: Carts.sweep' });
     expect(await run.isDisabled()).toBe(true);
     expect(await textOf(page, 'This data is stale')).toContain('Last updated 3 min ago.');
     expect(await page.getByText(/^(live|No missed runs\.)$/).count()).toBe(0);
 
-    stage.show(calm);
+    stub.show(healthy);
     await page.getByText('No missed runs.').waitFor();
     expect(await run.isDisabled()).toBe(false);
   });
 
   it('lists warnings and counts them in its title', async () => {
-    const { page, stage } = await visit(troubled);
+    const { page, stub } = await visit(degraded);
 
     await page.getByText('exchange-rates has no leader').waitFor();
     for (const concern of [
@@ -60,12 +60,12 @@ describe('the console page', () => {
       expect(await page.getByText(concern).count()).toBe(1);
     expect(await page.title()).toBe('(6) shop · production');
 
-    stage.show(calm);
+    stub.show(healthy);
     await until(async () => (await page.title()) === 'shop · production', 'a title without a number');
   });
 
   it('shows live replicas with their version and uptime', async () => {
-    const { page } = await visit(troubled);
+    const { page } = await visit(degraded);
 
     const replicas = await textOf(page, 'Replicas');
     expect(replicas).toContain('3 alive, 2 versions');
@@ -75,7 +75,7 @@ describe('the console page', () => {
   });
 
   it('shows server health', async () => {
-    const { page } = await visit(troubled);
+    const { page } = await visit(degraded);
 
     const servers = await textOf(page, 'Servers');
     expect(servers).toContain('2 of 3 up');
@@ -84,8 +84,8 @@ describe('the console page', () => {
   });
 
   it('shows jobs with a readable schedule, next tick and run outcomes', async () => {
-    const runs = troubled.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
-    const { page } = await visit(troubled, { prepare: (stage) => (stage.runs = runs) });
+    const runs = degraded.jobs?.flatMap((job) => [...job.runs].reverse()) ?? [];
+    const { page } = await visit(degraded, { prepare: (stub) => (stub.runs = runs) });
 
     const jobs = await textOf(page, 'Jobs');
     expect(jobs).toContain('Reports.nightly At 04:00, Europe/Berlin in 16 h');
@@ -99,7 +99,7 @@ describe('the console page', () => {
   });
 
   it('shows each leader with its tenure and term', async () => {
-    const { page } = await visit(troubled);
+    const { page } = await visit(degraded);
 
     const leaders = await textOf(page, 'Leaders');
     expect(leaders).toContain('prices 2 on standby B shop-7d9f8-qm8vt:1 for 3 days, term 1041');
@@ -107,7 +107,7 @@ describe('the console page', () => {
   });
 
   it('shows a shard map and the count per owner', async () => {
-    const { page } = await visit(troubled);
+    const { page } = await visit(degraded);
 
     const shards = await textOf(page, 'Shards');
     expect(shards).toContain('A A A A A A A A B B B B B B B B C C C C C C – –');
@@ -115,7 +115,7 @@ describe('the console page', () => {
   });
 
   it('shows the lengths of queues, and how long the oldest message waits', async () => {
-    const { page } = await visit(troubled);
+    const { page } = await visit(degraded);
 
     const queues = await textOf(page, 'Queues');
     expect(queues).toContain('mail oldest waiting for 26 min 4,210 waiting 4 in flight 18 delayed 37 dead');
@@ -123,7 +123,7 @@ describe('the console page', () => {
   });
 
   it('hides unused sections', async () => {
-    const { atMs, title, write, servers, locks: sums, problems } = calm;
+    const { atMs, title, write, servers, locks: sums, problems } = healthy;
     const { page } = await visit({ atMs, title, write, servers, locks: sums, problems });
 
     await part(page, 'Servers').waitFor();
@@ -132,7 +132,7 @@ describe('the console page', () => {
   });
 
   it('updates relative times, with the exact time as a tooltip', async () => {
-    const { page } = await visit(calm);
+    const { page } = await visit(healthy);
 
     const since = part(page, 'Queues').locator('time').first();
     const first = Number.parseInt(await since.innerText(), 10);
@@ -141,7 +141,10 @@ describe('the console page', () => {
   });
 
   it('reports read errors and shows the remaining data', async () => {
-    const { page } = await visit({ ...calm, problems: ['The queues could not be read: it took too long.'] });
+    const { page } = await visit({
+      ...healthy,
+      problems: ['The queues could not be read: it took too long.'],
+    });
 
     await page.getByText('The queues could not be read: it took too long.').waitFor();
     await part(page, 'Jobs').waitFor();
@@ -149,10 +152,10 @@ describe('the console page', () => {
 });
 
 describe('the lock list', () => {
-  const prepare = (stage: { locks: typeof locks }): void => void (stage.locks = locks);
+  const prepare = (stub: { locks: typeof locks }): void => void (stub.locks = locks);
 
   it('shows holders, hold times and waiters in order', async () => {
-    const { page } = await visit(calm, { prepare });
+    const { page } = await visit(healthy, { prepare });
 
     const lock = part(page, 'Locks').getByRole('listitem').filter({ hasText: 'seat:002' });
     await lock.waitFor();
@@ -163,13 +166,13 @@ describe('the lock list', () => {
   });
 
   it('shows the age of an old count', async () => {
-    const { page } = await visit({ ...calm, locks: { count: 100_000, waitedFor: 0, ageMs: 180_000 } });
+    const { page } = await visit({ ...healthy, locks: { count: 100_000, waitedFor: 0, ageMs: 180_000 } });
 
     await page.getByText('100,000 in use, counted 3 min ago').waitFor();
   });
 
   it('filters by pattern', async () => {
-    const { page } = await visit(calm, { prepare });
+    const { page } = await visit(healthy, { prepare });
 
     await page.getByRole('searchbox', { name: 'Search locks by key' }).fill('invoice:*');
     await page.getByText('1 found').waitFor();
@@ -184,7 +187,7 @@ describe('the lock list', () => {
   });
 
   it('pages forwards and backwards', async () => {
-    const { page } = await visit(calm, { prepare });
+    const { page } = await visit(healthy, { prepare });
 
     await page.getByText('seat:018').waitFor();
     await page.getByRole('button', { name: 'Next' }).click();
@@ -195,21 +198,21 @@ describe('the lock list', () => {
   });
 
   it('reloads after a key scan, not on every snapshot', async () => {
-    const { page, stage } = await visit(calm, { prepare });
+    const { page, stub } = await visit(healthy, { prepare });
     await page.getByText('seat:018').waitFor();
 
-    stage.locks = locks.filter(({ key }) => key !== 'seat:018');
-    const asked = stage.asked('locks');
+    stub.locks = locks.filter(({ key }) => key !== 'seat:018');
+    const requestCount = stub.requestCount('locks');
     const later = (state: ConsoleState, ms: number): ConsoleState => ({
       ...state,
       atMs: AT_MS + ms,
       locks: { ...state.locks, ageMs: state.locks.ageMs + ms },
     });
-    for (const ms of [1_000, 2_000, 3_000]) stage.show(later(calm, ms));
+    for (const ms of [1_000, 2_000, 3_000]) stub.show(later(healthy, ms));
     await until(async () => (await page.locator('time').count()) > 0, 'a picture');
-    expect(stage.asked('locks')).toBe(asked);
+    expect(stub.requestCount('locks')).toBe(requestCount);
 
-    stage.show({ ...calm, atMs: AT_MS + 4_000 });
+    stub.show({ ...healthy, atMs: AT_MS + 4_000 });
     await until(async () => (await page.getByText('seat:018').count()) === 0, 'a page without that lock');
   });
 });

@@ -22,7 +22,7 @@ const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'";
 
 /** Serves the API of `lib/console/state.ts` with data that the test supplies. */
-export class Stage implements AsyncDisposable {
+export class StubServer implements AsyncDisposable {
   /** The received actions, in order. */
   readonly actions: { readonly action: ConsoleAction; readonly header: unknown }[] = [];
   answer: ConsoleAnswer = { done: true, says: 'It is done.' };
@@ -33,7 +33,7 @@ export class Stage implements AsyncDisposable {
   /** Makes requests fail. */
   refuse: number | undefined;
   /** Receives actions without responding. */
-  isDeaf = false;
+  isUnresponsive = false;
   private readonly requests: string[] = [];
   private readonly listeners = new Set<ServerResponse>();
   private readonly server = createServer((request, response) => void this.serve(request, response));
@@ -44,11 +44,11 @@ export class Stage implements AsyncDisposable {
   ) {}
 
   /** @param folder where the page was built */
-  static async open(folder: string, state: ConsoleState): Promise<Stage> {
-    const stage = new Stage(folder, state);
-    stage.server.listen(0, '127.0.0.1');
-    await once(stage.server, 'listening');
-    return stage;
+  static async open(folder: string, state: ConsoleState): Promise<StubServer> {
+    const stub = new StubServer(folder, state);
+    stub.server.listen(0, '127.0.0.1');
+    await once(stub.server, 'listening');
+    return stub;
   }
 
   get url(): string {
@@ -56,12 +56,12 @@ export class Stage implements AsyncDisposable {
   }
 
   /** Counts the matching requests. */
-  asked(route: string): number {
+  requestCount(route: string): number {
     return this.requests.filter((one) => one === route).length;
   }
 
   /** How many pages are connected. */
-  get audience(): number {
+  get viewerCount(): number {
     return this.listeners.size;
   }
 
@@ -101,7 +101,7 @@ export class Stage implements AsyncDisposable {
     else if (route === 'act' && request.method === 'POST') {
       const action = JSON.parse(await text(request)) as ConsoleAction;
       this.actions.push({ action, header: request.headers['x-interlock-console'] });
-      if (this.isDeaf) response.destroy();
+      if (this.isUnresponsive) response.destroy();
       else json(response, this.answer);
     } else await this.sendFile(response, route || 'index.html');
   }

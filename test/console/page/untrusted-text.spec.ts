@@ -1,17 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ConsoleState, LockRow } from '../../../lib/console/state.js';
-import { calm, locks, troubled } from './sample-data.js';
+import { healthy, locks, degraded } from './sample-data.js';
 import { useBrowser, visit } from './visit.js';
 
 useBrowser();
 
 const HOSTILE = '<img src=x onerror=alert(1)>';
 /** Fields that control rendering and are not displayed. */
-const MEANINGS = new Set(['outcome', 'cause']);
+const CONTROL_FIELDS = new Set(['outcome', 'cause']);
 
 /** Replaces every displayed string with the text, numbered to keep it unique. */
 function hostile<T>(value: T, name = '', count = { texts: 0 }): T {
-  if (typeof value === 'string' && !MEANINGS.has(name)) return `${HOSTILE}${count.texts++}` as T;
+  if (typeof value === 'string' && !CONTROL_FIELDS.has(name)) return `${HOSTILE}${count.texts++}` as T;
   if (Array.isArray(value)) return value.map((one: unknown) => hostile(one, name, count)) as T;
   if (typeof value !== 'object' || value === null) return value;
   const entries = Object.entries(value as Record<string, unknown>).map(([key, one]) => [
@@ -48,11 +48,11 @@ function shownTexts({
 
 describe('untrusted text', () => {
   it('is escaped in every field', async () => {
-    const state = hostile({ ...troubled, problems: ['something'] });
+    const state = hostile({ ...degraded, problems: ['something'] });
     const rows: readonly LockRow[] = hostile(locks.slice(0, 4));
     const [job] = state.jobs ?? [];
     const runs = (job?.runs ?? []).map((run) => ({ ...run, job: job?.job ?? '', error: `${HOSTILE}error` }));
-    const { page, stage } = await visit(state, {
+    const { page, stub } = await visit(state, {
       prepare: (it) => {
         it.locks = rows;
         it.runs = runs;
@@ -68,7 +68,7 @@ describe('untrusted text', () => {
     for (const { key, holders } of rows)
       for (const one of [key, ...holders.map(({ replica }) => replica)]) expect(text).toContain(one);
 
-    stage.answer = { done: true, says: `${HOSTILE}answer` };
+    stub.answer = { done: true, says: `${HOSTILE}answer` };
     await page.getByRole('button', { name: `Release…: ${rows[0]?.key}`, exact: true }).click();
     await page.getByRole('button', { name: 'Release lock' }).click();
     await page.getByText(`${HOSTILE}answer`).waitFor();
@@ -79,8 +79,8 @@ describe('untrusted text', () => {
 
   it('is truncated when long, and expands on demand', async () => {
     const job = `Import.${'x'.repeat(300)}.last`;
-    const [first] = calm.jobs ?? [];
-    const { page } = await visit({ ...calm, jobs: first ? [{ ...first, job }] : [] });
+    const [first] = healthy.jobs ?? [];
+    const { page } = await visit({ ...healthy, jobs: first ? [{ ...first, job }] : [] });
 
     const cut = page.getByRole('region', { name: 'Jobs' }).getByTitle('Show full text');
     expect(await cut.innerText()).toMatch(/^Import\.x+…x+\.last$/);

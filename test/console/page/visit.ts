@@ -7,11 +7,11 @@ import type { ConsoleState } from '../../../lib/console/state.js';
 import { root, run } from '../../../scripts/run.mjs';
 import { startBrowser } from '../../support/apps/browser.js';
 import { closeLater } from '../../support/apps/http-app.js';
-import { Stage } from './stub-server.js';
+import { StubServer } from './stub-server.js';
 
 let browser: Browser;
 let folder: string;
-const complaints: string[] = [];
+const browserErrors: string[] = [];
 
 /** Browser errors that are expected when a test makes a request fail. */
 const REFUSED = /Failed to load resource/;
@@ -24,7 +24,7 @@ export function useBrowser(): void {
     browser = await startBrowser();
   });
   // the test's resources are closed by now, pages first
-  afterEach(() => expect(complaints.splice(0)).toEqual([]));
+  afterEach(() => expect(browserErrors.splice(0)).toEqual([]));
   afterAll(async () => {
     await browser.close();
     await rm(folder, { recursive: true });
@@ -42,12 +42,13 @@ export async function visitUrl(url: string, { fails = false, ...options }: Visit
   const page = await context.newPage();
   page.on('console', (message) => {
     if (message.type() !== 'error' && message.type() !== 'warning') return;
-    if (!fails || !REFUSED.test(message.text())) complaints.push(message.text());
+    if (!fails || !REFUSED.test(message.text())) browserErrors.push(message.text());
   });
-  page.on('pageerror', (error) => complaints.push(String(error)));
+  page.on('pageerror', (error) => browserErrors.push(String(error)));
   page.on('request', (request) => {
     const address = request.url();
-    if (!address.startsWith(url) && !address.startsWith('data:')) complaints.push(`It asks for ${address}`);
+    if (!address.startsWith(url) && !address.startsWith('data:'))
+      browserErrors.push(`It asks for ${address}`);
   });
   await page.goto(url);
   return page;
@@ -56,11 +57,11 @@ export async function visitUrl(url: string, { fails = false, ...options }: Visit
 /** Opens the page against a stub server with the given state. */
 export async function visit(
   state: ConsoleState,
-  options: VisitOptions & { readonly prepare?: (stage: Stage) => void } = {},
-): Promise<{ readonly page: Page; readonly stage: Stage }> {
+  options: VisitOptions & { readonly prepare?: (stub: StubServer) => void } = {},
+): Promise<{ readonly page: Page; readonly stub: StubServer }> {
   const { prepare, ...others } = options;
-  const stage = await Stage.open(folder, state);
-  closeLater({ close: () => stage[Symbol.asyncDispose]() });
-  prepare?.(stage);
-  return { stage, page: await visitUrl(stage.url, others) };
+  const stub = await StubServer.open(folder, state);
+  closeLater({ close: () => stub[Symbol.asyncDispose]() });
+  prepare?.(stub);
+  return { stub, page: await visitUrl(stub.url, others) };
 }

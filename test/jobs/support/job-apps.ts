@@ -16,7 +16,7 @@ export class JobApps implements AsyncDisposable {
   private readonly offsetMs: number;
   /** Whether newly started replicas keep records. */
   records = true;
-  private readonly roads = new Map<LeaderApp, { isCut: boolean }>();
+  private readonly connections = new Map<LeaderApp, { isCut: boolean }>();
 
   constructor(date: string) {
     this.wall = new WallClock(Date.parse(date));
@@ -29,18 +29,18 @@ export class JobApps implements AsyncDisposable {
 
   /** @param identity reuses an identity, as a restarted container does */
   async startAs(identity: string | undefined, ...providers: Provider[]): Promise<LeaderApp> {
-    const road = { isCut: false };
+    const connection = { isCut: false };
     const prepare = (nest: INestApplication): void => {
       const backend = Reflect.get(nest.get(LockService), 'backend') as LockBackend;
       const { link } = backend;
-      Object.assign(backend, { link: () => linkBy(link?.call(backend) as MemoryLink, road) });
+      Object.assign(backend, { link: () => partitionable(link?.call(backend) as MemoryLink, connection) });
     };
     const module = { imports: [ScheduleModule.forRoot()], providers };
     const app = await this.apps.start(module, {}, prepare, {
       records: this.records,
       ...(identity && { identity }),
     });
-    this.roads.set(app, road);
+    this.connections.set(app, connection);
     this.holdTimers(app);
     await turns(10);
     return app;
@@ -54,12 +54,12 @@ export class JobApps implements AsyncDisposable {
 
   /** Partitions a replica from the job records, or from the locks too. */
   cut(replica: LeaderApp, what: 'records' | 'all' = 'all'): void {
-    Object.assign(this.roads.get(replica) ?? {}, { isCut: true });
+    Object.assign(this.connections.get(replica) ?? {}, { isCut: true });
     if (what === 'all') replica.backend.plan = () => 'hang';
   }
 
   heal(replica: LeaderApp): void {
-    Object.assign(this.roads.get(replica) ?? {}, { isCut: false });
+    Object.assign(this.connections.get(replica) ?? {}, { isCut: false });
     replica.backend.plan = [];
   }
 
@@ -106,7 +106,7 @@ export class JobApps implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const replica of this.roads.keys()) this.heal(replica);
+    for (const replica of this.connections.keys()) this.heal(replica);
     await this.apps.close();
     this.wall[Symbol.dispose]();
   }
@@ -117,7 +117,7 @@ export function jobsOf({ app }: LeaderApp): JobService {
 }
 
 /** Summarizes a job's runs, oldest first: `03:00:00 cron 1 done`. */
-export async function story(replica: LeaderApp, job: string): Promise<string[]> {
+export async function runHistory(replica: LeaderApp, job: string): Promise<string[]> {
   const runs = await jobsOf(replica).runs(job, { limit: 100 });
   return runs.map(lineOf).reverse();
 }
@@ -127,11 +127,11 @@ function lineOf({ tick, cause, attempt, outcome }: JobRecord): string {
 }
 
 /** Wraps a memory link so that it can be partitioned. */
-function linkBy(link: MemoryLink, road: { readonly isCut: boolean }): MemoryLink {
+function partitionable(link: MemoryLink, connection: { readonly isCut: boolean }): MemoryLink {
   const part: MemoryLink['part'] = (name, make) =>
     new Proxy(link.part(name, make), {
       get: (target, property) => {
-        if (road.isCut) throw new BackendError('the road is cut', 'unknown');
+        if (connection.isCut) throw new BackendError('the connection is cut', 'unknown');
         const value: unknown = Reflect.get(target, property);
         return typeof value === 'function' ? (value.bind(target) as unknown) : value;
       },

@@ -3,7 +3,7 @@
  *
  *     node --import ./scripts/ts.mjs test/jobs/support/job-child.ts <url> <prefix> <name> <skewMs>
  *
- * It tells what happens in lines of JSON; times are those of `process.hrtime`, one clock for the whole machine. It resigns
+ * Prints events as JSON lines, timed by the machine-wide `process.hrtime`. It resigns
  * when it reads a line, and closes at the end of its input.
  */
 import 'reflect-metadata';
@@ -45,7 +45,7 @@ export interface ChildLine {
 
 const watch = new LoopWatch(systemClock);
 
-function tell(what: ChildLine['what'], of: bigint | string = '', lateMs = 0): void {
+function emit(what: ChildLine['what'], of: bigint | string = '', lateMs = 0): void {
   const atNs = process.hrtime.bigint() - BigInt(Math.round(lateMs * 1e6));
   const line: ChildLine = { what, of: String(of), atNs: String(atNs) };
   process.stdout.write(`${JSON.stringify(line)}\n`);
@@ -55,21 +55,21 @@ function tell(what: ChildLine['what'], of: bigint | string = '', lateMs = 0): vo
 class Jobs {
   @OnElected()
   elected({ term, signal }: Leadership): void {
-    tell('elected', term);
+    emit('elected', term);
     // a replica does not act as leader while its event loop is stalled
     const lateMs = (): number => watch.stalledMs(systemClock.now() - 20, systemClock.now());
-    signal.addEventListener('abort', () => tell('over', term, lateMs()));
+    signal.addEventListener('abort', () => emit('over', term, lateMs()));
   }
 
   @OnDeposed()
   deposed({ term }: Leadership): void {
-    tell('deposed', term);
+    emit('deposed', term);
   }
 
   @Cron('* * * * * *')
   @OncePerTick()
   async tick(): Promise<void> {
-    tell('ran', currentLease()?.key ?? '');
+    emit('ran', currentLease()?.key ?? '');
     await sleep(10);
   }
 }
@@ -90,7 +90,7 @@ class Jobs {
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
-tell('ready');
+emit('ready');
 const input = createInterface(process.stdin);
 input.on('line', () => void app.get(LeaderService).resign());
 input.on('close', () => {

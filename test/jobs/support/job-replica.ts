@@ -9,7 +9,7 @@ import type { ChildLine } from './job-child.js';
 const ROOT = join(import.meta.dirname, '../../..');
 
 /** A replica's event, timed by the machine's monotonic clock. */
-export interface Happening extends Omit<ChildLine, 'atNs'> {
+export interface ReplicaEvent extends Omit<ChildLine, 'atNs'> {
   readonly replica: string;
   readonly atMs: number;
 }
@@ -32,7 +32,7 @@ export class JobReplica {
     prefix: string,
     name: string,
     skewMs: number,
-    diary: Happening[],
+    events: ReplicaEvent[],
   ): Promise<JobReplica> {
     const tunnel = await Tunnel.to(redisPort);
     const args = [`redis://127.0.0.1:${tunnel.port}`, prefix, name, String(skewMs)];
@@ -49,7 +49,7 @@ export class JobReplica {
     createInterface(child.stdout).on('line', (text) => {
       const { what, of, atNs } = JSON.parse(text) as ChildLine;
       isReady ||= what === 'ready';
-      diary.push({ replica: name, what, of, atMs: Number(BigInt(atNs)) / 1e6 });
+      events.push({ replica: name, what, of, atMs: Number(BigInt(atNs)) / 1e6 });
     });
     await until(() => isReady, `${name} is ready`);
     return new JobReplica(name, child, tunnel);

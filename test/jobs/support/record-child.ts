@@ -24,7 +24,7 @@ export interface RecordLine {
 }
 
 const [url = '', prefix = ''] = process.argv.slice(2);
-const tell = (line: RecordLine): void => void process.stdout.write(`${JSON.stringify(line)}\n`);
+const emit = (line: RecordLine): void => void process.stdout.write(`${JSON.stringify(line)}\n`);
 
 class Jobs {
   constructor(@Inject(JobService) private readonly jobs: JobService) {}
@@ -57,9 +57,9 @@ class Jobs {
       ...(tick && { tick: tick.toISOString() }),
       ...(attempt && { attempt }),
     };
-    tell({ what: 'began', ...about });
+    emit({ what: 'began', ...about });
     await sleep(ms);
-    tell({ what: 'ended', ...about });
+    emit({ what: 'ended', ...about });
   }
 }
 
@@ -72,7 +72,7 @@ const backend = url.startsWith('redis') ? redis(url) : postgres(url);
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'], abortOnError: false });
-tell({ what: 'ready' });
+emit({ what: 'ready' });
 createInterface(process.stdin).on('close', () => {
   app.close().then(
     () => process.exit(0),

@@ -32,7 +32,7 @@ interface ActionButtonProps {
 }
 
 /** Renders nothing for read-only viewers. */
-export function ActionButton({ action, label: says, target }: ActionButtonProps): JSX.Element | null {
+export function ActionButton({ action, label, target }: ActionButtonProps): JSX.Element | null {
   const ask = useContext(ConfirmContext);
   const isBlocked = useIsBlocked(action);
   if (!ask) return null;
@@ -41,10 +41,10 @@ export function ActionButton({ action, label: says, target }: ActionButtonProps)
       type="button"
       class="step"
       disabled={isBlocked}
-      aria-label={`${says}: ${target}`}
+      aria-label={`${label}: ${target}`}
       onClick={() => ask(action)}
     >
-      {says}
+      {label}
     </button>
   );
 }
