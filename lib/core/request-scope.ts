@@ -15,7 +15,11 @@ export class RequestScope {
   private readonly retained: HeldLease[] = [];
   private holds: Map<object, Map<string, HeldLock>> | undefined;
 
-  constructor(readonly outer?: RequestScope) {}
+  /** @param signal aborts when the work is abandoned, which cancels the lock waits inside this scope */
+  constructor(
+    readonly outer?: RequestScope,
+    readonly signal: AbortSignal | undefined = outer?.signal,
+  ) {}
 
   get isOpen(): boolean {
     return this.pending > 0;

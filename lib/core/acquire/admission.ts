@@ -38,17 +38,23 @@ export class Admission {
     assertModeSupported(this.backend, options);
     assertHandoffSupported(this.backend, options.turnsMs);
     const enclosing = limitedLeases();
-    if (enclosing.length === 0) return this.obtainTraced(wanted, options);
-    return this.obtainWithin(enclosing, wanted, options);
+    const abandoned = options.lasting ? undefined : findRequestScope()?.signal;
+    if (enclosing.length === 0 && !abandoned) return this.obtainTraced(wanted, options);
+    return this.obtainWithin(enclosing, abandoned, wanted, options);
   }
 
-  /** Inside a leadership term or an `atMost` limit, both the wait and the new lease abort when that ends. */
+  /**
+   * Inside a leadership term or an `atMost` limit, both the wait and the new lease abort when that ends. An abandoned
+   * request scope cancels only the wait.
+   */
   private async obtainWithin(
     enclosing: readonly HeldLease[],
+    abandoned: AbortSignal | undefined,
     wanted: KeyList,
     options: ResolvedLockOptions,
   ): Promise<AcquireReply> {
     const signals = enclosing.map(({ signal }) => signal);
+    if (abandoned) signals.push(abandoned);
     // Limits that have already ended are ignored, so that cleanup code can still lock.
     const ends = signals.filter(({ aborted }) => !aborted);
     const combined = new CombinedSignal(options.signal ? [options.signal, ...ends] : ends);
