@@ -38,5 +38,7 @@ export function within<T>(clock: Clock, limitMs: number, work: Promise<T>): Prom
 
 /** Sleeps and, unlike {@link pause}, keeps the process alive. */
 export function sleep(clock: Clock, ms: number): Promise<void> {
-  return new Promise((resolve) => void clock.setTimer(resolve, ms));
+  return new Promise((resolve) => {
+    clock.setTimer(resolve, ms);
+  });
 }

@@ -12,10 +12,6 @@ export const requestStorage = (shared[REQUESTS] ??= new AsyncLocalStorage<unknow
 /** The lock scope around a caller, shared in the same way. */
 export const scopeStorage = (shared[SHARED] ??= new AsyncLocalStorage<unknown>());
 
-export function outsideOfScopes(tell: () => void): void {
-  detached(tell);
-}
-
 /**
  * Runs `fn` outside the caller's locks and request scope, so that it waits for a key like any other caller. Use it for
  * shared queues, event listeners and other work that the holder does not await. Other async context is preserved.

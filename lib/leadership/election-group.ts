@@ -2,7 +2,7 @@
 import { forgetAbort, onceAborted } from '../common/abort.js';
 import { errorMessage } from '../common/errors.js';
 import { RootClock } from '../common/root-clock.js';
-import { outsideOfScopes } from '../core/scope-storage.js';
+import { detached } from '../core/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
 import { LeaderWatcher, type Leader } from './leader-watcher.js';
 import { parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
@@ -77,8 +77,7 @@ export class ElectionGroup implements ElectionCallbacks {
   /** Replays `elected` to a listener that registered during a term. */
   catchUp(listener: ElectionListener): void {
     const term = this.candidate?.term;
-    if (term && listener.when === 'elected')
-      outsideOfScopes(() => void term.run(() => this.call(listener, term)));
+    if (term && listener.when === 'elected') detached(() => void term.run(() => this.call(listener, term)));
   }
 
   async elected(term: Term): Promise<void> {

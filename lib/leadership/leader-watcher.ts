@@ -3,7 +3,7 @@ import { Observable, type Subscriber } from 'rxjs';
 import type { LockSnapshot } from '../spi/lock-backend.js';
 import type { Clock, Timer } from '../common/clock.js';
 import type { LeaderInfo } from '../common/errors.js';
-import { outsideOfScopes } from '../core/scope-storage.js';
+import { detached } from '../core/scope-storage.js';
 import { leaderKey, parseLeaderOwner } from './leadership-settings.js';
 import { serializable } from '../common/serializable.js';
 
@@ -98,7 +98,7 @@ export class LeaderWatcher {
     const hasChanged = !before || before.leader?.term !== leader?.term;
     // copied, because a subscriber added during the loop gets the value on subscription
     const subscribers = [...this.subscribers];
-    outsideOfScopes(() => {
+    detached(() => {
       for (const subscriber of subscribers) {
         if (this.awaitingFirstValue.delete(subscriber) || hasChanged) subscriber.next(leader);
       }

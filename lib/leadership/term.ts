@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../common/clock.js';
 import { isInScopeOf } from '../core/context.js';
 import { NotLeaderError, type LockError } from '../common/errors.js';
 import type { HeldLease, Lease } from '../core/lease/lease.js';
-import { outsideOfScopes } from '../core/scope-storage.js';
+import { detached } from '../core/scope-storage.js';
 import { settledWithin } from '../common/timeouts.js';
 import type { ResolvedElection } from './leadership-settings.js';
 
@@ -79,7 +79,7 @@ export class Term implements Leadership {
 
   /** Idempotent. */
   end(reason: LockError): void {
-    outsideOfScopes(() => this.ending.abort(reason));
+    detached(() => this.ending.abort(reason));
   }
 
   /** Runs the body in the scope of the term's lease. Stepping down waits for it, up to a timeout. */

@@ -134,9 +134,9 @@ describe('the health of locks', () => {
 
 describe('health check caching', () => {
   it.each<[string, LockHealth['status'], () => Promise<readonly NodeHealth[]>]>([
-    ['is well', 'up', () => Promise.resolve([up('a')])],
+    ['is healthy', 'up', () => Promise.resolve([up('a')])],
     ['refuses', 'down', () => Promise.reject(new Error('connection refused'))],
-    ['is silent', 'down', () => new Promise(() => {})],
+    ['is unresponsive', 'down', () => new Promise(() => {})],
   ])(
     'a thousand checks per second send at most one query per period to a server that %s',
     async (_, status, answer) => {

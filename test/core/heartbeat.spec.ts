@@ -114,7 +114,7 @@ describe('heartbeats', () => {
   it.each([
     ['nothing', undefined],
     ['too little', []],
-    ['rubbish', 'yes'],
+    ['malformed', 'yes'],
   ])('fall back to individual retries if the response is %s', async (_, answer) => {
     const rig = new Rig();
     const lease = await got(rig.replica().locks.tryAcquire('k'));

@@ -191,7 +191,7 @@ const SCENARIOS: Record<string, Scenario> = {
     await fixture.release(await rival);
   },
 
-  'a lock that is taken away': async (fixture) => {
+  'an evicted lock': async (fixture) => {
     const { subject, them } = fixture;
     const lease = await fixture.acquire(subject, 'k');
     // An evicted holder learns of it slightly later, so that overlap is not a violation.
