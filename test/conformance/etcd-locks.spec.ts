@@ -7,24 +7,24 @@ import { FaultProxy } from '../support/network/fault-proxy.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: EtcdServer;
-let wire: FaultProxy;
+let proxy: FaultProxy;
 
 describeLocks('etcd', {
   open: async () => {
     server = await EtcdServer.start();
-    wire = await FaultProxy.to(server.port, Math.random, EtcdProxyConnection);
+    proxy = await FaultProxy.to(server.port, Math.random, EtcdProxyConnection);
   },
   close: async () => {
     // Killed processes must leave nothing either.
     assert.deepEqual(await etcdLeftovers(server), []);
-    await wire.stop();
+    await proxy.stop();
     await server.stop();
   },
-  create: () => etcd(`http://127.0.0.1:${wire.port}`),
+  create: () => etcd(`http://127.0.0.1:${proxy.port}`),
   processes: () => ['etcd', server.url],
   // etcd leases last whole seconds and exceed the lock's TTL.
   lateMs: 2_000,
   evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
-  turns: { absent: 'it gives out no fences in advance' },
-  killNotifications: async () => wire.cut(),
+  turns: { absent: 'it cannot reserve fencing tokens' },
+  killNotifications: async () => proxy.cut(),
 });

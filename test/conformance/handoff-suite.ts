@@ -22,7 +22,7 @@ function blockEventLoop(ms: number): void {
 
 /** A server and the backends under test. */
 export interface HandoffFixture {
-  readonly trial: BackendFixture;
+  readonly fixture: BackendFixture;
   make(options?: { readonly lockDelay?: Duration }): LockBackend;
   close(): Promise<void>;
 }
@@ -39,25 +39,25 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       stage = await open();
     });
     beforeEach(() => {
-      key = `trial:${++nth}`;
+      key = `fixture:${++nth}`;
     });
     /** Retried under overload, because a queue entry expires after a second without heartbeats. */
     const scenario = (title: string, body: () => Promise<void>): void =>
       it(title, () =>
         retryOnOverload(async () => {
-          await stage.trial.stopAll();
-          key = `trial:${++nth}`;
+          await stage.fixture.stopAll();
+          key = `fixture:${++nth}`;
           await body();
         }),
       );
-    afterEach(() => stage.trial.stopAll());
+    afterEach(() => stage.fixture.stopAll());
     afterAll(() => stage.close());
 
     async function begin(overrides: Partial<Claim> = {}, options = {}): Promise<[Grant, Place, Claim]> {
-      here = (await stage.trial.start(stage.make(options))).backend;
-      there = (await stage.trial.start(stage.make(options))).backend;
-      const claim = stage.trial.claim({ key, queue: true, ...overrides });
-      return [await granted(here, stage.trial.claim({ key })), await busy(there, claim), claim];
+      here = (await stage.fixture.start(stage.make(options))).backend;
+      there = (await stage.fixture.start(stage.make(options))).backend;
+      const claim = stage.fixture.claim({ key, queue: true, ...overrides });
+      return [await granted(here, stage.fixture.claim({ key })), await busy(there, claim), claim];
     }
 
     /** Releases the lock, waits for the notification, and returns the grant that it carried, if any. */
@@ -71,7 +71,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     const holders = async (): Promise<readonly object[]> => (await here.inspect(key))?.holders ?? [];
     const remainingMs = async (): Promise<number> => (await here.inspect(key))?.holders[0]?.expiresInMs ?? 0;
 
-    scenario('[15] brings the lock with the hint, so that the one who waits sends nothing', async () => {
+    scenario('[15] delivers the grant with the notification, so the waiter sends no request', async () => {
       const [holder, place, claim] = await begin();
       const grant = await release(holder, place);
       expect(grant).toMatchObject({ claim, cameAtMs: expect.any(Number) });
@@ -83,9 +83,9 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
     });
 
     scenario(
-      '[26] has a lease that the waiter counts from its last sign of life, and the server from the release',
+      '[26] starts the lease at the last heartbeat for the waiter, and at the release for the server',
       async () => {
-        const { clock } = stage.trial;
+        const { clock } = stage.fixture;
         const [holder, place, claim] = await begin();
         listenTo(place);
         await sleep(400);
@@ -103,16 +103,19 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       },
     );
 
-    scenario('[26] is asked about when half of its ttl is over since that sign of life', async () => {
-      const [holder, place] = await begin({ ttlMs: SILENCE_MS });
-      await sleep(SILENCE_MS / 2 + 50);
-      expect(await release(holder, place)).toBeUndefined();
-      expect(await holders()).toHaveLength(1);
-      const beforeMs = stage.trial.clock.now();
-      expect(((await place.retry()) as Grant).sentAtMs).toBeGreaterThanOrEqual(beforeMs);
-    });
+    scenario(
+      '[26] makes the waiter confirm the grant if half its TTL has passed since that heartbeat',
+      async () => {
+        const [holder, place] = await begin({ ttlMs: SILENCE_MS });
+        await sleep(SILENCE_MS / 2 + 50);
+        expect(await release(holder, place)).toBeUndefined();
+        expect(await holders()).toHaveLength(1);
+        const beforeMs = stage.fixture.clock.now();
+        expect(((await place.retry()) as Grant).sentAtMs).toBeGreaterThanOrEqual(beforeMs);
+      },
+    );
 
-    scenario('[37] hands nothing to a process that does not hear of it', async () => {
+    scenario('[37] does not hand off to a process that receives no notifications', async () => {
       const [holder] = await begin();
       await there.stop();
       await sleep(100); // let the server notice
@@ -130,29 +133,26 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       expect(((await place.retry()) as Grant).cameAtMs).toBeUndefined();
     });
 
-    scenario('only hints where a lockDelay would be for one who never knew', async () => {
+    scenario('notifies without a handoff if a lockDelay is set', async () => {
       const [holder] = await begin({}, { lockDelay: '1s' });
       await here.release(holder);
       expect(await holders()).toEqual([]);
     });
 
-    scenario(
-      '[37] holds up the next, by one who dies with the message under way, as by any holder that died',
-      async () => {
-        const [holder, dead] = await begin({ ttlMs: 2 * SILENCE_MS });
-        const next = waitFor(here, stage.trial.claim({ key, queue: true }));
-        listenTo(dead);
-        await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
-        await here.release(holder);
-        const fromMs = performance.now();
-        expect((await next).fence).toBeGreaterThan(holder.fence + 1n);
-        expect(performance.now() - fromMs).toBeLessThan(2 * SILENCE_MS + SLACK_MS);
-      },
-    );
+    scenario('[37] treats a waiter that crashes during the handoff as a crashed holder', async () => {
+      const [holder, dead] = await begin({ ttlMs: 2 * SILENCE_MS });
+      const next = waitFor(here, stage.fixture.claim({ key, queue: true }));
+      listenTo(dead);
+      await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
+      await here.release(holder);
+      const fromMs = performance.now();
+      expect((await next).fence).toBeGreaterThan(holder.fence + 1n);
+      expect(performance.now() - fromMs).toBeLessThan(2 * SILENCE_MS + SLACK_MS);
+    });
 
-    scenario('[11] gives a lock back that came for one who had given up', async () => {
+    scenario('[11] releases a lock handed to a waiter that had given up', async () => {
       const [holder, , claim] = await begin();
-      const next = waitFor(here, stage.trial.claim({ key, queue: true }));
+      const next = waitFor(here, stage.fixture.claim({ key, queue: true }));
       await until(async () => (await here.inspect(key))?.waiting === 2, 'both places');
       await here.release(holder);
       expect(await holders()).toMatchObject([{ owner: claim.owner }]);
@@ -160,7 +160,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       expect(await next).toHaveProperty('fence');
     });
 
-    scenario('[27] lasts for its ttl at once, whether it is renewed or not', async () => {
+    scenario('[27] grants the full TTL without a renewal', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       try {
         for (const renew of [true, false]) {
@@ -178,7 +178,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       }
     });
 
-    scenario('[25] stays with one whose work begins by blocking the event loop', async () => {
+    scenario('[25] keeps the lock for a waiter that immediately blocks the event loop', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       const losses: string[] = [];
       waiter.events$.subscribe(({ type }) => type === 'lost' && losses.push(type));
@@ -200,7 +200,7 @@ export function handoffSuite(open: () => Promise<HandoffFixture>): void {
       }
     });
 
-    scenario('[54] counts minHold from when the waiter had it', async () => {
+    scenario('[54] counts minHold from when the waiter received the lock', async () => {
       const [holder, waiter] = [new Locks(stage.make()), new Locks(stage.make())];
       try {
         const first = await holder.acquire(key);

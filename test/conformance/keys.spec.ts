@@ -25,8 +25,8 @@ const TOPOLOGIES: Readonly<Record<string, () => Promise<Running>>> = {
     return { connect: () => redis(server.url), stop: () => server.stop() };
   },
   'a Redis cluster': async () => {
-    const world = await RedisClusterTopology.start();
-    return { connect: () => redis({ cluster: world.nodes }), stop: () => world.stop() };
+    const topology = await RedisClusterTopology.start();
+    return { connect: () => redis({ cluster: topology.nodes }), stop: () => topology.stop() };
   },
   PostgreSQL: async () => {
     const server = await PostgresServer.start();
@@ -39,20 +39,20 @@ const TOPOLOGIES: Readonly<Record<string, () => Promise<Running>>> = {
 };
 
 describe.each(Object.keys(TOPOLOGIES))('very many locks on %s', (name) => {
-  let world: Running;
+  let topology: Running;
   let locks: Locks;
   let other: Locks;
 
   beforeAll(async () => {
-    world = (await TOPOLOGIES[name]?.()) as Running;
-    locks = new Locks(world.connect(), { identity: 'one', callTimeout: '10s' });
-    other = new Locks(world.connect(), { identity: 'two', callTimeout: '10s' });
+    topology = (await TOPOLOGIES[name]?.()) as Running;
+    locks = new Locks(topology.connect(), { identity: 'one', callTimeout: '10s' });
+    other = new Locks(topology.connect(), { identity: 'two', callTimeout: '10s' });
   });
 
   afterAll(async () => {
     await other?.stop();
     await locks?.stop();
-    await world?.stop();
+    await topology?.stop();
   });
 
   it('are listed by key, and bulk inspection matches single inspection', async () => {

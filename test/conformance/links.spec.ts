@@ -21,12 +21,12 @@ async function over<K extends Kind>(
   kind: K,
   work: (link: Extract<ServerLink, { kind: K }>) => Promise<void>,
 ): Promise<void> {
-  const trial = new BackendFixture();
-  await trial.start(backend);
+  const fixture = new BackendFixture();
+  await fixture.start(backend);
   const link = backend.link?.();
   expect(link?.kind).toBe(kind);
   await work(link as Extract<ServerLink, { kind: K }>);
-  await trial.stopAll();
+  await fixture.stopAll();
 }
 
 function mailbox() {
@@ -68,8 +68,8 @@ describe('a server link', () => {
   });
 
   it('runs scripts and receives messages on Redis Cluster', async () => {
-    const world = await RedisClusterTopology.start();
-    await tellByRedis(redis({ cluster: world.nodes })).finally(() => world.stop());
+    const topology = await RedisClusterTopology.start();
+    await tellByRedis(redis({ cluster: topology.nodes })).finally(() => topology.stop());
   });
 
   it('runs statements and receives notifications on PostgreSQL', async () => {

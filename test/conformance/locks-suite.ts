@@ -235,32 +235,32 @@ export function describeLocks(name: string, options: LocksSuiteOptions): void {
 type Scenario = (title: string, body: (fixture: LocksFixture) => Promise<void>) => void;
 
 function basics(scenario: Scenario): void {
-  scenario('[1] a free key is acquired; a try on a held one says null, at once', async (fixture) => {
-    const [one, two] = await pair(fixture);
-    const lease = await one.acquire('k');
-    expect(lease).toMatchObject({ key: 'k', held: true });
-    expect(await two.tryAcquire('k')).toBeNull();
-    expect(await one.tryAcquire('k')).toBeNull();
-    expect((await two.inspect('k'))?.waiting).toBe(0);
-    expect(await lease.release()).toBe(true);
-    expect(await (await two.tryAcquire('k'))?.release()).toBe(true);
-  });
-
   scenario(
-    '[2] after the release the next one gets it at once, of this service or of another',
+    '[1] acquires a free key, and tryAcquire returns null immediately for a held one',
     async (fixture) => {
       const [one, two] = await pair(fixture);
-      for (const locks of [one, two]) {
-        const lease = await one.acquire('k', { ttl: '10s' });
-        const next = timed(() => locks.acquire('k'));
-        await sleep(50);
-        await lease.release();
-        const { tookMs, value } = await next;
-        expect(tookMs).toBeLessThan(50 + SLACK_MS);
-        await value?.release();
-      }
+      const lease = await one.acquire('k');
+      expect(lease).toMatchObject({ key: 'k', held: true });
+      expect(await two.tryAcquire('k')).toBeNull();
+      expect(await one.tryAcquire('k')).toBeNull();
+      expect((await two.inspect('k'))?.waiting).toBe(0);
+      expect(await lease.release()).toBe(true);
+      expect(await (await two.tryAcquire('k'))?.release()).toBe(true);
     },
   );
+
+  scenario('[2] a released key is immediately available to any service', async (fixture) => {
+    const [one, two] = await pair(fixture);
+    for (const locks of [one, two]) {
+      const lease = await one.acquire('k', { ttl: '10s' });
+      const next = timed(() => locks.acquire('k'));
+      await sleep(50);
+      await lease.release();
+      const { tookMs, value } = await next;
+      expect(tookMs).toBeLessThan(50 + SLACK_MS);
+      await value?.release();
+    }
+  });
 
   scenario('[2] different keys never interfere, and keys are case-sensitive', async (fixture) => {
     const [one, two] = await pair(fixture);
@@ -294,7 +294,7 @@ function basics(scenario: Scenario): void {
     await lease.release();
   });
 
-  scenario('[6] of 100 contenders at once never two are inside, and all get in', async (fixture) => {
+  scenario('[6] 100 contenders all acquire the lock, one at a time', async (fixture) => {
     const services = await fixture.all(4);
     let turns = 0;
     const work = Array.from({ length: 100 }, (_, n) =>
@@ -323,21 +323,18 @@ function basics(scenario: Scenario): void {
     }
   });
 
-  scenario(
-    '[8] await using releases once; a second release is harmless, and says the same',
-    async (fixture) => {
-      const { locks, backend } = await fixture.service();
-      let leaked;
-      {
-        await using lease = await locks.acquire('k');
-        leaked = lease;
-      }
-      expect(await leaked.release()).toBe(true);
-      expect(backend.calls.filter(({ method }) => method === 'release')).toHaveLength(1);
-    },
-  );
+  scenario('[8] await using releases once, and a second release returns the same result', async (fixture) => {
+    const { locks, backend } = await fixture.service();
+    let leaked;
+    {
+      await using lease = await locks.acquire('k');
+      leaked = lease;
+    }
+    expect(await leaked.release()).toBe(true);
+    expect(backend.calls.filter(({ method }) => method === 'release')).toHaveLength(1);
+  });
 
-  scenario('[47] fences strictly rise: over release, expiry, eviction and clean-up', async (fixture) => {
+  scenario('[47] fencing tokens increase across release, expiry, eviction and cleanup', async (fixture) => {
     const [one, two] = await pair(fixture);
     let newest = 0n;
     const rises = (lease: Lease): Lease => {
@@ -357,71 +354,66 @@ function basics(scenario: Scenario): void {
 }
 
 function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
-  scenario(
-    '[9] wait is kept, 0 is one try, and a wait without end ends when the key is freed',
-    async (fixture) => {
-      const [one, two] = await pair(fixture);
-      const lease = await one.acquire('k');
-      for (const wait of [0, 30, 300]) {
-        const { tookMs, error } = await timed(() => two.acquire('k', { wait }));
-        expect(error).toBeInstanceOf(LockTimeoutError);
-        expect(tookMs).toBeGreaterThanOrEqual(wait - 2);
-        expect(tookMs).toBeLessThan(wait + SLACK_MS);
-      }
-      const waiter = two.acquire('k', { wait: Infinity });
-      await sleep(2 * TTL_MS);
-      await lease.release();
-      expect(await (await waiter).release()).toBe(true);
-    },
-  );
-
-  scenario('[10] an abort: nothing is sent beforehand, nothing is left after', async (fixture) => {
-    const holder = await fixture.service();
-    const { locks, backend } = await fixture.service();
-    const lease = await holder.locks.acquire('k');
-    const before = backend.calls.length;
-    await expect(locks.acquire('k', { signal: AbortSignal.abort('over') })).rejects.toBe('over');
-    expect(backend.calls).toHaveLength(before);
-    const abort = new AbortController();
-    const aborted = timed(() => locks.acquire('k', { signal: abort.signal, wait: Infinity }));
-    await until(async () => (await holder.locks.inspect('k'))?.waiting === 1, 'the waiter');
-    abort.abort('over');
-    const endMs = performance.now();
-    expect((await aborted).error).toBe('over');
-    expect(performance.now() - endMs).toBeLessThan(SLACK_MS);
-    expect(getEventListeners(abort.signal, 'abort')).toEqual([]);
-    await until(async () => (await holder.locks.inspect('k'))?.waiting === 0, 'the empty line');
+  scenario('[9] honours a finite, zero and infinite wait', async (fixture) => {
+    const [one, two] = await pair(fixture);
+    const lease = await one.acquire('k');
+    for (const wait of [0, 30, 300]) {
+      const { tookMs, error } = await timed(() => two.acquire('k', { wait }));
+      expect(error).toBeInstanceOf(LockTimeoutError);
+      expect(tookMs).toBeGreaterThanOrEqual(wait - 2);
+      expect(tookMs).toBeLessThan(wait + SLACK_MS);
+    }
+    const waiter = two.acquire('k', { wait: Infinity });
+    await sleep(2 * TTL_MS);
     await lease.release();
+    expect(await (await waiter).release()).toBe(true);
   });
 
   scenario(
-    '[11] an abort at the very moment of the grant: held or given back, never orphaned',
+    '[10] an aborted call sends nothing if it has not started, and leaves nothing otherwise',
     async (fixture) => {
-      const holder = await fixture.service({ ttl: '30s' });
-      const { locks } = await fixture.service({ ttl: '30s' });
-      let granted = 0;
-      for (let round = 0; round < 60; round++) {
-        const lease = await holder.locks.acquire('k');
-        const abort = new AbortController();
-        const waiter = timed(() => locks.acquire('k', { signal: abort.signal }));
-        await sleep(3);
-        void lease.release();
-        for (let step = 0; step < round % 30; step++) {
-          if (step % 3 === 0) await immediate();
-          else await Promise.resolve();
-        }
-        abort.abort();
-        const { value } = await waiter;
-        if (value) granted++;
-        await value?.release();
-        const { tookMs } = await timed(() =>
-          fixture.using(holder.locks, 'k', { wait: '5s' }, () => undefined),
-        );
-        expect(tookMs).toBeLessThan(1_000 + SLACK_MS);
-      }
-      expect(granted).toBeLessThan(60);
+      const holder = await fixture.service();
+      const { locks, backend } = await fixture.service();
+      const lease = await holder.locks.acquire('k');
+      const before = backend.calls.length;
+      await expect(locks.acquire('k', { signal: AbortSignal.abort('over') })).rejects.toBe('over');
+      expect(backend.calls).toHaveLength(before);
+      const abort = new AbortController();
+      const aborted = timed(() => locks.acquire('k', { signal: abort.signal, wait: Infinity }));
+      await until(async () => (await holder.locks.inspect('k'))?.waiting === 1, 'the waiter');
+      abort.abort('over');
+      const endMs = performance.now();
+      expect((await aborted).error).toBe('over');
+      expect(performance.now() - endMs).toBeLessThan(SLACK_MS);
+      expect(getEventListeners(abort.signal, 'abort')).toEqual([]);
+      await until(async () => (await holder.locks.inspect('k'))?.waiting === 0, 'the empty line');
+      await lease.release();
     },
   );
+
+  scenario('[11] an abort at the moment of the grant never orphans the lock', async (fixture) => {
+    const holder = await fixture.service({ ttl: '30s' });
+    const { locks } = await fixture.service({ ttl: '30s' });
+    let granted = 0;
+    for (let round = 0; round < 60; round++) {
+      const lease = await holder.locks.acquire('k');
+      const abort = new AbortController();
+      const waiter = timed(() => locks.acquire('k', { signal: abort.signal }));
+      await sleep(3);
+      void lease.release();
+      for (let step = 0; step < round % 30; step++) {
+        if (step % 3 === 0) await immediate();
+        else await Promise.resolve();
+      }
+      abort.abort();
+      const { value } = await waiter;
+      if (value) granted++;
+      await value?.release();
+      const { tookMs } = await timed(() => fixture.using(holder.locks, 'k', { wait: '5s' }, () => undefined));
+      expect(tookMs).toBeLessThan(1_000 + SLACK_MS);
+    }
+    expect(granted).toBeLessThan(60);
+  });
 
   scenario('[12] a release while a waiter is about to listen is not missed', async (fixture) => {
     const [one, two] = await pair(fixture);
@@ -436,7 +428,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
     }
   });
 
-  scenario("[13] one waiter's time-out does not deafen the others", async (fixture) => {
+  scenario("[13] one waiter's timeout does not stop notifications to the others", async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '30s' });
     const others = [two, two, one].map((locks) => timed(() => locks.acquire('k', { wait: '10s' })));
@@ -478,7 +470,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
   }
 
   scenario(
-    '[15] many who wait in one service are one to the server, and a hand-off is O(1) calls',
+    '[15] the waiters of one service share a queue entry, and a handoff takes O(1) calls',
     async (fixture) => {
       const holder = await fixture.service({ ttl: '30s' });
       const { locks, backend } = await fixture.service({ ttl: '30s' });
@@ -501,7 +493,7 @@ function waiting(scenario: Scenario, options: LocksSuiteOptions): void {
   );
 
   scenario(
-    '[16] a holder that falls silent is replaced about at its ttl, without any message',
+    '[16] an unresponsive holder is replaced at about its TTL, without a notification',
     async (fixture) => {
       const dead = await fixture.service();
       const { locks } = await fixture.service();
@@ -559,7 +551,7 @@ function loss(scenario: Scenario): void {
     await Promise.all(work);
   });
 
-  scenario('[21] a key that was taken away: the signal fires within a renewal', async (fixture) => {
+  scenario('[21] the signal of an evicted lock aborts within one renewal', async (fixture) => {
     const [one, two] = await pair(fixture);
     const lease = await one.acquire('k', { ttl: '3s' });
     const { signal } = lease;
@@ -572,7 +564,7 @@ function loss(scenario: Scenario): void {
   });
 
   scenario(
-    '[22] a silent server: the signal fires by the local deadline, before anybody else gets in',
+    '[22] with an unresponsive server, the signal aborts before another client can acquire',
     async (fixture) => {
       const { locks, backend } = await fixture.service();
       const other = await fixture.service();
@@ -652,19 +644,16 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     },
   );
 
-  scenario(
-    '[30] a release after the expiry says false, one whose reply was lost says true',
-    async (fixture) => {
-      const { locks, backend } = await fixture.service();
-      const expired = await locks.acquire('k', { ttl: 100, renew: false });
-      await sleep(150);
-      expect(await expired.release()).toBe(false);
-      const lease = await locks.acquire('k');
-      backend.plan = { method: 'release', call: backend.calls.filter(isRelease).length + 1, fault: 'after' };
-      expect(await lease.release()).toBe(true);
-      expect(await locks.inspect('k')).toBeNull();
-    },
-  );
+  scenario('[30] release returns false after expiry, and true after a lost reply', async (fixture) => {
+    const { locks, backend } = await fixture.service();
+    const expired = await locks.acquire('k', { ttl: 100, renew: false });
+    await sleep(150);
+    expect(await expired.release()).toBe(false);
+    const lease = await locks.acquire('k');
+    backend.plan = { method: 'release', call: backend.calls.filter(isRelease).length + 1, fault: 'after' };
+    expect(await lease.release()).toBe(true);
+    expect(await locks.inspect('k')).toBeNull();
+  });
 
   scenario('[31] a handle is adopted and released elsewhere', async (fixture) => {
     const [one, two] = await pair(fixture);
@@ -678,35 +667,38 @@ function ownership(scenario: Scenario, { evictionNotifications }: LocksSuiteOpti
     expect(await adopted.release()).toBe(true);
   });
 
-  scenario('[32] inspect tells all, forceRelease frees, wakes and tells the holder', async (fixture) => {
-    const holder = await fixture.service({ identity: 'holder' });
-    const { locks } = await fixture.service();
-    const lease = await holder.locks.acquire('k', { ttl: evictionNotifications ? '2s' : '20s' });
-    const { signal } = lease;
-    const waiter = timed(() => locks.acquire('k', { wait: '10s' }));
-    await until(async () => (await locks.inspect('k'))?.waiting === 1, 'the waiter');
-    expect(await locks.inspect('k')).toEqual({
-      key: 'k',
-      mode: 'exclusive',
-      of: 1,
-      holders: [
-        {
-          owner: expect.stringMatching(/^holder~/),
-          take: 1,
-          fence: lease.fence,
-          expiresInMs: expect.any(Number),
-        },
-      ],
-      waiting: 1,
-    });
-    const freedMs = performance.now();
-    expect(await locks.forceRelease('k')).toBe(true);
-    const { value } = await waiter;
-    await until(() => signal.aborted, 'the signal');
-    expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS);
-    expect(await value?.release()).toBe(true);
-    expect(await locks.forceRelease('k')).toBe(false);
-  });
+  scenario(
+    '[32] inspect reports the lock; forceRelease frees it, wakes waiters and notifies the holder',
+    async (fixture) => {
+      const holder = await fixture.service({ identity: 'holder' });
+      const { locks } = await fixture.service();
+      const lease = await holder.locks.acquire('k', { ttl: evictionNotifications ? '2s' : '20s' });
+      const { signal } = lease;
+      const waiter = timed(() => locks.acquire('k', { wait: '10s' }));
+      await until(async () => (await locks.inspect('k'))?.waiting === 1, 'the waiter');
+      expect(await locks.inspect('k')).toEqual({
+        key: 'k',
+        mode: 'exclusive',
+        of: 1,
+        holders: [
+          {
+            owner: expect.stringMatching(/^holder~/),
+            take: 1,
+            fence: lease.fence,
+            expiresInMs: expect.any(Number),
+          },
+        ],
+        waiting: 1,
+      });
+      const freedMs = performance.now();
+      expect(await locks.forceRelease('k')).toBe(true);
+      const { value } = await waiter;
+      await until(() => signal.aborted, 'the signal');
+      expect(performance.now() - freedMs).toBeLessThan(1_000 + SLACK_MS);
+      expect(await value?.release()).toBe(true);
+      expect(await locks.forceRelease('k')).toBe(false);
+    },
+  );
 
   scenario('[33] a shutdown releases every lease and rejects every waiter', async (fixture) => {
     const { locks } = await fixture.service({ ttl: '30s' });
@@ -749,7 +741,7 @@ function order(scenario: Scenario): void {
     order.forEach((n, place) => expect(Math.abs(n - place)).toBeLessThanOrEqual(3));
   });
 
-  scenario('[37] a waiter who left or died shifts nobody for longer than a second', async (fixture) => {
+  scenario('[37] a waiter that left or crashed delays the others by at most a second', async (fixture) => {
     const [one, two] = await pair(fixture);
     const dead = await fixture.service();
     const lease = await one.acquire('k', { ttl: '30s' });
@@ -785,7 +777,7 @@ function order(scenario: Scenario): void {
     expect(await lease.release()).toBe(true);
   });
 
-  scenario('[38] taking the key again at once starves nobody', async (fixture) => {
+  scenario('[38] immediate reacquisition starves no waiter', async (fixture) => {
     const services = await fixture.all(3);
     const turns = [0, 0, 0];
     const sum = (): number => turns.reduce((sum, count) => sum + count, 0);
@@ -803,7 +795,7 @@ function order(scenario: Scenario): void {
 }
 
 function sharing(scenario: Scenario): void {
-  scenario('[39] many readers together, a writer alone; neither starves', async (fixture) => {
+  scenario('[39] admits concurrent readers or one writer, and starves neither', async (fixture) => {
     const services = await fixture.all(3);
     const done = { reads: 0, writes: 0 };
     const work = Array.from({ length: 9 }, async (_, n) => {
@@ -978,7 +970,7 @@ function processes(scenario: Scenario, options: LocksSuiteOptions): void {
       expect(BigInt(turns[n]!.enteredNs)).toBeGreaterThanOrEqual(BigInt(turns[n - 1]!.leftNs));
     }
   };
-  scenario(`[6] across ${PROCESSES} processes never two are inside, and all get in`, (fixture) =>
+  scenario(`[6] ${PROCESSES} processes all acquire the lock, one at a time`, (fixture) =>
     exclusion(fixture, PROCESSES, 'work', 1),
   );
   if (options.turns)
@@ -987,7 +979,7 @@ function processes(scenario: Scenario, options: LocksSuiteOptions): void {
       await expect(locks.acquire('k', { turns: 5 })).rejects.toThrow('does not support turns (5 ms)');
     });
   else
-    scenario('[6, 47] nor when processes pass the key on among their own callers', (fixture) =>
+    scenario('[6, 47] mutual exclusion holds across processes with local handoff', (fixture) =>
       exclusion(fixture, 3, 'crowd', 4),
     );
 

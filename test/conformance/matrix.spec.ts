@@ -29,41 +29,41 @@ const lines = new Map<string, Project>(
 );
 
 it.each([
-  { topology: 'one server', client: 'ioredis', majors: [5, 6], file: 'redis', world: 'RedisServer' },
+  { topology: 'one server', client: 'ioredis', majors: [5, 6], file: 'redis', setup: 'RedisServer' },
   {
     topology: 'the primary that Sentinels name',
     client: 'ioredis',
     majors: [5, 6],
     file: 'redis-sentinel',
-    world: 'RedisSentinelWorld',
+    setup: 'RedisSentinelTopology',
   },
   {
     topology: 'a cluster',
     client: 'ioredis',
     majors: [5, 6],
     file: 'redis-cluster',
-    world: 'RedisClusterWorld',
+    setup: 'RedisClusterTopology',
   },
-  { topology: 'one server', client: 'redis', majors: [5, 6], file: 'node-redis', world: 'RedisServer' },
+  { topology: 'one server', client: 'redis', majors: [5, 6], file: 'node-redis', setup: 'RedisServer' },
   {
     topology: 'the primary that Sentinels name',
     client: 'redis',
     majors: [6],
     file: 'node-redis-sentinel',
-    world: 'RedisSentinelWorld',
+    setup: 'RedisSentinelTopology',
   },
   {
     topology: 'a cluster',
     client: 'redis',
     majors: [5, 6],
     file: 'node-redis-cluster',
-    world: 'RedisClusterWorld',
+    setup: 'RedisClusterTopology',
   },
-] as const)('the contract is run on $topology, with $client $majors', ({ client, majors, file, world }) => {
+] as const)('the contract is run on $topology, with $client $majors', ({ client, majors, file, setup }) => {
   const path = `test/conformance/${file}.spec.ts`;
   const code = readFileSync(join(root, path), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLockBackend\\('redis`, 'm'));
-  expect(code).toContain(`await ${world}.start()`);
+  expect(code).toContain(`await ${setup}.start()`);
   const tried = [...lines.values()]
     .filter(({ testMatch }) => testMatch.some((pattern) => matches(pattern, path)))
     .map((line) => line.majors[client]);
@@ -84,7 +84,7 @@ it.each([
   {
     database: 'PostgreSQL',
     file: 'postgres',
-    world: 'await PostgresServer.start()',
+    setup: 'await PostgresServer.start()',
     suitesOfContract: 2,
     locks: ['postgres-locks', 'postgres-locks-one-connection'],
     suites: /\bdescribePostgresLocks\('/g,
@@ -92,17 +92,17 @@ it.each([
   {
     database: 'MariaDB, and MySQL where there is one',
     file: 'mysql',
-    world: 'describe.each(MYSQL_WORLDS)',
+    setup: 'describe.each(MYSQL_FLAVORS)',
     suitesOfContract: 3,
     locks: ['mysql-locks', 'mysql-locks-one-connection'],
-    suites: /\bdescribeMysqlLocks\((world|MARIADB),/g,
+    suites: /\bdescribeMysqlLocks\((flavor|MARIADB),/g,
   },
 ])(
   'the contract is run on $database, with and without a lockDelay, and both suites also with one connection',
-  ({ file, world, suitesOfContract, locks, suites }) => {
+  ({ file, setup, suitesOfContract, locks, suites }) => {
     const contract = contractOn(file);
     expect(contract.match(/^ *describeLockBackend\('/gm)).toHaveLength(suitesOfContract);
-    expect(contract).toContain(world);
+    expect(contract).toContain(setup);
     const scenes = locks.map((name) => readFileSync(join(root, `test/conformance/${name}.spec.ts`), 'utf8'));
     expect(scenes.join('').match(suites)).toHaveLength(2);
     for (const code of [contract, scenes.join('')]) expect(code).toMatch(/(max|connectionLimit): 1[ ,]/);
@@ -114,20 +114,20 @@ it.each([
     topology: 'one ZooKeeper server',
     name: 'zookeeper',
     file: 'zookeeper.spec.ts',
-    world: 'ZookeeperServer',
+    setup: 'ZookeeperServer',
   },
   {
     topology: 'an ensemble of three',
     name: 'zookeeper',
     file: 'zookeeper-ensemble.spec.ts',
-    world: 'ZookeeperEnsemble',
+    setup: 'ZookeeperEnsemble',
   },
-  { topology: 'one etcd server', name: 'etcd', file: 'etcd.spec.ts', world: 'EtcdServer' },
-  { topology: 'three members of etcd', name: 'etcd', file: 'etcd-cluster.spec.ts', world: 'EtcdCluster' },
-])('the contract is run on $topology, in all modes', ({ name, file, world }) => {
+  { topology: 'one etcd server', name: 'etcd', file: 'etcd.spec.ts', setup: 'EtcdServer' },
+  { topology: 'three members of etcd', name: 'etcd', file: 'etcd-cluster.spec.ts', setup: 'EtcdCluster' },
+])('the contract is run on $topology, in all modes', ({ name, file, setup }) => {
   const code = readFileSync(join(root, `test/conformance/${file}`), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLockBackend\\('${name}`, 'm'));
-  expect(code).toContain(`await ${world}.start()`);
+  expect(code).toContain(`await ${setup}.start()`);
   expect(code).toContain("modes: ['exclusive', 'shared', 'permits']");
 });
 
@@ -146,9 +146,9 @@ it.each([
 });
 
 it.each([
-  { world: 'a cluster that announces names, over TLS', file: 'redis-cluster-tls', of: /clusterWithNames\(/ },
-  { world: 'PgBouncer in both modes', file: 'postgres-pooled', of: /\['session', 'transaction'\]/ },
-])('the contract is run on $world', ({ file, of }) => {
+  { setup: 'a cluster that announces names, over TLS', file: 'redis-cluster-tls', of: /clusterWithNames\(/ },
+  { setup: 'PgBouncer in both modes', file: 'postgres-pooled', of: /\['session', 'transaction'\]/ },
+])('the contract is run on $setup', ({ file, of }) => {
   const code = readFileSync(join(root, `test/conformance/${file}.spec.ts`), 'utf8');
   expect(code).toMatch(/^ *describeLockBackend\('/m);
   expect(code).toMatch(of);

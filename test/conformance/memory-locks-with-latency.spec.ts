@@ -5,8 +5,8 @@ import { describeLocks } from './locks-suite.js';
 const server = new MemoryServer();
 
 /** The core must not depend on the memory backend's instant responses. */
-describeLocks('memory, over a wire', {
+describeLocks('memory, with latency', {
   create: () => withLatency(memory({ server }), 1),
   processes: { absent: 'its server is inside this process' },
-  killNotifications: { absent: 'hints are calls inside this process' },
+  killNotifications: { absent: 'notifications are calls inside this process' },
 });

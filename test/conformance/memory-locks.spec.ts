@@ -6,5 +6,5 @@ const server = new MemoryServer();
 describeLocks('memory', {
   create: () => memory({ server }),
   processes: { absent: 'its server is inside this process' },
-  killNotifications: { absent: 'hints are calls inside this process' },
+  killNotifications: { absent: 'notifications are calls inside this process' },
 });

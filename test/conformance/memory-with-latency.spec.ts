@@ -6,7 +6,7 @@ import { withLatency } from '../testing/with-latency.js';
 /** Runs in real time with latency: the suite must not depend on the memory backend's instant responses. */
 const server = new MemoryServer();
 
-describeLockBackend('memory, over a wire', {
+describeLockBackend('memory, with latency', {
   runner: { describe, it },
   sideBySide: 8,
   traits: { modes: ['exclusive', 'shared', 'permits'], fence: 'strict', wakeUp: 'queue', stay: true },

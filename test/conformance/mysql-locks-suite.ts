@@ -6,15 +6,15 @@ import { describeLocks } from './locks-suite.js';
 
 /** Runs the locks suite on MySQL or MariaDB. */
 export function describeMysqlLocks(
-  world: MysqlFlavor,
+  flavor: MysqlFlavor,
   name: string,
   kind: string,
   create: (url: string) => LockBackend,
 ): void {
   let server: Awaited<ReturnType<MysqlFlavor['start']>>;
-  describeLocks(`${name}, on ${world.name}`, {
+  describeLocks(`${name}, on ${flavor.name}`, {
     open: async () => {
-      server = await world.start();
+      server = await flavor.start();
     },
     close: async () => {
       // Killed processes must leave nothing either.
@@ -23,7 +23,7 @@ export function describeMysqlLocks(
     },
     create: () => create(server.url),
     processes: () => [kind, server.url],
-    evictionNotifications: { absent: 'nobody is notified' },
-    killNotifications: { absent: 'nobody is notified: it polls' },
+    evictionNotifications: { absent: 'the server has no notifications' },
+    killNotifications: { absent: 'waiters poll' },
   });
 }

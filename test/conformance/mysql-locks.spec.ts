@@ -2,4 +2,4 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { describeMysqlLocks } from './mysql-locks-suite.js';
 
-for (const world of MYSQL_FLAVORS) describeMysqlLocks(world, 'mysql', 'mysql', (url) => mysql(url));
+for (const flavor of MYSQL_FLAVORS) describeMysqlLocks(flavor, 'mysql', 'mysql', (url) => mysql(url));

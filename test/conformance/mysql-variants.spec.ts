@@ -4,16 +4,16 @@ import { describeLockBackend } from 'nestjs-interlock/testing';
 import { AS_MYSQL, MARIADB, MYSQL_FLAVORS } from '../support/servers/mysql-by-url.js';
 import { mysqlLeftovers } from '../support/backends/sql-leftovers.js';
 
-describe.each(MYSQL_FLAVORS)('on $name', (world) => {
-  let server: Awaited<ReturnType<typeof world.start>>;
+describe.each(MYSQL_FLAVORS)('on $name', (flavor) => {
+  let server: Awaited<ReturnType<typeof flavor.start>>;
 
   beforeAll(async () => {
-    server = await world.start(...AS_MYSQL);
+    server = await flavor.start(...AS_MYSQL);
   });
 
   afterAll(() => server.stop());
 
-  if (world !== MARIADB) {
+  if (flavor !== MARIADB) {
     describeLockBackend('mysql', {
       runner: { describe, it },
       sideBySide: 6,

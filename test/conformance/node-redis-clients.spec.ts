@@ -19,19 +19,19 @@ const clientOf = (options: object) => createClient({ ...options });
 type Client = ReturnType<typeof clientOf>;
 
 describe('user-supplied node-redis clients', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   const clients: Client[] = [];
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   afterEach(async () => {
-    await trial.clear();
+    await fixture.clear();
     for (const client of clients.splice(0)) if (client.isOpen) client.destroy();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   const client = (options: object = {}): Client => {
-    const made = clientOf({ url: trial.server.url, ...options });
+    const made = clientOf({ url: fixture.server.url, ...options });
     made.on('error', () => undefined);
     clients.push(made);
     return made;
@@ -59,10 +59,10 @@ describe('user-supplied node-redis clients', () => {
     },
     { what: 'that hands over buffers', options: { commandOptions: { typeMapping: asBuffers } } },
   ])('include one $what', async ({ options }) => {
-    const { backend, reports } = await trial.connect(redis(await connected(options)));
+    const { backend, reports } = await fixture.connect(redis(await connected(options)));
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, trial.claim({ mode }));
-      const place = await busy(backend, trial.claim({ mode: 'exclusive', queue: true }));
+      const grant = await granted(backend, fixture.claim({ mode }));
+      const place = await busy(backend, fixture.claim({ mode: 'exclusive', queue: true }));
       expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
       const ear = listenTo(place);
       expect(await backend.renew([grant])).toEqual(['renewed']);
@@ -78,7 +78,7 @@ describe('user-supplied node-redis clients', () => {
     }
     expect(await backend.nodes()).toEqual([
       {
-        node: trial.server.address,
+        node: fixture.server.address,
         role: 'primary',
         state: 'up',
         latencyMs: expect.any(Number),
@@ -90,11 +90,11 @@ describe('user-supplied node-redis clients', () => {
 
   it('apply their key prefix to lock keys', async () => {
     const mine = await connected({ keyPrefix: 'app:' });
-    const { backend } = await trial.connect(redis(mine));
-    await granted(backend, trial.claim());
-    expect(await trial.names()).toEqual(['app:{trial:key}']);
+    const { backend } = await fixture.connect(redis(mine));
+    await granted(backend, fixture.claim());
+    expect(await fixture.names()).toEqual(['app:{trial:key}']);
     const listed: string[] = [];
-    for await (const lock of backend.list('trial:')) if (lock) listed.push(lock.key);
+    for await (const lock of backend.list('fixture:')) if (lock) listed.push(lock.key);
     expect(listed).toEqual(['trial:key']);
   });
 
@@ -102,8 +102,8 @@ describe('user-supplied node-redis clients', () => {
     const [idle, connecting] = [client(), client()];
     const connection = connecting.connect();
     for (const mine of [idle, connecting]) {
-      const { backend } = await trial.connect(redis(mine));
-      await backend.release(await granted(backend, trial.claim()));
+      const { backend } = await fixture.connect(redis(mine));
+      await backend.release(await granted(backend, fixture.claim()));
       expect(mine.isReady).toBe(true);
     }
     await connection;
@@ -112,7 +112,7 @@ describe('user-supplied node-redis clients', () => {
   it('stay open after shutdown, with no listeners left', async () => {
     const mine = await connected();
     const before = listenersOf(mine);
-    const { backend } = await trial.connect(redis(mine));
+    const { backend } = await fixture.connect(redis(mine));
     await backend.stop();
     expect(await mine.ping()).toBe('PONG');
     expect(listenersOf(mine)).toEqual(before);
@@ -127,7 +127,7 @@ describe('user-supplied node-redis clients', () => {
     const { port } = silence.address() as AddressInfo;
     const mine = client({ url: `redis://127.0.0.1:${port}` });
     const before = listenersOf(mine);
-    expect(await failureOf(trial.connect(redis(mine)))).toMatchObject({
+    expect(await failureOf(fixture.connect(redis(mine)))).toMatchObject({
       certainty: 'unknown',
       message: expect.stringContaining(`127.0.0.1:${port} cannot be reached (no response within 5000 ms)`),
     });
@@ -141,66 +141,66 @@ describe('user-supplied node-redis clients', () => {
     const mine = await connected({ RESP: 3 });
     const heard: string[] = [];
     await mine.subscribe('news', (message) => void heard.push(message));
-    const before = (await trial.admin.call('PUBSUB', 'CHANNELS', '*')) as string[];
-    const { backend } = await trial.connect(redis(mine));
-    const during = (await trial.admin.call('PUBSUB', 'CHANNELS', '*')) as string[];
+    const before = (await fixture.admin.call('PUBSUB', 'CHANNELS', '*')) as string[];
+    const { backend } = await fixture.connect(redis(mine));
+    const during = (await fixture.admin.call('PUBSUB', 'CHANNELS', '*')) as string[];
     expect(during.length - before.length).toBe(1);
     await mine.unsubscribe();
-    const holder = await granted(backend, trial.claim());
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const holder = await granted(backend, fixture.claim());
+    const ear = listenTo(await busy(backend, fixture.claim({ queue: true })));
     await backend.release(holder);
     await until(() => ear.hints > 0, 'the hint');
     expect(heard).toEqual([]);
   });
 
   it('do not replay commands that were unsent when the connection broke', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 50 } });
-    const { backend, doubts } = await trial.connect(redis(mine));
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const mine = await connected({ url: proxy.url, socket: { reconnectStrategy: 50 } });
+    const { backend, doubts } = await fixture.connect(redis(mine));
     // The client also pauses like this during maintenance, and until the end of each tick.
     const { _pause: pause, _unpause: goOn } = mine as unknown as Record<string, () => void>;
     pause!.call(mine);
-    const claimed = failureOf(backend.claim(trial.claim()));
-    wire.cut();
+    const claimed = failureOf(backend.claim(fixture.claim()));
+    proxy.cut();
     expect(await claimed).toMatchObject({ certainty: 'denied' });
     goOn!.call(mine);
     await until(() => doubts.includes(undefined), 'a new connection');
     await mine.ping();
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('do not queue a claim while reconnecting', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const mine = await connected({ url: wire.url, socket: { reconnectStrategy: 100 } });
-    const { backend, doubts } = await trial.connect(redis(mine));
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const mine = await connected({ url: proxy.url, socket: { reconnectStrategy: 100 } });
+    const { backend, doubts } = await fixture.connect(redis(mine));
     const lost = new Promise((resolve) => {
       mine.once('reconnecting', () => resolve(undefined));
     });
-    wire.cut();
+    proxy.cut();
     await lost;
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ certainty: 'denied' });
     await until(() => doubts.includes(undefined), 'a new connection');
     await mine.ping();
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('cause a descriptive error once closed', async () => {
     const mine = await connected();
-    const { backend } = await trial.connect(redis(mine));
+    const { backend } = await fixture.connect(redis(mine));
     mine.destroy();
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({
       certainty: 'denied',
       message: expect.stringContaining('the application has closed the client that the locks use'),
     });
   });
 
   it('cause a descriptive error once they stop reconnecting', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const mine = await connected({ url: wire.url, socket: { reconnectStrategy: false } });
-    const { backend } = await trial.connect(redis(mine));
-    wire.cut();
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const mine = await connected({ url: proxy.url, socket: { reconnectStrategy: false } });
+    const { backend } = await fixture.connect(redis(mine));
+    proxy.cut();
     await until(() => !mine.isOpen, 'the end');
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({
       certainty: 'denied',
       message: expect.stringContaining('there is no connection (its reconnectStrategy stopped reconnecting)'),
     });
@@ -209,14 +209,14 @@ describe('user-supplied node-redis clients', () => {
   it('are rejected in subscriber-only mode', async () => {
     const mine = await connected({ RESP: 2 });
     await mine.subscribe('news', () => undefined);
-    expect(await failureOf(trial.connect(redis(mine)))).toMatchObject({
+    expect(await failureOf(fixture.connect(redis(mine)))).toMatchObject({
       certainty: 'denied',
       message: expect.stringContaining('the supplied client is in subscriber mode'),
     });
   });
 
   it('are rejected if they are pools, which could reorder commands', () => {
-    const pool = createClientPool({ url: trial.server.url });
+    const pool = createClientPool({ url: fixture.server.url });
     expect(() => redis(pool)).toThrow(
       'redis() received a pool, which could reorder lock commands; pass a single client from `createClient`, or the server address.',
     );
@@ -231,7 +231,7 @@ describe('user-supplied node-redis clients', () => {
   });
 
   async function connections(): Promise<number> {
-    return String(await trial.admin.client('LIST'))
+    return String(await fixture.admin.client('LIST'))
       .trim()
       .split('\n').length;
   }

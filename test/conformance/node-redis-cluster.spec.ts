@@ -5,21 +5,21 @@ import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createCluster } from 'redis';
 import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
-let world: RedisClusterTopology;
+let topology: RedisClusterTopology;
 let client: ReturnType<typeof createCluster>;
 
 beforeAll(async () => {
-  // many backends at once share the client
+  // Many concurrent backends share the client
   EventEmitter.defaultMaxListeners = 100;
-  world = await RedisClusterTopology.start();
-  client = createCluster({ rootNodes: world.nodes.map((socket) => ({ socket })) });
+  topology = await RedisClusterTopology.start();
+  client = createCluster({ rootNodes: topology.nodes.map((socket) => ({ socket })) });
   client.on('error', () => undefined);
   await client.connect();
 });
 
 afterAll(async () => {
   client.destroy();
-  await world.stop();
+  await topology.stop();
 });
 
 describeLockBackend('redis, a cluster with a client of node-redis', {
@@ -34,9 +34,9 @@ describeLockBackend('redis, a cluster with a client of node-redis', {
     reserve: true,
   },
   create: () => redis(client),
-  // what is documented to stay for a while: the last fences, and marks of owners who gave up
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => {
-    const names = await Promise.all((await world.primaries()).map((server) => server.call('KEYS', '*')));
+    const names = await Promise.all((await topology.primaries()).map((server) => server.call('KEYS', '*')));
     return (names as string[][]).flat().filter((name) => !/:fence$|:gone:/.test(name));
   },
 });

@@ -5,21 +5,21 @@ import { describeLockBackend } from 'nestjs-interlock/testing';
 import { createSentinel } from 'redis';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 
-let world: RedisSentinelTopology;
+let topology: RedisSentinelTopology;
 let client: ReturnType<typeof createSentinel>;
 
 beforeAll(async () => {
-  // many backends at once share the client
+  // Many concurrent backends share the client
   EventEmitter.defaultMaxListeners = 100;
-  world = await RedisSentinelTopology.start();
-  client = createSentinel({ name: world.name, sentinelRootNodes: [...world.sentinels] });
+  topology = await RedisSentinelTopology.start();
+  client = createSentinel({ name: topology.name, sentinelRootNodes: [...topology.sentinels] });
   client.on('error', () => undefined);
   await client.connect();
 });
 
 afterAll(async () => {
   await client.destroy();
-  await world.stop();
+  await topology.stop();
 });
 
 describeLockBackend('redis, by Sentinels with a client of node-redis', {
@@ -34,9 +34,9 @@ describeLockBackend('redis, by Sentinels with a client of node-redis', {
     reserve: true,
   },
   create: () => redis(client),
-  // what is documented to stay for a while: the last fence, and marks of owners who gave up
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => {
-    const names = (await (await world.primary()).call('KEYS', '*')) as string[];
+    const names = (await (await topology.primary()).call('KEYS', '*')) as string[];
     return names.filter((name) => !/:fence$|:gone:/.test(name));
   },
 });

@@ -12,7 +12,7 @@ let admin: Redis;
 let client: ReturnType<typeof createClient>;
 
 beforeAll(async () => {
-  // many backends at once share the client
+  // Many concurrent backends share the client
   EventEmitter.defaultMaxListeners = 100;
   server = await RedisServer.start();
   admin = new Redis(server.url);
@@ -39,7 +39,7 @@ describeLockBackend('redis, with a client of node-redis', {
     reserve: true,
   },
   create: () => redis(client),
-  // what is documented to stay for a while: the last fence, and marks of owners who gave up
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => [
     ...(await admin.keys('*')).filter((name) => !/:fence$|:gone:/.test(name)),
     ...(await keysWithoutExpiry(admin)),

@@ -19,19 +19,19 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { FaultProxy } from '../support/network/fault-proxy.js';
 
 describe('ioredis clients', () => {
-  let trial: RedisFixture;
+  let fixture: RedisFixture;
   const own: (Redis | Cluster)[] = [];
   beforeAll(async () => {
-    trial = await RedisFixture.open();
+    fixture = await RedisFixture.open();
   });
   afterEach(async () => {
-    await trial.clear();
+    await fixture.clear();
     for (const client of own.splice(0)) client.disconnect();
   });
-  afterAll(() => trial.close());
+  afterAll(() => fixture.close());
 
   const client = (options: object = {}): Redis => {
-    const made = new Redis({ port: trial.server.port, ...options });
+    const made = new Redis({ port: fixture.server.port, ...options });
     own.push(made);
     return made;
   };
@@ -42,9 +42,9 @@ describe('ioredis clients', () => {
   };
 
   const cases = [
-    { what: 'a URL', target: () => redis(trial.server.url) },
-    { what: 'options', target: () => redis({ host: '127.0.0.1', port: trial.server.port }) },
-    { what: 'a URL and options', target: () => redis(trial.server.url, { db: 3 }) },
+    { what: 'a URL', target: () => redis(fixture.server.url) },
+    { what: 'options', target: () => redis({ host: '127.0.0.1', port: fixture.server.port }) },
+    { what: 'a URL and options', target: () => redis(fixture.server.url, { db: 3 }) },
     { what: 'a client that is connecting', target: () => redis(client()) },
     { what: 'a client that connects lazily', target: () => redis(client({ lazyConnect: true })) },
     { what: 'a client with a key prefix', target: () => redis(client({ keyPrefix: 'app:' })) },
@@ -60,10 +60,10 @@ describe('ioredis clients', () => {
   ];
 
   it.each(cases)('include $what', async ({ target }) => {
-    const { backend, reports } = await trial.connect(target());
+    const { backend, reports } = await fixture.connect(target());
     for (const mode of ['exclusive', 'shared', 'permits'] as const) {
-      const grant = await granted(backend, trial.claim({ mode }));
-      const place = await busy(backend, trial.claim({ mode: 'exclusive', queue: true }));
+      const grant = await granted(backend, fixture.claim({ mode }));
+      const place = await busy(backend, fixture.claim({ mode: 'exclusive', queue: true }));
       expect(place.busy).toEqual({ holder: grant.claim.owner, expiresInMs: expect.any(Number), ahead: 0 });
       const ear = listenTo(place);
       expect(await backend.renew([grant])).toEqual(['renewed']);
@@ -96,7 +96,7 @@ describe('ioredis clients', () => {
     const count = (): number[] => events.map((event) => mine.listenerCount(event));
     await mine.ping();
     const before = count();
-    const { backend } = await trial.connect(redis(mine));
+    const { backend } = await fixture.connect(redis(mine));
     await backend.stop();
     expect(mine.status).toBe('ready');
     expect(await mine.ping()).toBe('PONG');
@@ -104,25 +104,25 @@ describe('ioredis clients', () => {
   });
 
   it('have no listeners left after an aborted startup, even with a late response', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const mine = client({ port: wire.port, disconnectTimeout: 50 });
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const mine = client({ port: proxy.port, disconnectTimeout: 50 });
     await mine.ping();
     const events = ['ready', 'close', 'error', 'end', 'message'] as const;
     const count = (): number[] => events.map((event) => mine.listenerCount(event));
     const before = count();
     const clock = new ManualClock();
     let isSubscribing = false;
-    wire.loseReply(([name]) => {
+    proxy.loseReply(([name]) => {
       if (name !== 'subscribe') return false;
       isSubscribing = true;
-      wire.pause('replies');
+      proxy.pause('replies');
       return false;
     });
-    const context = { clock, identity: 'trial', doubt: () => undefined, report: () => undefined };
+    const context = { clock, identity: 'fixture', doubt: () => undefined, report: () => undefined };
     const failed = failureOf(redis(mine).start(context));
     await until(() => isSubscribing, 'the subscription');
     await clock.advance(5_000);
-    wire.resume();
+    proxy.resume();
     expect((await failed).message).toContain('no response within 5000 ms');
     await mine.ping();
     expect(count()).toEqual(before);
@@ -167,7 +167,7 @@ describe('ioredis clients', () => {
       const listeners = (emitter: Redis | Cluster): object =>
         Object.fromEntries(emitter.eventNames().map((event) => [event, emitter.listenerCount(event)]));
       const clock = new ManualClock();
-      const context = { clock, identity: 'trial', doubt: () => undefined, report: () => undefined };
+      const context = { clock, identity: 'fixture', doubt: () => undefined, report: () => undefined };
       const failed = failureOf(redis(mine).start(context));
       if (untouched.status === 'wait') untouched.connect().catch(() => undefined);
       await until(() => mine.status === status && untouched.status === status, 'the connections');
@@ -183,7 +183,7 @@ describe('ioredis clients', () => {
 
   it('are closed completely if the backend created them', async () => {
     await until(async () => (await connections()) === 1, 'a quiet server');
-    const { backend } = await trial.connect();
+    const { backend } = await fixture.connect();
     // The backend has one connection, or two if messages need their own.
     expect(await connections()).toBe(messagesShareAConnection() ? 2 : 3);
     await backend.stop();
@@ -191,16 +191,16 @@ describe('ioredis clients', () => {
   });
 
   it('serve two services that were given one backend, until the last of them stops', async () => {
-    const shared = redis(trial.server.url);
-    await trial.connect(shared);
-    const { doubts } = await trial.connect(shared);
-    const grant = await granted(shared, trial.claim());
+    const shared = redis(fixture.server.url);
+    await fixture.connect(shared);
+    const { doubts } = await fixture.connect(shared);
+    const grant = await granted(shared, fixture.claim());
     expect(await shared.evict('trial:key')).toBe(true);
     await until(() => doubts.includes(grant.claim.owner), 'the doubt');
     await shared.stop();
-    await granted(shared, trial.claim());
+    await granted(shared, fixture.claim());
     await shared.stop();
-    expect(await failureOf(shared.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
+    expect(await failureOf(shared.claim(fixture.claim()))).toMatchObject({ certainty: 'denied' });
   });
 
   it("receive none of the library's messages and may unsubscribe from all channels", async () => {
@@ -208,14 +208,14 @@ describe('ioredis clients', () => {
     const heard: string[] = [];
     mine.on('message', (channel) => void heard.push(channel));
     await mine.subscribe('news');
-    await trial.admin.publish('news', 'one');
+    await fixture.admin.publish('news', 'one');
     await until(() => heard.length === 1, 'the news');
     await mine.unsubscribe();
-    const { backend } = await trial.connect(redis(mine));
+    const { backend } = await fixture.connect(redis(mine));
     await mine.subscribe('news');
     await mine.unsubscribe();
-    const holder = await granted(backend, trial.claim());
-    const ear = listenTo(await busy(backend, trial.claim({ queue: true })));
+    const holder = await granted(backend, fixture.claim());
+    const ear = listenTo(await busy(backend, fixture.claim({ queue: true })));
     await backend.release(holder);
     await until(() => ear.hints > 0, 'the hint');
     expect(heard).toEqual(['news']);
@@ -224,94 +224,94 @@ describe('ioredis clients', () => {
   it('do not put a claim in the offline queue while reconnecting', async () => {
     const mine = client({ retryStrategy: () => 100 });
     mine.on('error', () => undefined);
-    const { backend, doubts } = await trial.connect(redis(mine));
+    const { backend, doubts } = await fixture.connect(redis(mine));
     // A subscribed connection has the type pubsub, even if it also runs commands.
     for (const type of ['normal', 'pubsub'])
-      await trial.admin.call('CLIENT', 'KILL', 'TYPE', type, 'SKIPME', 'yes');
+      await fixture.admin.call('CLIENT', 'KILL', 'TYPE', type, 'SKIPME', 'yes');
     await until(() => mine.status !== 'ready', 'the loss of the connection');
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ certainty: 'denied' });
     await until(() => mine.status === 'ready', 'a new connection');
     expect(doubts).toContain(undefined);
-    expect(await trial.names()).toEqual([]);
+    expect(await fixture.names()).toEqual([]);
   });
 
   it('[10] reconnect after connections that broke before they were ready', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const named = `${wire.url}?connectionName=locks`;
-    for (const own of [redis(wire.url), redis(wire.url, { connectionName: 'locks' }), redis(named)]) {
-      const { backend } = await trial.connect(own);
-      const { backend: other } = await trial.connect();
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const named = `${proxy.url}?connectionName=locks`;
+    for (const own of [redis(proxy.url), redis(proxy.url, { connectionName: 'locks' }), redis(named)]) {
+      const { backend } = await fixture.connect(own);
+      const { backend: other } = await fixture.connect();
       for (let round = 0; round < 3; round++) {
-        wire.pause();
-        wire.cut();
-        await until(() => wire.connections === 0, 'the end of the connections');
-        await until(() => wire.connections > 0, 'another one');
+        proxy.pause();
+        proxy.cut();
+        await until(() => proxy.connections === 0, 'the end of the connections');
+        await until(() => proxy.connections > 0, 'another one');
         await sleep(30);
-        wire.cut();
-        wire.resume();
-        const holder = await granted(other, trial.claim());
+        proxy.cut();
+        proxy.resume();
+        const holder = await granted(other, fixture.claim());
         const works = (): Promise<Place | undefined> =>
-          busy(backend, trial.claim({ queue: true })).catch(() => undefined);
+          busy(backend, fixture.claim({ queue: true })).catch(() => undefined);
         let place: Place | undefined;
         await until(async () => (place = await works()) !== undefined, 'a new connection');
         const listens = async (): Promise<boolean> =>
-          ((await trial.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 2;
+          ((await fixture.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 2;
         await until(listens, 'a new subscription');
         const ear = listenTo(place!);
         await other.release(holder);
         await until(() => ear.hints > 0, 'a hint');
         await other.evict('trial:key');
-        await trial.admin.flushall();
+        await fixture.admin.flushall();
       }
-      await trial.stopAll();
+      await fixture.stopAll();
     }
   });
 
   it('[10] reconnect likewise through Sentinel', async () => {
-    await using wire = await FaultProxy.to(trial.server.port);
-    const file = [`sentinel monitor lone 127.0.0.1 ${trial.server.port} 2`];
+    await using proxy = await FaultProxy.to(fixture.server.port);
+    const file = [`sentinel monitor lone 127.0.0.1 ${fixture.server.port} 2`];
     await using guard = await RedisServer.launch({ settings: ['--sentinel'], file });
-    const { backend } = await trial.connect(
+    const { backend } = await fixture.connect(
       redis({
         sentinels: [{ host: '127.0.0.1', port: guard.port }],
         name: 'lone',
-        natMap: { [trial.server.address]: { host: '127.0.0.1', port: wire.port } },
+        natMap: { [fixture.server.address]: { host: '127.0.0.1', port: proxy.port } },
       }),
     );
     for (let round = 0; round < 3; round++) {
-      wire.pause();
-      wire.cut();
-      await until(() => wire.connections === 0, 'the end of the connections');
-      await until(() => wire.connections > 0, 'another one');
+      proxy.pause();
+      proxy.cut();
+      await until(() => proxy.connections === 0, 'the end of the connections');
+      await until(() => proxy.connections > 0, 'another one');
       await sleep(30);
-      wire.cut();
-      wire.resume();
+      proxy.cut();
+      proxy.resume();
       const works = (): Promise<boolean> =>
-        granted(backend, trial.claim({ ttlMs: 50 })).then(
+        granted(backend, fixture.claim({ ttlMs: 50 })).then(
           () => true,
           () => false,
         );
       await until(works, 'a new connection');
       const listens = async (): Promise<boolean> =>
-        ((await trial.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 1;
+        ((await fixture.admin.call('PUBSUB', 'CHANNELS', 'interlock:*')) as string[]).length === 1;
       await until(listens, 'a new subscription');
     }
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 
   it('report a paused server as down in bounded time', async () => {
-    const { backend } = await trial.connect();
-    trial.server.freeze();
+    const { backend } = await fixture.connect();
+    fixture.server.freeze();
     try {
       const [node] = await backend.nodes();
       expect(node).toMatchObject({ state: 'down', role: 'unknown', error: 'no response within 1000 ms' });
     } finally {
-      trial.server.thaw();
+      fixture.server.thaw();
     }
   });
 
   async function connections(): Promise<number> {
-    return String(await trial.admin.client('LIST'))
+    return String(await fixture.admin.client('LIST'))
       .trim()
       .split('\n').length;
   }

@@ -6,15 +6,15 @@ import { clusterWithNames, TLS_PORTS_ABOVE } from '../support/servers/cluster-wi
 import type { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
 let certificate: Certificate;
-let world: RedisClusterTopology;
+let topology: RedisClusterTopology;
 
 beforeAll(async () => {
   certificate = await Certificate.issue('DNS:localhost');
-  world = await clusterWithNames(certificate);
+  topology = await clusterWithNames(certificate);
 });
 
 afterAll(async () => {
-  await world.stop();
+  await topology.stop();
   await certificate.remove();
 });
 
@@ -31,11 +31,11 @@ describeLockBackend('redis, a cluster that announces names, over TLS', {
   },
   create: async () =>
     redis({
-      cluster: world.servers.map(({ port }) => `rediss://localhost:${port + TLS_PORTS_ABOVE}`),
+      cluster: topology.servers.map(({ port }) => `rediss://localhost:${port + TLS_PORTS_ABOVE}`),
       redisOptions: { tls: { ca: await certificate.read() } },
     }),
   leftovers: async () => {
-    const names = await Promise.all((await world.primaries()).map((server) => server.call('KEYS', '*')));
+    const names = await Promise.all((await topology.primaries()).map((server) => server.call('KEYS', '*')));
     return (names as string[][]).flat().filter((name) => !/:fence$|:gone:/.test(name));
   },
 });

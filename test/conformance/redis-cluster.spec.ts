@@ -3,13 +3,13 @@ import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 
-let world: RedisClusterTopology;
+let topology: RedisClusterTopology;
 
 beforeAll(async () => {
-  world = await RedisClusterTopology.start();
+  topology = await RedisClusterTopology.start();
 });
 
-afterAll(() => world.stop());
+afterAll(() => topology.stop());
 
 describeLockBackend('redis, a cluster', {
   runner: { describe, it },
@@ -22,10 +22,10 @@ describeLockBackend('redis, a cluster', {
     stay: true,
     reserve: true,
   },
-  create: () => redis({ cluster: world.nodes }),
-  // what is documented to stay for a while: the last fences, and marks of owners who gave up
+  create: () => redis({ cluster: topology.nodes }),
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => {
-    const names = await Promise.all((await world.primaries()).map((server) => server.call('KEYS', '*')));
+    const names = await Promise.all((await topology.primaries()).map((server) => server.call('KEYS', '*')));
     return (names as string[][]).flat().filter((name) => !/:fence$|:gone:/.test(name));
   },
 });

@@ -31,7 +31,7 @@ describeLockBackend('redis with a lockDelay', {
     lockDelayMs: 1_000,
   },
   create: () => redis(server.url, { lockDelay: 1_000 }),
-  // what is documented to stay for a while: the last fence, and marks of owners who gave up
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => [
     ...(await client.keys('*')).filter((name) => !/:fence$|:gone:/.test(name)),
     ...(await keysWithoutExpiry(client)),

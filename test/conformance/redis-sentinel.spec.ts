@@ -3,13 +3,13 @@ import { redis } from 'nestjs-interlock/redis';
 import { describeLockBackend } from 'nestjs-interlock/testing';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 
-let world: RedisSentinelTopology;
+let topology: RedisSentinelTopology;
 
 beforeAll(async () => {
-  world = await RedisSentinelTopology.start();
+  topology = await RedisSentinelTopology.start();
 });
 
-afterAll(() => world.stop());
+afterAll(() => topology.stop());
 
 describeLockBackend('redis, by Sentinels', {
   runner: { describe, it },
@@ -22,10 +22,10 @@ describeLockBackend('redis, by Sentinels', {
     stay: true,
     reserve: true,
   },
-  create: () => redis({ sentinels: world.sentinels, name: world.name }),
-  // what is documented to stay for a while: the last fence, and marks of owners who gave up
+  create: () => redis({ sentinels: topology.sentinels, name: topology.name }),
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => {
-    const names = (await (await world.primary()).call('KEYS', '*')) as string[];
+    const names = (await (await topology.primary()).call('KEYS', '*')) as string[];
     return names.filter((name) => !/:fence$|:gone:/.test(name));
   },
 });

@@ -6,7 +6,7 @@ import type { RedisServer } from '../support/servers/redis-server.js';
 import { failureOf } from '../support/backends/redis-fixture.js';
 import { startValkey } from '../support/servers/valkey-server.js';
 
-const trial = new BackendFixture();
+const fixture = new BackendFixture();
 let server: RedisServer;
 
 beforeAll(async () => {
@@ -14,12 +14,12 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  await trial.stopAll();
+  await fixture.stopAll();
   await server.stop();
 });
 
 it('reports the Valkey version, not the Redis version that Valkey announces', async () => {
-  const { backend } = await trial.start(redis(server.url));
+  const { backend } = await fixture.start(redis(server.url));
   const version = (await server.info('server')).get('valkey_version');
   expect(version).toMatch(/^\d+\.\d+/);
   expect(await backend.nodes()).toMatchObject([{ state: 'up', version }]);
@@ -30,7 +30,7 @@ it.each([
   ['Sentinel', ['--sentinel'], 'redis({ sentinels:'],
 ])('rejects the URL of a Valkey %s at startup', async (_, settings, remedy) => {
   await using other = await startValkey(...settings);
-  const { certainty, message } = await failureOf(trial.start(redis(other.url)));
+  const { certainty, message } = await failureOf(fixture.start(redis(other.url)));
   expect(message).toContain(remedy);
   expect(certainty).toBe('denied');
 });

@@ -30,7 +30,7 @@ describeLockBackend('redis', {
     reserve: true,
   },
   create: () => redis(server.url),
-  // what is documented to stay for a while: the last fence, and marks of owners who gave up
+  // Fencing tokens and tombstones are documented to remain until they expire.
   leftovers: async () => [
     ...(await client.keys('*')).filter((name) => !/:fence$|:gone:/.test(name)),
     ...(await keysWithoutExpiry(client)),

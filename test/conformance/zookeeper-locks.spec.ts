@@ -7,22 +7,22 @@ import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
 import { describeLocks } from './locks-suite.js';
 
 let server: ZookeeperServer;
-let wire: FaultProxy;
+let proxy: FaultProxy;
 
 describeLocks('zookeeper', {
   open: async () => {
     server = await ZookeeperServer.start();
-    wire = await FaultProxy.to(server.port, Math.random, ZookeeperProxyConnection);
+    proxy = await FaultProxy.to(server.port, Math.random, ZookeeperProxyConnection);
   },
   close: async () => {
     // Killed processes must leave nothing either.
     assert.deepEqual(await zookeeperLeftovers(server), []);
-    await wire.stop();
+    await proxy.stop();
     await server.stop();
   },
-  create: () => zookeeper(`127.0.0.1:${wire.port}`),
+  create: () => zookeeper(`127.0.0.1:${proxy.port}`),
   processes: () => ['zookeeper', server.url],
   evictionNotifications: { absent: 'a holder in another process finds out by its next renewal' },
-  turns: { absent: 'it gives out no fences in advance' },
-  killNotifications: async () => wire.cut(),
+  turns: { absent: 'it cannot reserve fencing tokens' },
+  killNotifications: async () => proxy.cut(),
 });

@@ -44,7 +44,7 @@ async function startReplica(): Promise<INestApplicationContext> {
 
 it('shows the tested seed verbatim in docs/recipes.md', () => {
   const page = readFileSync(join(import.meta.dirname, '../../docs/recipes.md'), 'utf8');
-  const code = readFileSync(join(import.meta.dirname, 'once-at-the-start.ts'), 'utf8');
+  const code = readFileSync(join(import.meta.dirname, 'seed-once.ts'), 'utf8');
   expect(page).toContain(`\`\`\`ts\n${code}\`\`\`\n`);
 });
 

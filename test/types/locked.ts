@@ -95,11 +95,11 @@ export class Refused {
   @Locked((id: string) => `seat:${id}`)
   nothing(_id: string | undefined): void {}
 
-  // @ts-expect-error -- the key is of a number, the method has a text
+  // @ts-expect-error -- the key takes a number, the method takes a string
   @Locked((id: number) => `seat:${id}`)
   otherType(_id: string): void {}
 
-  // @ts-expect-error -- the key is of two arguments, the method has one
+  // @ts-expect-error -- the key takes two arguments, the method takes one
   @Locked((id: string, row: number) => `seat:${id}:${row}`)
   tooMany(_id: string): void {}
 
@@ -111,11 +111,11 @@ export class Refused {
   @Locked((seat: Seat & { readonly price: number }) => `seat:${seat.price}`)
   otherProperty(_seat: Seat): void {}
 
-  // @ts-expect-error -- a key is a text or several
+  // @ts-expect-error -- a key is a string or an array of strings
   @Locked((id: number) => id)
   noText(_id: number): void {}
 
-  // @ts-expect-error -- no promise of one
+  // @ts-expect-error -- a key cannot be a promise
   @Locked(async (id: string) => `seat:${id}`)
   promise(_id: string): void {}
 
@@ -123,18 +123,18 @@ export class Refused {
   @Locked('a', { wiat: 1 })
   unknownOption(): void {}
 
-  // @ts-expect-error -- nor such an answer
+  // @ts-expect-error -- there is no such value
   @Locked('a', { onBusy: 'wait' })
   unknownAnswer(): void {}
 
-  // @ts-expect-error -- the key is of another class
+  // @ts-expect-error -- the key is typed for another class
   @Locked(function (this: Rows<Seat>, id: string) {
     return id;
   })
   otherClass(_id: string): void {}
 
   @Locked(function (id: string) {
-    // @ts-expect-error -- nobody says of which class this is
+    // @ts-expect-error -- the type of `this` is not declared
     return `${this.table}:${id}`;
   })
   noClass(_id: string): void {}
@@ -164,6 +164,6 @@ export function wrapping(locks: LockService): void {
     (id) => `seat:${id}`,
   );
   const key = (id: number): string => `seat:${id}`;
-  // @ts-expect-error -- the key is of a number, the function has a text
+  // @ts-expect-error -- the key takes a number, the function takes a string
   locks.wrap((id: string) => id, key);
 }

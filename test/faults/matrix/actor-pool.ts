@@ -1,7 +1,7 @@
 import { Actor } from './actor.js';
 import type { ActorPlan } from './library-adapter.js';
-import type { Road } from './network.js';
-import type { World } from './topology.js';
+import type { Network } from './network.js';
+import type { Topology } from './topology.js';
 
 export const PREFIX = 'faults';
 
@@ -12,7 +12,7 @@ export class ActorPool {
   private startedCount = 0;
 
   constructor(
-    private readonly world: World,
+    private readonly topology: Topology,
     private readonly name: string,
     private readonly resourcePort: number,
     /** The Node.js arguments that start an actor. */
@@ -23,7 +23,7 @@ export class ActorPool {
   /** Returns `count` live actors; the same one repeatedly for an in-process backend. */
   async select(count: number): Promise<Actor[]> {
     for (const [at, actor] of this.actors) if (!(await actor).alive) this.actors.delete(at);
-    const seats = Array.from({ length: count }, (_, at) => (this.world.isOneProcess ? 0 : at));
+    const seats = Array.from({ length: count }, (_, at) => (this.topology.isOneProcess ? 0 : at));
     for (const seat of new Set(seats)) if (!this.actors.has(seat)) this.actors.set(seat, this.start());
     const all = await Promise.all(this.actors.values());
     const select = await Promise.all(seats.map(async (seat) => this.actors.get(seat) as Promise<Actor>));
@@ -32,8 +32,8 @@ export class ActorPool {
   }
 
   /** Starts an additional actor for one run. */
-  async extra(road?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
-    const actor = await this.start(road, settings);
+  async extra(network?: Network, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
+    const actor = await this.start(network, settings);
     this.extras.add(actor);
     return actor;
   }
@@ -55,18 +55,18 @@ export class ActorPool {
     await Promise.all(started.map((actor) => actor.kill()));
   }
 
-  private async start(given?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
-    const road = given ?? (await this.world.road());
-    const { kind } = this.world;
+  private async start(given?: Network, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
+    const network = given ?? (await this.topology.network());
+    const { kind } = this.topology;
     const plan: ActorPlan = {
       name: `${this.name}-${++this.startedCount}`,
       library: this.library,
       prefix: PREFIX,
-      backend: { kind, target: road.target },
-      ...(road.careful !== undefined && { careful: { kind, target: road.careful } }),
+      backend: { kind, target: network.target },
+      ...(network.careful !== undefined && { careful: { kind, target: network.careful } }),
       resourcePort: this.resourcePort,
       ...settings,
     };
-    return Actor.start(this.program, plan, road);
+    return Actor.start(this.program, plan, network);
   }
 }

@@ -8,7 +8,7 @@ import type { History } from './history.js';
 import { readLines, writeLine } from './json-lines.js';
 import { nowMs } from './monotonic.js';
 import { ROOT } from './resource.js';
-import type { Road } from './network.js';
+import type { Network } from './network.js';
 
 const BOOT_LIMIT_MS = 60_000;
 
@@ -45,7 +45,7 @@ export class Actor {
 
   private constructor(
     readonly name: string,
-    readonly road: Road,
+    readonly network: Network,
     private readonly child: ChildProcess,
   ) {
     this.ended = once(child, 'exit');
@@ -53,11 +53,11 @@ export class Actor {
     child.stdin?.on('error', () => undefined);
   }
 
-  static async start(program: readonly string[], plan: ActorPlan, road: Road): Promise<Actor> {
+  static async start(program: readonly string[], plan: ActorPlan, network: Network): Promise<Actor> {
     const args = [...program, JSON.stringify(plan)];
     const env = { ...process.env, NODE_OPTIONS: '' };
     const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: ['pipe', 'pipe', 'inherit'] });
-    const actor = new Actor(plan.name, road, child);
+    const actor = new Actor(plan.name, network, child);
     try {
       await until(() => actor.isReady || !actor.alive, `${plan.name} is ready`, BOOT_LIMIT_MS);
       if (!actor.alive) throw new Error(`${plan.name} did not start: ${JSON.stringify(actor.earlyEvents)}`);
@@ -152,7 +152,7 @@ export class Actor {
     if (this.alive) this.child.kill('SIGKILL');
     this.history?.died(this.name, nowMs());
     await this.ended;
-    await this.road.close();
+    await this.network.close();
   }
 
   /** Shuts down gracefully, as in a deployment. */

@@ -41,7 +41,7 @@ import {
   stateWiped,
 } from './scenarios/server-faults.js';
 import { FAULTS, type Fault, type Letter } from './fault-table.js';
-import { WORLDS } from './topologies/index.js';
+import { TOPOLOGIES } from './topologies/index.js';
 
 const SCENARIOS: Readonly<Record<number, FaultScenario>> = {
   1: holderKilled,
@@ -93,7 +93,7 @@ export interface Cell {
 }
 
 export const CELLS: readonly Cell[] = FAULTS.flatMap((fault) => {
-  const letters = fault.on.filter((letter) => letter in WORLDS);
+  const letters = fault.on.filter((letter) => letter in TOPOLOGIES);
   return letters.flatMap((letter) => {
     const scenario = ('ZE'.includes(letter) && ENSEMBLE_SCENARIOS[fault.number]) || SCENARIOS[fault.number];
     return scenario ? { name: `${fault.number}${letter}`, fault, letter, play: scenario } : [];

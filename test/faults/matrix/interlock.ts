@@ -48,11 +48,11 @@ export class Interlock implements LibraryAdapter {
     report: (proof: Proof) => void,
   ): Promise<Interlock> {
     const ledgers: Ledger[] = [];
-    const departures = new SendTimeRecorder({ now: nowMs });
+    const sendTimes = new SendTimeRecorder({ now: nowMs });
     const backendOf = async ({ kind, target }: ActorPlan['backend']): Promise<LockBackend> => {
       const make = BACKENDS[kind];
       if (!make) throw new Error(`There is no backend ${kind}.`);
-      const ledger = new Ledger({ now: nowMs }, report, departures);
+      const ledger = new Ledger({ now: nowMs }, report, sendTimes);
       ledgers.push(ledger);
       return ledger.over(await make(target as never));
     };

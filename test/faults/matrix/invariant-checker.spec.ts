@@ -1,21 +1,21 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ActorPool } from './actor-pool.js';
 import type { Resource } from './resource.js';
-import { Stage } from './run-context.js';
+import { RunContext } from './run-context.js';
 import type { StarvationMonitor } from './starvation-monitor.js';
 import { checkInvariants } from './invariant-checker.js';
-import type { World } from './topology.js';
+import type { Topology } from './topology.js';
 
 /** Checks a holder whose lease ends at 1,000 ms and that starts its release at `atMs` without a loss notification. */
 async function violationsOf(
   release: { atMs: number; answer: boolean },
   frozen?: [number, number],
 ): Promise<string[]> {
-  const world = { pids: () => [] } as unknown as World;
+  const topology = { pids: () => [] } as unknown as Topology;
   const starvation = { stolenMs: () => 0 } as unknown as StarvationMonitor;
   const resource = { client: { ask: async () => ({ value: 0, writes: 0 }) } } as unknown as Resource;
-  const stage = new Stage(world, { library: 'interlock' } as ActorPool, starvation, 'run', 0, 1);
-  const { history } = stage;
+  const ctx = new RunContext(topology, { library: 'interlock' } as ActorPool, starvation, 'run', 0, 1);
+  const { history } = ctx;
   const lock = { id: 'a', key: 'run:key', fence: '1', ttlMs: 1_000 };
   const { atMs, answer } = release;
   history.record('one', { ...lock, log: 'proof', sentMs: 0, heardMs: 1 });
@@ -23,8 +23,8 @@ async function violationsOf(
   if (frozen) history.pauses.push({ actor: 'one', fromMs: frozen[0], toMs: frozen[1] });
   history.record('one', { log: 'releasing', id: 'a', atMs });
   history.record('one', { log: 'released', id: 'a', invMs: atMs, retMs: atMs + 1, answer });
-  await checkInvariants(stage, resource);
-  return stage.violations.map(({ invariant }) => invariant);
+  await checkInvariants(ctx, resource);
+  return ctx.violations.map(({ invariant }) => invariant);
 }
 
 describe('a lock loss that only the release can report', () => {

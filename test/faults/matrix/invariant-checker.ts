@@ -3,49 +3,53 @@ import { EXCLUSIVE } from '../checkers/share.js';
 import { CALL_TIMEOUT_MS } from './library-adapter.js';
 import type { Holding, History } from './history.js';
 import type { Resource } from './resource.js';
-import type { Stage } from './run-context.js';
+import type { RunContext } from './run-context.js';
 
 /** How far a call may exceed its deadline. */
 const GRACE_MS = 250;
 const KNOWN_ERRORS = /^(Lock(Timeout|Unavailable|Lost)Error|Error: aborted by its caller)$/;
 
 /** Checks a run's history against the invariants, and records its worst measurements. */
-export async function checkInvariants(stage: Stage, resource: Resource): Promise<void> {
-  const { history } = stage;
+export async function checkInvariants(ctx: RunContext, resource: Resource): Promise<void> {
+  const { history } = ctx;
   for (const holdings of byKey(history.all)) {
-    await checkWrites(stage, holdings, resource);
-    if (!stage.mayRegress) checkFences(stage, holdings);
-    checkWakeUps(stage, holdings);
+    await checkWrites(ctx, holdings, resource);
+    if (!ctx.mayRegress) checkFences(ctx, holdings);
+    checkWakeUps(ctx, holdings);
   }
-  if (!stage.mayRegress) for (const text of history.regressionWarnings) stage.fail('I1', text);
-  checkOverlaps(stage);
-  for (const holding of history.all) checkLoss(stage, holding);
-  checkCalls(stage);
-  for (const text of history.unhandled) stage.fail('I7', text);
+  if (!ctx.mayRegress) for (const text of history.regressionWarnings) ctx.fail('I1', text);
+  checkOverlaps(ctx);
+  for (const holding of history.all) checkLoss(ctx, holding);
+  checkCalls(ctx);
+  for (const text of history.unhandled) ctx.fail('I7', text);
 }
 
 /** I1: the counter equals the number of accepted writes, so no update was lost. */
-async function checkWrites(stage: Stage, [first]: readonly Holding[], { client }: Resource): Promise<void> {
+async function checkWrites(
+  ctx: RunContext,
+  [first]: readonly Holding[],
+  { client }: Resource,
+): Promise<void> {
   if (!first) return;
   const { value, writes } = await client.ask({ do: 'audit', key: first.key });
   if (value !== writes)
-    stage.fail('I1', `${first.key}: ${writes - value} of ${writes} accepted writes were lost`);
+    ctx.fail('I1', `${first.key}: ${writes - value} of ${writes} accepted writes were lost`);
 }
 
 /** I1: an acquisition that starts after another has returned gets a higher fencing token. */
-function checkFences(stage: Stage, holdings: readonly Holding[]): void {
+function checkFences(ctx: RunContext, holdings: readonly Holding[]): void {
   for (const before of holdings) {
     for (const after of holdings) {
       if (before.fence === undefined || after.fence === undefined || after.invMs <= before.retMs) continue;
       if (after.fence <= before.fence)
-        stage.fail('I1', `${after.key}: fence ${after.fence} after ${before.fence}`);
+        ctx.fail('I1', `${after.key}: fence ${after.fence} after ${before.fence}`);
     }
   }
 }
 
 /** I2: holds do not overlap. A hold ends at its release, its loss, its confirmed expiry or its holder's crash. */
-function checkOverlaps(stage: Stage): void {
-  const holds = stage.history.all.map((holding, at): PerceivedHold => {
+function checkOverlaps(ctx: RunContext): void {
+  const holds = ctx.history.all.map((holding, at): PerceivedHold => {
     const { releasingMs = Infinity, lost, diedMs = Infinity } = holding;
     const untilMs = Math.min(releasingMs, lost?.atMs ?? Infinity, diedMs, provenEndMs(holding));
     return {
@@ -59,9 +63,9 @@ function checkOverlaps(stage: Stage): void {
     };
   });
   const overlap = worstOverlap(holds);
-  stage.measure('overlap', (overlap?.us ?? 0) / 1_000);
-  if (overlap && !stage.mayOverlap)
-    stage.fail('I2', `${overlap.key}: ${overlap.who.join(' and ')} for ${overlap.us} µs`);
+  ctx.measure('overlap', (overlap?.us ?? 0) / 1_000);
+  if (overlap && !ctx.mayOverlap)
+    ctx.fail('I2', `${overlap.key}: ${overlap.who.join(' and ')} for ${overlap.us} µs`);
 }
 
 /** The earliest possible expiry according to the server's confirmations; Infinity if there are none. */
@@ -69,13 +73,13 @@ function provenEndMs({ proofs }: Holding): number {
   return proofs.length === 0 ? Infinity : Math.max(...proofs.map(({ sentMs, ttlMs }) => sentMs + ttlMs));
 }
 
-function checkLoss(stage: Stage, holding: Holding): void {
-  const { history } = stage;
+function checkLoss(ctx: RunContext, holding: Holding): void {
+  const { history } = ctx;
   const { actor, lost, releasingMs = Infinity, diedMs = Infinity } = holding;
-  const endMs = endOf(holding);
+  const endMs = provenEndMs(holding);
   for (const { atMs, held } of holding.checks)
     if (held && atMs > endMs)
-      stage.fail('I3', `${holding.key}: ${actor} was told that it holds, ${ms(atMs - endMs)} after its end`);
+      ctx.fail('I3', `${holding.key}: ${actor} was told that it holds, ${ms(atMs - endMs)} after its end`);
   const stopsMs = Math.min(releasingMs, diedMs);
   if (endMs > stopsMs) return;
   // A paused process cannot be notified, so its first clock check after resuming must detect the loss.
@@ -84,18 +88,10 @@ function checkLoss(stage: Stage, holding: Holding): void {
   const isReportedByRelease = holding.released?.answer === false;
   const reportedAtMs = lost?.atMs ?? (isReportedByRelease ? releasingMs : Infinity);
   const lateMs = reportedAtMs - runsMs;
-  const stolenMs = stage.stolenMs([actor], endMs, Math.min(reportedAtMs, endMs + 60_000));
-  stage.measure('told late', lateMs);
-  if (lateMs > stolenMs + (runsMs > endMs ? stage.wakeUpMs : 0))
-    stage.fail(
-      'I3',
-      `${holding.key}: ${actor} was told ${ms(lateMs)} too late (starved for ${ms(stolenMs)})`,
-    );
-}
-
-/** When nothing that the server confirmed supports the belief any more; without proofs by its first ttl. */
-function endOf(holding: Holding): number {
-  return holding.proofs.length === 0 ? Infinity : provenEndMs(holding);
+  const stolenMs = ctx.stolenMs([actor], endMs, Math.min(reportedAtMs, endMs + 60_000));
+  ctx.measure('told late', lateMs);
+  if (lateMs > stolenMs + (runsMs > endMs ? ctx.wakeUpMs : 0))
+    ctx.fail('I3', `${holding.key}: ${actor} was told ${ms(lateMs)} too late (starved for ${ms(stolenMs)})`);
 }
 
 function runsAgainMs({ pauses }: History, actor: string, atMs: number): number {
@@ -106,31 +102,28 @@ function runsAgainMs({ pauses }: History, actor: string, atMs: number): number {
 }
 
 /** I4: measures from when the key was certainly free or its next holder requested it, whichever is later. */
-function checkWakeUps(stage: Stage, holdings: readonly Holding[]): void {
+function checkWakeUps(ctx: RunContext, holdings: readonly Holding[]): void {
   const inOrder = [...holdings].sort((one, other) => one.retMs - other.retMs);
   inOrder.forEach((holding, at) => {
     const before = inOrder[at - 1];
     if (!before) return;
     const { key, actor, invMs, retMs } = holding;
     // A waiter that gave up may have been granted the key at that moment, and released it.
-    const givenUp = stage.history.refusals.filter((refusal) => refusal.key === key && refusal.retMs < retMs);
+    const givenUp = ctx.history.refusals.filter((refusal) => refusal.key === key && refusal.retMs < retMs);
     const fromMs = Math.max(
       invMs,
       freeMs(before),
-      stage.healedMs,
-      stage.freeFrom.get(key) ?? -Infinity,
-      runsAgainMs(stage.history, actor, freeMs(before)),
+      ctx.healedMs,
+      ctx.freeFrom.get(key) ?? -Infinity,
+      runsAgainMs(ctx.history, actor, freeMs(before)),
       ...givenUp.map((refusal) => refusal.retMs),
     );
     const gapMs = retMs - fromMs;
-    const stolenMs = stage.stolenMs([actor, before.actor], fromMs, retMs);
-    stage.measure('I4 gap', gapMs);
-    stage.measure('starved', Math.min(gapMs, stolenMs));
-    if (gapMs - stolenMs > stage.wakeUpMs)
-      stage.fail(
-        'I4',
-        `${key} was free for ${ms(gapMs)} before ${actor} had it (starved for ${ms(stolenMs)})`,
-      );
+    const stolenMs = ctx.stolenMs([actor, before.actor], fromMs, retMs);
+    ctx.measure('I4 gap', gapMs);
+    ctx.measure('starved', Math.min(gapMs, stolenMs));
+    if (gapMs - stolenMs > ctx.wakeUpMs)
+      ctx.fail('I4', `${key} was free for ${ms(gapMs)} before ${actor} had it (starved for ${ms(stolenMs)})`);
   });
 }
 
@@ -142,30 +135,30 @@ function freeMs({ released, proofs, diedMs = -Infinity, retMs, ttlMs }: Holding)
   return Math.max(heardMs, diedMs) + ttlMs;
 }
 
-function checkCalls(stage: Stage): void {
-  const { history } = stage;
+function checkCalls(ctx: RunContext): void {
+  const { history } = ctx;
   const settled = [...history.all, ...history.refusals];
   for (const { actor, key, invMs, retMs, waitMs } of settled) {
     const limitMs =
       (waitMs === 0 ? CALL_TIMEOUT_MS : waitMs) + GRACE_MS + pausedMs(history, actor, invMs, retMs);
-    const stolenMs = stage.stolenMs([actor], retMs - GRACE_MS, retMs);
+    const stolenMs = ctx.stolenMs([actor], retMs - GRACE_MS, retMs);
     if (retMs - invMs > limitMs + stolenMs)
-      stage.fail('I8', `${key}: a call of ${actor} took ${ms(retMs - invMs)}, with a wait of ${waitMs} ms`);
+      ctx.fail('I8', `${key}: a call of ${actor} took ${ms(retMs - invMs)}, with a wait of ${waitMs} ms`);
   }
   for (const { actor, key, releasingMs = NaN, released } of history.all) {
     if (!released) continue;
     const tookMs = released.retMs - releasingMs - pausedMs(history, actor, releasingMs, released.retMs);
-    const stolenMs = stage.stolenMs([actor], releasingMs, released.retMs);
-    stage.measure('release', tookMs);
+    const stolenMs = ctx.stolenMs([actor], releasingMs, released.retMs);
+    ctx.measure('release', tookMs);
     if (tookMs > CALL_TIMEOUT_MS + GRACE_MS + stolenMs)
-      stage.fail('I8', `${key}: a release of ${actor} took ${ms(tookMs)}`);
-    if (typeof released.answer === 'string' && stage.isOurs && !KNOWN_ERRORS.test(released.answer))
-      stage.fail('I8', `${key}: a release of ${actor} was rejected with ${released.answer}`);
+      ctx.fail('I8', `${key}: a release of ${actor} took ${ms(tookMs)}`);
+    if (typeof released.answer === 'string' && ctx.isOurs && !KNOWN_ERRORS.test(released.answer))
+      ctx.fail('I8', `${key}: a release of ${actor} was rejected with ${released.answer}`);
   }
-  for (const { actor, key, error, message } of stage.isOurs ? history.refusals : [])
+  for (const { actor, key, error, message } of ctx.isOurs ? history.refusals : [])
     if (!KNOWN_ERRORS.test(error) && !KNOWN_ERRORS.test(`${error}: ${message}`))
-      stage.fail('I8', `${key}: ${actor} was refused with ${error}: ${message}`);
-  for (const call of history.unsettled) stage.fail('I8', `${call} was never answered`);
+      ctx.fail('I8', `${key}: ${actor} was refused with ${error}: ${message}`);
+  for (const call of history.unsettled) ctx.fail('I8', `${call} was never answered`);
 }
 
 function pausedMs({ pauses }: History, actor: string, fromMs: number, toMs: number): number {

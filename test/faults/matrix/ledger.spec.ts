@@ -22,9 +22,9 @@ const LEAD_MS = 50_000;
 class Fixture implements Disposable {
   nowMs = 0;
   private readonly clock = { now: (): number => this.nowMs };
-  private readonly departures = new SendTimeRecorder(this.clock);
+  private readonly sendTimes = new SendTimeRecorder(this.clock);
   private readonly socket = new Socket().on('error', () => undefined);
-  readonly ledger = new Ledger(this.clock, undefined, this.departures);
+  readonly ledger = new Ledger(this.clock, undefined, this.sendTimes);
 
   async over(members: Partial<LockBackend>): Promise<LockBackend> {
     const backend = this.ledger.over({ start: async () => undefined, ...members } as LockBackend);
@@ -44,7 +44,7 @@ class Fixture implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.departures[Symbol.dispose]();
+    this.sendTimes[Symbol.dispose]();
   }
 }
 

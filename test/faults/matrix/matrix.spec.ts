@@ -6,17 +6,18 @@ import { CELLS, type Cell } from './cells.js';
 import { FAULTS, type Letter } from './fault-table.js';
 import { rowsOf } from './report.js';
 import { runMatrix, type Run } from './runner.js';
-import { WORLDS } from './topologies/index.js';
+import { TOPOLOGIES } from './topologies/index.js';
 
 /** Maps the folders of lib/backends to their letters in the fault table. */
 const LETTERS: Readonly<Record<string, readonly Letter[]>> = {
   memory: ['M'],
-  redis: ['R', 'S', 'C', 'L'],
+  redis: ['R', 'S', 'C'],
+  redlock: ['L'],
   postgres: ['P'],
   mysql: ['Y'],
   zookeeper: ['Z'],
   etcd: ['E'],
-  sql: [],
+  shared: [],
 };
 /** Selects a different variant of each scenario every day. `npm run faults -- --runs N` covers the others. */
 const DAY = Math.floor(Date.now() / 86_400_000);
@@ -42,12 +43,12 @@ describe('the fault matrix', () => {
 
   it('has a topology for each backend', () => {
     const built = folders.flatMap<string>((folder) => LETTERS[folder] ?? [folder]);
-    expect(new Set(Object.keys(WORLDS))).toEqual(new Set(built));
+    expect(new Set(Object.keys(TOPOLOGIES))).toEqual(new Set(built));
   });
 
   it('has a cell for each fault that applies to a backend', () => {
     const applicable = FAULTS.flatMap(({ number, on }) =>
-      on.filter((letter) => letter in WORLDS).map((letter) => `${number}${letter}`),
+      on.filter((letter) => letter in TOPOLOGIES).map((letter) => `${number}${letter}`),
     );
     expect(CELLS.map(({ name }) => name)).toEqual(applicable);
     expect(CELLS.length).toBeGreaterThanOrEqual(117);
@@ -55,7 +56,7 @@ describe('the fault matrix', () => {
 
   it('has every fault and every backend in its sample', () => {
     expect(new Set(sampleCells().map(({ fault }) => fault))).toEqual(new Set(FAULTS));
-    expect(new Set(sampleCells().map(({ letter }) => letter))).toEqual(new Set(Object.keys(WORLDS)));
+    expect(new Set(sampleCells().map(({ letter }) => letter))).toEqual(new Set(Object.keys(TOPOLOGIES)));
   });
 
   it(

@@ -25,7 +25,7 @@ async function find(mutant: string, cell: string): Promise<void> {
   const printed = await runMutant(mutant, cell);
   // Expect a violated invariant, not a library that fails to run.
   expect(printed).toMatch(new RegExp(`^${cell} run \\d+: I\\d `, 'm'));
-  expect(printed).not.toContain('could not be played');
+  expect(printed).not.toContain('could not be run');
 }
 
 describe('the fault matrix', () => {

@@ -3,7 +3,7 @@ import type { StoppedReply } from '../../support/network/fault-proxy.js';
 export type Verb = 'claim' | 'renew' | 'release';
 
 /** The network between one actor and the servers, into which faults can be injected. */
-export interface Road {
+export interface Network {
   /** The connection options of the actor's backend. */
   readonly target: unknown;
   /** The same for the service called `careful`, where there is one. */
@@ -31,7 +31,7 @@ export interface Road {
 }
 
 /** For the in-process backend. */
-export const NO_ROAD: Road = {
+export const NO_NETWORK: Network = {
   target: undefined,
   partition: unsupported,
   cut: unsupported,
@@ -45,5 +45,5 @@ export const NO_ROAD: Road = {
 };
 
 function unsupported(): never {
-  throw new Error('There is no road that could break.');
+  throw new Error('There is no network that could break.');
 }

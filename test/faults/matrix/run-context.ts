@@ -10,9 +10,9 @@ import { expectHealthy, FailureSeries } from './health-invariant.js';
 import { History } from './history.js';
 import { nowMs } from './monotonic.js';
 import { PREFIX } from './actor-pool.js';
-import type { Road } from './network.js';
+import type { Network } from './network.js';
 import type { StarvationMonitor } from './starvation-monitor.js';
-import type { World } from './topology.js';
+import type { Topology } from './topology.js';
 
 /** Long enough that a starved machine does not end a lease, short enough that cells are quick. */
 const TTL_MS = 1_000;
@@ -35,7 +35,7 @@ export interface Contention {
 }
 
 /** The state of one run of a cell: topology, actors, random source, history and violations. */
-export class Stage {
+export class RunContext {
   readonly ttlMs = TTL_MS;
   readonly violations: Violation[] = [];
   readonly figures = new Map<string, number>();
@@ -60,8 +60,8 @@ export class Stage {
   private leaks: LeakChecker | undefined;
 
   constructor(
-    readonly world: World,
-    readonly company: ActorPool,
+    readonly topology: Topology,
+    readonly pool: ActorPool,
     readonly starvation: StarvationMonitor,
     /** Contained in all of its keys, and in no other run's. */
     readonly stem: string,
@@ -69,16 +69,16 @@ export class Stage {
     readonly run: number,
     seed: number,
   ) {
-    this.wakeUpMs = (world.isPolled ? POLLED_MS : NOTIFIED_MS) + (world.lateMs ?? 0);
+    this.wakeUpMs = (topology.isPolled ? POLLED_MS : NOTIFIED_MS) + (topology.lateMs ?? 0);
     const random = new Random(seed);
     this.roll = () => random.next();
     this.history = new History(stem, PREFIX);
-    this.isOurs = company.library === 'interlock';
+    this.isOurs = pool.library === 'interlock';
   }
 
   /** How soon a waiter must acquire the key of a crashed holder. */
   get takeOverMs(): number {
-    return this.ttlMs + 1_000 + (this.world.lateMs ?? 0);
+    return this.ttlMs + 1_000 + (this.topology.lateMs ?? 0);
   }
 
   get allActors(): readonly Actor[] {
@@ -90,13 +90,13 @@ export class Stage {
   }
 
   async attachActors(count: number): Promise<void> {
-    this.actors = await this.company.select(count);
+    this.actors = await this.pool.select(count);
     for (const actor of this.actors) this.listenTo(actor);
   }
 
   /** Opens ZooKeeper sessions in advance, so that their setup is not measured. */
   async beginSessions(actors: readonly Actor[] = this.actors, ttlMs = this.ttlMs): Promise<void> {
-    if (this.world.letter !== 'Z') return;
+    if (this.topology.letter !== 'Z') return;
     for (const actor of actors)
       await actor.release(await this.hold(actor, this.key(`first-${actor.name}`), { ttlMs }));
   }
@@ -107,8 +107,8 @@ export class Stage {
   }
 
   /** Starts an additional actor for this run, on a new network by default. */
-  async extra(road?: Road, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
-    const actor = await this.company.extra(road, settings);
+  async extra(network?: Network, settings?: Pick<ActorPlan, 'ttlMs'>): Promise<Actor> {
+    const actor = await this.pool.extra(network, settings);
     this.extras.push(actor);
     for (const line of actor.earlyEvents) this.history.record(actor.name, line);
     this.listenTo(actor);
@@ -154,7 +154,7 @@ export class Stage {
   stolenMs(actors: readonly (Actor | string)[], fromMs: number, toMs = nowMs()): number {
     const names = actors.map((actor) => (typeof actor === 'string' ? actor : actor.name));
     const pids = this.allActors.filter(({ name }) => names.includes(name)).map(({ pid }) => pid);
-    return this.starvation.stolenMs(pids, this.world.pids(), fromMs, toMs);
+    return this.starvation.stolenMs(pids, this.topology.pids(), fromMs, toMs);
   }
 
   /** Acquires a free key, retrying if CPU starvation caused a timeout. */
@@ -318,19 +318,19 @@ export class Stage {
         count: () => this.countOf(actor, kind),
       })),
     );
-    const keys = { what: 'keys on the servers', count: () => this.world.leftovers(this.stem) };
+    const keys = { what: 'keys on the servers', count: () => this.topology.leftovers(this.stem) };
     return [...countables, keys];
   }
 
   /** The number of waiting processes on the server or, if that is unavailable, of the actor's own waiters. */
   private async waitingFor(actor: Actor, key: string): Promise<number | undefined> {
-    const state = this.world.isOneProcess ? undefined : await actor.inspect(key);
+    const state = this.topology.isOneProcess ? undefined : await actor.inspect(key);
     return state ? state.waiting : (await actor.count())['waiting'];
   }
 
   private async countOf(actor: Actor, kind: string): Promise<number> {
     const count = actor.alive ? ((await actor.count())[kind] ?? 0) : 0;
-    const { connections, idleTimers } = this.world;
+    const { connections, idleTimers } = this.topology;
     if (kind === 'timers') return Math.max(count, idleTimers);
     // One more socket connects to the guarded resource.
     return kind === 'sockets' ? Math.max(count, connections + 1) : count;

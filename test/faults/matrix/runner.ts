@@ -5,11 +5,11 @@ import type { Invariant, Letter } from './fault-table.js';
 import { nowMs } from './monotonic.js';
 import { patchesOf } from './mutants.js';
 import { Resource } from './resource.js';
-import { Stage, within, type Violation } from './run-context.js';
+import { RunContext, within, type Violation } from './run-context.js';
 import { StarvationMonitor } from './starvation-monitor.js';
 import { checkInvariants } from './invariant-checker.js';
-import type { World } from './topology.js';
-import { WORLDS } from './topologies/index.js';
+import type { Topology } from './topology.js';
+import { TOPOLOGIES } from './topologies/index.js';
 
 /** The number of concurrent topologies per backend. Runs mostly wait. */
 const LANES: Readonly<Partial<Record<Letter, number>>> = { M: 1, R: 2, S: 2, C: 2, P: 1, Y: 1 };
@@ -100,13 +100,13 @@ function compiledActors(mutant: string | undefined): Promise<CompiledLibrary> {
   return CompiledLibrary.withPatches(mutant === undefined ? [] : patchesOf(mutant), ACTOR);
 }
 
-type Opened = readonly [World, ActorPool];
+type Opened = readonly [Topology, ActorPool];
 
 /** Runs tasks sequentially on one topology and its actors. */
 class Lane {
-  private world: World | undefined;
-  private company: ActorPool | undefined;
-  private stage: Stage | undefined;
+  private topology: Topology | undefined;
+  private pool: ActorPool | undefined;
+  private ctx: RunContext | undefined;
 
   constructor(
     private readonly name: string,
@@ -118,8 +118,8 @@ class Lane {
   ) {}
 
   pids(): readonly number[] {
-    const actors = this.stage?.allActors ?? [];
-    return [...actors.map(({ pid }) => pid), ...(this.world?.pids() ?? [])];
+    const actors = this.ctx?.allActors ?? [];
+    return [...actors.map(({ pid }) => pid), ...(this.topology?.pids() ?? [])];
   }
 
   async work(next: () => Task | undefined, done: (run: Run) => void): Promise<void> {
@@ -141,61 +141,61 @@ class Lane {
     }
   }
 
-  private async runIn([world, company]: Opened, { cell, nth }: Task, startMs: number): Promise<Run> {
+  private async runIn([topology, pool]: Opened, { cell, nth }: Task, startMs: number): Promise<Run> {
     const stem = `${cell.name}.${nth}`;
     const seed = seedOf(this.options.seed, cell, nth);
-    const stage = new Stage(world, company, this.starvation, stem, nth, seed);
+    const ctx = new RunContext(topology, pool, this.starvation, stem, nth, seed);
     const broken: string[] = [];
     const isFinished = await within(
       RUN_LIMIT_MS,
-      this.runScenario(stage, cell).then(() => true),
+      this.runScenario(ctx, cell).then(() => true),
     ).catch((error: unknown) => void broken.push(describeFailure(error)));
     if (!isFinished && broken.length === 0) broken.push(`took longer than ${RUN_LIMIT_MS} ms`);
     if (broken.length > 0 || cell.scenario.discardsTopology) await this.close();
-    const figures = stage.figures;
+    const figures = ctx.figures;
     const violations = [
       ...broken,
-      ...counted(cell, stage.violations).map(({ invariant, text }) => `${invariant} ${text}`),
+      ...counted(cell, ctx.violations).map(({ invariant, text }) => `${invariant} ${text}`),
     ];
     return { cell, nth, ms: nowMs() - startMs, violations, figures };
   }
 
-  private async runScenario(stage: Stage, cell: Cell): Promise<void> {
-    this.stage = stage;
+  private async runScenario(ctx: RunContext, cell: Cell): Promise<void> {
+    this.ctx = ctx;
     const looksForLeaks = cell.fault.holds.includes('I5');
-    await stage.attachActors(cell.scenario.actors);
-    if (cell.fault.holds.includes('I3')) await stage.beginSessions();
-    if (looksForLeaks) await stage.countBefore();
-    await cell.scenario.run(stage);
-    await stage.releaseAll();
-    await stage.world.heal();
-    if (looksForLeaks) await stage.checkLeaks();
-    if (cell.fault.holds.includes('I9')) await stage.expectAllHealthy();
-    await checkInvariants(stage, this.resource);
-    await stage.detachActors();
-    await stage.company.stopExtras();
+    await ctx.attachActors(cell.scenario.actors);
+    if (cell.fault.holds.includes('I3')) await ctx.beginSessions();
+    if (looksForLeaks) await ctx.countBefore();
+    await cell.scenario.run(ctx);
+    await ctx.releaseAll();
+    await ctx.topology.heal();
+    if (looksForLeaks) await ctx.checkLeaks();
+    if (cell.fault.holds.includes('I9')) await ctx.expectAllHealthy();
+    await checkInvariants(ctx, this.resource);
+    await ctx.detachActors();
+    await ctx.pool.stopExtras();
   }
 
   private async open(): Promise<Opened> {
-    this.world ??= await startWorld(this.letter);
-    const { world, name, resource, program, options } = this;
-    this.company ??= new ActorPool(world, name, resource.port, program, options.library);
-    return [this.world, this.company];
+    this.topology ??= await startTopology(this.letter);
+    const { topology, name, resource, program, options } = this;
+    this.pool ??= new ActorPool(topology, name, resource.port, program, options.library);
+    return [this.topology, this.pool];
   }
 
   private async close(): Promise<void> {
-    const { world, company } = this;
-    this.world = this.company = undefined;
-    this.stage = undefined;
-    await company?.stop();
-    await world?.stop();
+    const { topology, pool } = this;
+    this.topology = this.pool = undefined;
+    this.ctx = undefined;
+    await pool?.stop();
+    await topology?.stop();
   }
 }
 
 /** Retries, because all topologies start at once and may overload the machine. */
-async function startWorld(letter: Letter): Promise<World> {
-  const start = WORLDS[letter];
-  if (!start) throw new Error(`There is no world ${letter}.`);
+async function startTopology(letter: Letter): Promise<Topology> {
+  const start = TOPOLOGIES[letter];
+  if (!start) throw new Error(`There is no topology ${letter}.`);
   for (let tries = 1; ; tries++) {
     try {
       return await start();
@@ -206,7 +206,7 @@ async function startWorld(letter: Letter): Promise<World> {
 }
 
 function describeFailure(error: unknown): string {
-  return `could not be played: ${String((error as Error).stack ?? error)}`;
+  return `could not be run: ${String((error as Error).stack ?? error)}`;
 }
 
 function counted({ fault }: Cell, blames: readonly Violation[]): Violation[] {

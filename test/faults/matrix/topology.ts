@@ -1,6 +1,6 @@
 import type { Ensemble } from '../../support/servers/zookeeper-ensemble.js';
 import type { Letter } from './fault-table.js';
-import type { Road } from './network.js';
+import type { Network } from './network.js';
 
 /** A server state in which requests are rejected. */
 export interface Denial {
@@ -48,13 +48,13 @@ export interface Servers {
   failOver?(key: string, nth: number): Promise<void>;
   readonly voters?: readonly Voter[];
   /** A network for an actor whose Redlock backend quarantines restarted nodes. */
-  quarantiningNetwork?(): Promise<Road>;
+  quarantiningNetwork?(): Promise<Network>;
   /** A network through a transaction-mode connection pooler. */
-  pooledRoad?(): Promise<Road>;
+  pooledNetwork?(): Promise<Network>;
   /** A network on which notifications use dedicated connections. */
-  resp2Network?(): Promise<Road>;
+  resp2Network?(): Promise<Network>;
   /** A network to the consensus cluster that `ensemble` returns. */
-  ensembleRoad?(): Promise<Road>;
+  ensembleNetwork?(): Promise<Network>;
   ensemble?(): Promise<Ensemble>;
   /** Transfers the cluster's leadership while all members are up. */
   moveLeader?(): Promise<void>;
@@ -65,12 +65,12 @@ export interface Servers {
 }
 
 /** The real servers of one backend, with the means to connect, inject faults and inspect leftovers. */
-export interface World {
+export interface Topology {
   readonly letter: Letter;
   /** The name of the actors' backend. */
   readonly kind: string;
   /** Creates the network for one actor. */
-  road(): Promise<Road>;
+  network(): Promise<Network>;
   /** True if all contenders share one process. */
   readonly isOneProcess: boolean;
   readonly servers: Servers;

@@ -29,7 +29,7 @@ export interface FailoverTarget {
   /** Returns keys of which at least the first half is on the primary that will fail. */
   keys(stem: string, count: number): Promise<string[]>;
   /** Resolves when the new primary accepts writes. Writes made in `meanwhile` are not replicated. */
-  strike(failOver: FailoverKind, meanwhile: () => Promise<void>): Promise<void>;
+  failOver(kind: FailoverKind, meanwhile: () => Promise<void>): Promise<void>;
   /** Resolves when all servers are healthy again. */
   heal(): Promise<void>;
   /** The keys left on the primaries, excluding fencing tokens and tombstones. */

@@ -232,7 +232,7 @@ export const leaseMutants: readonly Mutant[] = [
     (inner) => new RefusesItsOwnHolder(inner),
   ),
   mutant(
-    'the fence never rises',
+    'the fencing token never increases',
     ['fence/exclusive', 'fence-clients', 'fence-readers'],
     (inner) => new Refences(inner, () => 1n),
   ),

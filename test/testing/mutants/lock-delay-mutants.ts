@@ -106,23 +106,27 @@ export const lockDelayMutants: readonly Mutant[] = [
   ),
   delayed('a lockDelay after a linger', inAllModes('delay-linger'), (inner) => new DelaysALingerToo(inner)),
   delayed(
-    'a late release that opens what is closed after a death',
+    'a late release ends the lock delay',
     inAllModes('delay-owner'),
     (inner) => new OpensForTheDead(inner),
   ),
   delayed(
-    'an abandonment that opens what is closed after a death',
+    'abandon ends the lock delay',
     inAllModes('delay-owner'),
     (inner) => new OpensForTheAbandoned(inner),
   ),
   delayed(
-    'an eviction that does not open what is closed',
+    'eviction does not end the lock delay',
     inAllModes('delay-evict'),
     (inner) => new EvictsOnlyTheLiving(inner),
   ),
-  delayed('a closed key that looks held', inAllModes('delay-inspect'), (inner) => new HidesTheDelay(inner)),
   delayed(
-    'no word of when a closed key opens',
+    'a delayed key is reported as held',
+    inAllModes('delay-inspect'),
+    (inner) => new HidesTheDelay(inner),
+  ),
+  delayed(
+    'the remaining delay is not reported',
     inAllModes('delay-closes'),
     (inner) => new OmitsRemainingDelay(inner),
   ),

@@ -140,7 +140,7 @@ export const ownershipMutants: readonly Mutant[] = [
     (inner) => new ReleasesForAnybody(inner),
   ),
   mutant(
-    'release says released whatever happened',
+    'release always reports success',
     ['release-expired/exclusive', 'evicted-gone/exclusive'],
     (inner) => new ReleasesWhatIsGone(inner),
   ),
@@ -155,16 +155,16 @@ export const ownershipMutants: readonly Mutant[] = [
     (inner) => new KnowsOnlyItsOwnGrants(inner),
   ),
   mutant(
-    'abandon does not give back a grant',
+    'abandon does not release a grant',
     ['abandon-grant/exclusive', 'abandon-in-flight/exclusive'],
     (inner) => new AbandonsOnlyPlaces(inner),
   ),
   mutant(
-    'abandon does not leave the line',
+    'abandon does not remove the queue entry',
     ['abandon-place', 'leaver-shifts-nobody'],
     (inner) => new AbandonsOnlyGrants(inner),
   ),
-  mutant('eviction casts no doubt', ['evict-doubts'], (inner) => new EvictsInSilence(inner)),
+  mutant('eviction requests no revalidation', ['evict-doubts'], (inner) => new EvictsInSilence(inner)),
   mutant('eviction takes the key from one holder only', ['evict-all'], (inner) => new EvictsOneHolder(inner)),
   mutant(
     'a denial is a plain Error',
@@ -182,7 +182,7 @@ export const ownershipMutants: readonly Mutant[] = [
     (inner) => new LingersForTheTtl(inner),
   ),
   mutant(
-    'two get in now and then',
+    'mutual exclusion is occasionally violated',
     ['hundred-contenders', 'readers-writers'],
     (inner) => new LetsTwoIn(inner),
   ),

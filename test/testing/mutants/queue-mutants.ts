@@ -263,7 +263,7 @@ class HidesPermits extends Delegate {
 
 export const queueMutants: readonly Mutant[] = [
   {
-    bug: 'whoever asks first gets a free key',
+    bug: 'a newcomer overtakes the wait queue',
     caughtBy: ['no-barging', 'claim-again-place', 'writer-holds-back', 'permits-large'],
     plant: () => {
       const wakes: Wakes = new Map();
@@ -271,7 +271,7 @@ export const queueMutants: readonly Mutant[] = [
     },
   },
   {
-    bug: 'who came last is served first',
+    bug: 'waiters are served in LIFO order',
     caughtBy: ['first-come', 'no-barging'],
     plant: () => {
       const wakes: Wakes = new Map();
@@ -279,7 +279,7 @@ export const queueMutants: readonly Mutant[] = [
     },
   },
   {
-    bug: 'whoever gives a key back gets it again',
+    bug: 'the releasing client always reacquires',
     caughtBy: ['turns'],
     plant: () => {
       const wakes: Wakes = new Map();
@@ -300,7 +300,7 @@ export const queueMutants: readonly Mutant[] = [
     (inner) => new WakesNobody(inner),
   ),
   mutant(
-    'a hint before somebody listens is lost',
+    'a notification before onHint is lost',
     ['release-before-listening'],
     (inner) => new WakesOnlyListeners(inner),
   ),
@@ -309,7 +309,7 @@ export const queueMutants: readonly Mutant[] = [
     caughtBy: ['readers-woken'],
     plant: () => (inner) => new WakesOneReader(inner),
   },
-  mutant('a zero-wait claim stands in the line', ['no-trace'], (inner) => new AlwaysQueues(inner)),
+  mutant('a zero-wait claim joins the wait queue', ['no-trace'], (inner) => new AlwaysQueues(inner)),
   {
     bug: 'a dead head is never skipped',
     caughtBy: ['dead-head', 'dropped-no-trace'],
@@ -327,7 +327,7 @@ export const queueMutants: readonly Mutant[] = [
     },
   },
   {
-    bug: 'who asks again goes to the end of the line',
+    bug: 'a retry loses its queue position',
     caughtBy: ['claim-again-place', 'live-head'],
     plant: () => {
       const names = new Map<string, number>();

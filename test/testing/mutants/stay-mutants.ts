@@ -44,23 +44,23 @@ function inAllModes(id: string): string[] {
 
 export const stayMutants: readonly Mutant[] = [
   mutant(
-    'signs of life that never tell anybody to ask',
+    'heartbeats never request a retry',
     [...inAllModes('stay-free'), ...inAllModes('stay-expiry'), 'stay-lost', 'stay-dead-head'],
     (inner) => new NeverRequestsRetry(inner),
   ),
   mutant(
-    'signs of life that wake all when one may come in',
+    'heartbeats request a retry from all waiters',
     inAllModes('stay-free'),
     (inner) => new AlwaysRequestsRetry(inner),
   ),
-  mutant('signs of life that show none', inAllModes('stay-keeps'), (inner) => new DropsHeartbeats(inner)),
+  mutant('heartbeats are dropped', inAllModes('stay-keeps'), (inner) => new DropsHeartbeats(inner)),
   mutant(
-    'signs of life for the first of a batch alone',
+    'a heartbeat covers only the first claim of a batch',
     inAllModes('stay-keeps'),
     (inner) => new HeartbeatsOnlyFirstClaim(inner),
   ),
   mutant(
-    'signs of life that take the key, or a new place',
+    'a heartbeat acquires the key or creates a queue entry',
     [...inAllModes('stay-free'), 'stay-lost'],
     (inner) => new ClaimsInstead(inner),
   ),

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Actor, Attempt } from '../actor.js';
 import { nowMs } from '../monotonic.js';
-import type { Stage } from '../run-context.js';
+import type { RunContext } from '../run-context.js';
 import type { FaultScenario } from './scenario.js';
 
 /** Gives the bystander a session that outlasts its pause. */
@@ -15,45 +15,45 @@ const MAX_READS = 10;
 export const bystanderPaused: FaultScenario = {
   actors: 2,
   variants: 2,
-  async run(stage) {
-    const [holder, bystander] = stage.actors as [Actor, Actor];
-    await stage.beginSessions([bystander], BYSTANDER_TTL_MS);
+  async run(ctx) {
+    const [holder, bystander] = ctx.actors as [Actor, Actor];
+    await ctx.beginSessions([bystander], BYSTANDER_TTL_MS);
     const reads: Readonly<Record<string, (key: string) => Promise<unknown>>> = {
       inspect: (key) => bystander.inspect(key),
       try: (key) => bystander.acquire(key, { ttlMs: BYSTANDER_TTL_MS, waitMs: 0 }).granted,
     };
     for (const [name, read] of Object.entries(reads)) {
-      const key = stage.key(name);
+      const key = ctx.key(name);
       const fromMs = nowMs();
-      let lock = await holdExpiring(stage, holder, key);
+      let lock = await holdExpiring(ctx, holder, key);
       const paused = await pauseAtResponse(bystander, holder, () => read(key));
       if (paused) {
         // On ZooKeeper a paused try is in the wait queue, and would rightly be the next holder.
-        if (stage.run % 2 === 1 && (name === 'inspect' || stage.world.letter !== 'Z')) {
+        if (ctx.run % 2 === 1 && (name === 'inspect' || ctx.topology.letter !== 'Z')) {
           await holder.release(lock);
-          lock = await holdExpiring(stage, holder, key);
+          lock = await holdExpiring(ctx, holder, key);
         }
-        await sleep(1.2 * stage.ttlMs);
+        await sleep(1.2 * ctx.ttlMs);
         bystander.thaw();
         await paused.reading;
         // Leaves time for a background write, and for the renewal that would notice it.
-        await sleep(stage.ttlMs / 2);
+        await sleep(ctx.ttlMs / 2);
       }
       const isReleased = (await holder.release(lock)) === true;
-      const reason = stage.history.holdings.get(lock.id)?.lost?.reason;
-      if (reason === 'gone') stage.fail('I2', `${key}: the lock was removed under its holder`);
-      else if (!isReleased) stage.failUnlessStarved('I2', `${key}: the lock was lost`, [holder], fromMs);
+      const reason = ctx.history.holdings.get(lock.id)?.lost?.reason;
+      if (reason === 'gone') ctx.fail('I2', `${key}: the lock was removed under its holder`);
+      else if (!isReleased) ctx.failUnlessStarved('I2', `${key}: the lock was lost`, [holder], fromMs);
       else if (!paused) throw new Error(`No response about ${key} named its holder.`);
     }
   },
 };
 
 /** Acquires a short lease that expires by its timestamp, not with a session. */
-async function holdExpiring(stage: Stage, holder: Actor, key: string): Promise<Attempt> {
-  const { sessionlessTtlMs } = stage.world;
-  if (sessionlessTtlMs === undefined) return stage.hold(holder, key);
-  const lock = await stage.hold(holder, key, { ttlMs: sessionlessTtlMs });
-  await holder.send({ do: 'extend', id: lock.id, ttlMs: stage.ttlMs });
+async function holdExpiring(ctx: RunContext, holder: Actor, key: string): Promise<Attempt> {
+  const { sessionlessTtlMs } = ctx.topology;
+  if (sessionlessTtlMs === undefined) return ctx.hold(holder, key);
+  const lock = await ctx.hold(holder, key, { ttlMs: sessionlessTtlMs });
+  await holder.send({ do: 'extend', id: lock.id, ttlMs: ctx.ttlMs });
   return lock;
 }
 
@@ -64,7 +64,7 @@ async function pauseAtResponse(
   read: () => Promise<unknown>,
 ): Promise<{ readonly reading: Promise<unknown> } | undefined> {
   const paused = new Promise<void>((resolve) => {
-    reader.road.watchReplies((chunk) => {
+    reader.network.watchReplies((chunk) => {
       if (reader.isFrozen || !chunk.includes(`${holder.name}~`)) return;
       reader.freeze();
       resolve();
@@ -78,6 +78,6 @@ async function pauseAtResponse(
     }
     return undefined;
   } finally {
-    reader.road.watchReplies(undefined);
+    reader.network.watchReplies(undefined);
   }
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../../support/until.js';
 import type { Actor, Attempt } from '../actor.js';
 import { leaderKeyOf } from '../library-adapter.js';
-import type { Stage } from '../run-context.js';
+import type { RunContext } from '../run-context.js';
 import type { FaultScenario } from './scenario.js';
 
 /** The default leadership settings. */
@@ -15,37 +15,37 @@ const RECONNECT_MS = 1_000;
 export const leaderGone: FaultScenario = {
   actors: 0,
   variants: 2,
-  async run(stage) {
-    const [first, second] = [await stage.extra(), await stage.extra()];
-    stage.healed();
-    const term = campaign(stage, first);
-    await stage.expectServed(term, RECONNECT_MS);
-    const next = campaign(stage, second);
-    await untilQueued(stage, first);
-    await sleep(stage.roll() * 500);
-    stage.healed();
-    if ((await first.release(term)) !== true) stage.fail('I6', 'a leader could not resign');
-    await stage.expectServed(next, stage.world.isPolled ? RETRY_MS : RESIGNED_MS);
-    const again = campaign(stage, first);
-    await untilQueued(stage, second);
-    await sleep(stage.roll() * RETRY_MS);
-    stage.healed();
-    if (stage.run % 2 === 0) await second.kill();
-    else second.road.partition();
-    await stage.expectServed(again, TTL_MS + RETRY_MS + (stage.world.lateMs ?? 0));
-    if (second.alive && (await second.with('check', next))) stage.fail('I3', 'who is cut off still leads');
-    second.road.heal();
+  async run(ctx) {
+    const [first, second] = [await ctx.extra(), await ctx.extra()];
+    ctx.healed();
+    const term = campaign(ctx, first);
+    await ctx.expectServed(term, RECONNECT_MS);
+    const next = campaign(ctx, second);
+    await untilQueued(ctx, first);
+    await sleep(ctx.roll() * 500);
+    ctx.healed();
+    if ((await first.release(term)) !== true) ctx.fail('I6', 'a leader could not resign');
+    await ctx.expectServed(next, ctx.topology.isPolled ? RETRY_MS : RESIGNED_MS);
+    const again = campaign(ctx, first);
+    await untilQueued(ctx, second);
+    await sleep(ctx.roll() * RETRY_MS);
+    ctx.healed();
+    if (ctx.run % 2 === 0) await second.kill();
+    else second.network.partition();
+    await ctx.expectServed(again, TTL_MS + RETRY_MS + (ctx.topology.lateMs ?? 0));
+    if (second.alive && (await second.with('check', next))) ctx.fail('I3', 'who is cut off still leads');
+    second.network.heal();
     await first.release(again);
   },
 };
 
-function campaign(stage: Stage, candidate: Actor): Attempt {
-  return candidate.acquire(stage.key(), { ttlMs: TTL_MS, waitMs: 2 * TTL_MS, leads: true });
+function campaign(ctx: RunContext, candidate: Actor): Attempt {
+  return candidate.acquire(ctx.key(), { ttlMs: TTL_MS, waitMs: 2 * TTL_MS, leads: true });
 }
 
 /** Resolves when the other candidate is in the wait queue. */
-async function untilQueued(stage: Stage, leader: Actor): Promise<void> {
+async function untilQueued(ctx: RunContext, leader: Actor): Promise<void> {
   const isThere = async (): Promise<boolean> =>
-    ((await leader.inspect(leaderKeyOf(stage.key())))?.waiting ?? 0) > 0;
+    ((await leader.inspect(leaderKeyOf(ctx.key())))?.waiting ?? 0) > 0;
   await until(isThere, 'a second candidate', 20_000);
 }

@@ -1,4 +1,4 @@
-import type { Stage } from '../run-context.js';
+import type { RunContext } from '../run-context.js';
 
 /** Injects a fault and drives the actors through it. The history is checked afterwards. */
 export interface FaultScenario {
@@ -8,5 +8,5 @@ export interface FaultScenario {
   readonly discardsTopology?: boolean;
   /** The number of variants, which successive runs cycle through. Default 1. */
   readonly variants?: number;
-  run(stage: Stage): Promise<void>;
+  run(ctx: RunContext): Promise<void>;
 }

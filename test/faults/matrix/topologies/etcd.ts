@@ -2,16 +2,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { etcdLeftovers } from '../../../support/backends/etcd-leftovers.js';
 import { EtcdCluster, EtcdServer } from '../../../support/servers/etcd-server.js';
 import { PREFIX } from '../actor-pool.js';
-import { EtcdRoad } from '../networks/etcd.js';
-import type { Road } from '../network.js';
-import type { Denial, Servers, World } from '../topology.js';
+import { EtcdNetwork } from '../networks/etcd.js';
+import type { Network } from '../network.js';
+import type { Denial, Servers, Topology } from '../topology.js';
 
 const FOLDER = 'interlock/';
 const QUOTA_BYTES = 16_000_000;
 const FILLER_BYTES = 1_000_000;
 
 /** One etcd server, and a three-member cluster for quorum faults. */
-export class EtcdWorld implements World, Servers {
+export class EtcdTopology implements Topology, Servers {
   readonly letter = 'E';
   readonly kind = 'etcd';
   readonly isOneProcess = false;
@@ -23,17 +23,17 @@ export class EtcdWorld implements World, Servers {
   readonly connections = 4;
   /** One for each TTL used by the scenarios, plus the client's own. */
   readonly idleTimers = 20;
-  private readonly roads: EtcdRoad[] = [];
+  private readonly networks: EtcdNetwork[] = [];
   private cluster: EtcdCluster | undefined;
 
   private constructor(private readonly server: EtcdServer) {}
 
-  static async start(): Promise<EtcdWorld> {
-    return new EtcdWorld(await EtcdServer.start(`--quota-backend-bytes=${QUOTA_BYTES}`));
+  static async start(): Promise<EtcdTopology> {
+    return new EtcdTopology(await EtcdServer.start(`--quota-backend-bytes=${QUOTA_BYTES}`));
   }
 
-  async road(): Promise<Road> {
-    return this.roadTo([this.server]);
+  async network(): Promise<Network> {
+    return this.networkTo([this.server]);
   }
 
   pids(): readonly number[] {
@@ -70,7 +70,7 @@ export class EtcdWorld implements World, Servers {
 
   /** etcd has no command for this, so drop the connections at the proxies. */
   async disconnectAll(): Promise<void> {
-    for (const road of this.roads) road.cut();
+    for (const network of this.networks) network.cut();
   }
 
   async keepBusy(_key: string, ms: number): Promise<void> {
@@ -91,8 +91,8 @@ export class EtcdWorld implements World, Servers {
     ];
   }
 
-  async ensembleRoad(): Promise<Road> {
-    return this.roadTo((await this.ensemble()).servers);
+  async ensembleNetwork(): Promise<Network> {
+    return this.networkTo((await this.ensemble()).servers);
   }
 
   async ensemble(): Promise<EtcdCluster> {
@@ -111,7 +111,7 @@ export class EtcdWorld implements World, Servers {
   }
 
   async requests(): Promise<number> {
-    return this.roads.reduce((sum, { requests }) => sum + requests, 0);
+    return this.networks.reduce((sum, { requests }) => sum + requests, 0);
   }
 
   async leftovers(stem: string): Promise<string[]> {
@@ -127,10 +127,10 @@ export class EtcdWorld implements World, Servers {
     await Promise.all([this.server.stop(), this.cluster?.stop()]);
   }
 
-  private async roadTo(servers: readonly EtcdServer[]): Promise<EtcdRoad> {
-    const road = await EtcdRoad.to(servers);
-    this.roads.push(road);
-    return road;
+  private async networkTo(servers: readonly EtcdServer[]): Promise<EtcdNetwork> {
+    const network = await EtcdNetwork.to(servers);
+    this.networks.push(network);
+    return network;
   }
 
   /** Writes until the quota is exhausted. */

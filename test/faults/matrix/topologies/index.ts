@@ -1,22 +1,22 @@
-import { EtcdWorld } from './etcd.js';
+import { EtcdTopology } from './etcd.js';
 import type { Letter } from '../fault-table.js';
-import { MariadbWorld } from './mariadb.js';
-import { MemoryWorld } from './memory.js';
-import { PostgresWorld } from './postgres.js';
-import { ClusterWorld, SentinelWorld, SingleRedisWorld } from './redis.js';
-import { QuorumWorld } from './redlock.js';
-import type { World } from '../topology.js';
-import { ZookeeperWorld } from './zookeeper.js';
+import { MariadbTopology } from './mariadb.js';
+import { MemoryTopology } from './memory.js';
+import { PostgresTopology } from './postgres.js';
+import { ClusterTopology, SentinelTopology, SingleRedisTopology } from './redis.js';
+import { RedlockTopology } from './redlock.js';
+import type { Topology } from '../topology.js';
+import { ZookeeperTopology } from './zookeeper.js';
 
 /** Starts the topology of each backend. */
-export const WORLDS: Readonly<Partial<Record<Letter, () => Promise<World>>>> = {
-  M: async () => new MemoryWorld(),
-  R: () => SingleRedisWorld.start(),
-  S: () => SentinelWorld.start(),
-  C: () => ClusterWorld.start(),
-  L: () => QuorumWorld.start(),
-  P: () => PostgresWorld.start(),
-  Y: () => MariadbWorld.start(),
-  Z: () => ZookeeperWorld.start(),
-  E: () => EtcdWorld.start(),
+export const TOPOLOGIES: Readonly<Partial<Record<Letter, () => Promise<Topology>>>> = {
+  M: async () => new MemoryTopology(),
+  R: () => SingleRedisTopology.start(),
+  S: () => SentinelTopology.start(),
+  C: () => ClusterTopology.start(),
+  L: () => RedlockTopology.start(),
+  P: () => PostgresTopology.start(),
+  Y: () => MariadbTopology.start(),
+  Z: () => ZookeeperTopology.start(),
+  E: () => EtcdTopology.start(),
 };

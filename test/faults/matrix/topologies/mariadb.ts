@@ -3,14 +3,14 @@ import { MariadbServer } from '../../../support/servers/mariadb-server.js';
 import { mysqlLeftovers } from '../../../support/backends/sql-leftovers.js';
 import { MysqlProxyConnection } from '../../../support/network/sql-protocol.js';
 import { PREFIX } from '../actor-pool.js';
-import { SqlRoad } from '../networks/sql.js';
-import { DISCONNECTED, SqlWorld, USER } from './sql.js';
+import { SqlNetwork } from '../networks/sql.js';
+import { DISCONNECTED, SqlTopology, USER } from './sql.js';
 import type { Denial } from '../topology.js';
 
 const FROM_HERE = `${USER}@'127.0.0.1'`;
 
 /** One MariaDB server. */
-export class MariadbWorld extends SqlWorld<Connection> {
+export class MariadbTopology extends SqlTopology<Connection> {
   readonly letter = 'Y';
   readonly kind = 'mysql';
   readonly isPolled = true;
@@ -21,11 +21,11 @@ export class MariadbWorld extends SqlWorld<Connection> {
     super(database);
   }
 
-  static async start(): Promise<MariadbWorld> {
+  static async start(): Promise<MariadbTopology> {
     const database = await MariadbServer.start();
     await database.query(`CREATE USER ${FROM_HERE}`);
     await database.query(`GRANT ALL ON locks.* TO ${FROM_HERE}`);
-    return new MariadbWorld(database);
+    return new MariadbTopology(database);
   }
 
   async erase(): Promise<void> {
@@ -78,8 +78,8 @@ export class MariadbWorld extends SqlWorld<Connection> {
     ];
   }
 
-  protected makeRoad(): Promise<SqlRoad> {
-    return SqlRoad.to(
+  protected makeNetwork(): Promise<SqlNetwork> {
+    return SqlNetwork.to(
       this.database.port,
       MysqlProxyConnection,
       (port) => `mysql://${USER}@127.0.0.1:${port}/locks`,

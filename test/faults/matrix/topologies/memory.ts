@@ -1,8 +1,8 @@
-import { NO_ROAD, type Road } from '../network.js';
-import type { Servers, World } from '../topology.js';
+import { NO_NETWORK, type Network } from '../network.js';
+import type { Servers, Topology } from '../topology.js';
 
 /** All locks are in the process of the only actor, and end with it. */
-export class MemoryWorld implements World {
+export class MemoryTopology implements Topology {
   readonly letter = 'M';
   readonly kind = 'memory';
   readonly isOneProcess = true;
@@ -14,8 +14,8 @@ export class MemoryWorld implements World {
     throw new Error('Locks in memory have no server.');
   }
 
-  async road(): Promise<Road> {
-    return NO_ROAD;
+  async network(): Promise<Network> {
+    return NO_NETWORK;
   }
 
   pids(): readonly number[] {

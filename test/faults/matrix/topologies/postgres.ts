@@ -6,9 +6,9 @@ import { sqlLeftovers } from '../../../support/backends/sql-leftovers.js';
 import { PostgresProxyConnection } from '../../../support/network/sql-protocol.js';
 import { PREFIX } from '../actor-pool.js';
 import { nowMs } from '../monotonic.js';
-import type { Road } from '../network.js';
-import { SqlRoad } from '../networks/sql.js';
-import { DISCONNECTED, SqlWorld, USER, type Undo } from './sql.js';
+import type { Network } from '../network.js';
+import { SqlNetwork } from '../networks/sql.js';
+import { DISCONNECTED, SqlTopology, USER, type Undo } from './sql.js';
 import type { Denial } from '../topology.js';
 
 const POOL = 10;
@@ -16,7 +16,7 @@ const POOL = 10;
 const RELOAD_MS = 5_000;
 
 /** One PostgreSQL server, with PgBouncer on demand. */
-export class PostgresWorld extends SqlWorld<pg.Client> {
+export class PostgresTopology extends SqlTopology<pg.Client> {
   readonly letter = 'P';
   readonly kind = 'postgres';
   readonly isPolled = false;
@@ -30,16 +30,16 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
     super(database);
   }
 
-  static async start(): Promise<PostgresWorld> {
+  static async start(): Promise<PostgresTopology> {
     const database = await PostgresServer.start();
     await database.query(`CREATE ROLE ${USER} LOGIN`);
     await database.query(`GRANT CREATE ON SCHEMA public TO ${USER}`);
-    return new PostgresWorld(database);
+    return new PostgresTopology(database);
   }
 
-  async pooledRoad(): Promise<Road> {
+  async pooledNetwork(): Promise<Network> {
     this.bouncer ??= await Pgbouncer.start(this.database);
-    return this.roadTo(this.bouncer.port);
+    return this.networkTo(this.bouncer.port);
   }
 
   async erase(): Promise<void> {
@@ -93,8 +93,8 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
     await super.stop();
   }
 
-  protected makeRoad(): Promise<SqlRoad> {
-    return this.roadTo(this.database.port);
+  protected makeNetwork(): Promise<SqlNetwork> {
+    return this.networkTo(this.database.port);
   }
 
   protected async forget(key: string): Promise<void> {
@@ -110,11 +110,11 @@ export class PostgresWorld extends SqlWorld<pg.Client> {
     if (rowCount !== 1) throw new Error(`there is no row of ${key}`);
   }
 
-  private roadTo(port: number): Promise<SqlRoad> {
-    return SqlRoad.to(
+  private networkTo(port: number): Promise<SqlNetwork> {
+    return SqlNetwork.to(
       port,
       PostgresProxyConnection,
-      (wirePort) => `postgres://${USER}@127.0.0.1:${wirePort}/postgres`,
+      (proxyPort) => `postgres://${USER}@127.0.0.1:${proxyPort}/postgres`,
     );
   }
 

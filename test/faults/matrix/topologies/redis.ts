@@ -8,9 +8,9 @@ import { RedisSentinelTopology } from '../../../support/servers/redis-sentinel.j
 import { RedisServer } from '../../../support/servers/redis-server.js';
 import { PREFIX } from '../actor-pool.js';
 import type { Letter } from '../fault-table.js';
-import { RedisRoad } from '../networks/redis.js';
-import type { Road } from '../network.js';
-import type { Denial, Servers, World } from '../topology.js';
+import { RedisNetwork } from '../networks/redis.js';
+import type { Network } from '../network.js';
+import type { Denial, Servers, Topology } from '../topology.js';
 
 /** Acknowledged writes are durable. */
 export const SETTINGS = [
@@ -23,7 +23,7 @@ const FILLERS = 500;
 const DISCONNECTED = 'cannot be reached|not respond|no connection|retries per request|isn.t writeable';
 
 /** The fault injection shared by all Redis topologies. */
-export abstract class RedisWorld implements World, Servers {
+export abstract class RedisTopology implements Topology, Servers {
   abstract readonly letter: Letter;
   abstract readonly connections: number;
   readonly kind: string = 'redis';
@@ -32,7 +32,7 @@ export abstract class RedisWorld implements World, Servers {
   readonly isPolled = false;
   readonly servers = this;
 
-  abstract road(): Promise<Road>;
+  abstract network(): Promise<Network>;
   abstract get nodes(): readonly RedisServer[];
   abstract primaries(): Promise<readonly RedisServer[]>;
   abstract primaryOf(key: string): Promise<RedisServer>;
@@ -173,7 +173,7 @@ export abstract class RedisWorld implements World, Servers {
 }
 
 /** One server. */
-export class SingleRedisWorld extends RedisWorld {
+export class SingleRedisTopology extends RedisTopology {
   readonly letter = 'R';
   readonly connections = 2;
 
@@ -186,12 +186,12 @@ export class SingleRedisWorld extends RedisWorld {
     super();
   }
 
-  static async start(): Promise<SingleRedisWorld> {
+  static async start(): Promise<SingleRedisTopology> {
     const clock = await ClockShim.compile();
     const server = await RedisServer.launch({ settings: SETTINGS, environment: clock.environment });
     const admin = new Redis({ port: server.port, retryStrategy: () => 20, maxRetriesPerRequest: null });
     admin.on('error', () => undefined);
-    return new SingleRedisWorld(server, clock, admin);
+    return new SingleRedisTopology(server, clock, admin);
   }
 
   get nodes(): readonly RedisServer[] {
@@ -206,14 +206,14 @@ export class SingleRedisWorld extends RedisWorld {
     return this.server;
   }
 
-  road(): Promise<Road> {
+  network(): Promise<Network> {
     const { port } = this.server;
-    return RedisRoad.to([port], (portOf) => ({ target: { host: '127.0.0.1', port: portOf(port) } }));
+    return RedisNetwork.to([port], (portOf) => ({ target: { host: '127.0.0.1', port: portOf(port) } }));
   }
 
-  resp2Network(): Promise<Road> {
+  resp2Network(): Promise<Network> {
     const { port } = this.server;
-    return RedisRoad.to([port], (portOf) => ({
+    return RedisNetwork.to([port], (portOf) => ({
       target: { host: '127.0.0.1', port: portOf(port), protocol: 2 },
     }));
   }
@@ -315,38 +315,38 @@ export class SingleRedisWorld extends RedisWorld {
 }
 
 /** Redis with Sentinel. The lock service named `careful` waits for a replica. */
-export class SentinelWorld extends RedisWorld {
+export class SentinelTopology extends RedisTopology {
   readonly letter = 'S';
   /** Two services, each connected to the primary and one or two Sentinels. */
   readonly connections = 8;
 
-  private constructor(private readonly world: RedisSentinelTopology) {
+  private constructor(private readonly topology: RedisSentinelTopology) {
     super();
   }
 
-  static async start(): Promise<SentinelWorld> {
-    return new SentinelWorld(await RedisSentinelTopology.start(...SETTINGS));
+  static async start(): Promise<SentinelTopology> {
+    return new SentinelTopology(await RedisSentinelTopology.start(...SETTINGS));
   }
 
   get nodes(): readonly RedisServer[] {
-    return this.world.nodes;
+    return this.topology.nodes;
   }
 
   protected override get dataNodes(): readonly RedisServer[] {
-    return this.world.servers;
+    return this.topology.servers;
   }
 
   async primaries(): Promise<readonly RedisServer[]> {
-    return [await this.world.primary()];
+    return [await this.topology.primary()];
   }
 
   primaryOf(): Promise<RedisServer> {
-    return this.world.primary();
+    return this.topology.primary();
   }
 
-  road(): Promise<Road> {
-    const { nodes, sentinelServers, name } = this.world;
-    return RedisRoad.to(
+  network(): Promise<Network> {
+    const { nodes, sentinelServers, name } = this.topology;
+    return RedisNetwork.to(
       nodes.map(({ port }) => port),
       (portOf) => {
         const sentinels = sentinelServers.map(({ port }) => ({ host: '127.0.0.1', port: portOf(port) }));
@@ -359,55 +359,55 @@ export class SentinelWorld extends RedisWorld {
 
   /** Fails over cleanly or with data loss, depending on the run. */
   async failOver(_key: string, nth: number): Promise<void> {
-    if (nth % 3 === 1) await this.world.failOver();
-    else await this.world.losingFailOver();
+    if (nth % 3 === 1) await this.topology.failOver();
+    else await this.topology.losingFailOver();
   }
 
   heal(): Promise<void> {
-    return this.world.heal();
+    return this.topology.heal();
   }
 
   stop(): Promise<void> {
-    return this.world.stop();
+    return this.topology.stop();
   }
 }
 
 /** Three primaries with a replica each. */
-export class ClusterWorld extends RedisWorld {
+export class ClusterTopology extends RedisTopology {
   readonly letter = 'C';
   readonly connections = 7;
 
-  private constructor(private readonly world: RedisClusterTopology) {
+  private constructor(private readonly topology: RedisClusterTopology) {
     super();
   }
 
-  static async start(): Promise<ClusterWorld> {
-    return new ClusterWorld(await RedisClusterTopology.start(...SETTINGS));
+  static async start(): Promise<ClusterTopology> {
+    return new ClusterTopology(await RedisClusterTopology.start(...SETTINGS));
   }
 
   get nodes(): readonly RedisServer[] {
-    return this.world.servers;
+    return this.topology.servers;
   }
 
   primaries(): Promise<readonly RedisServer[]> {
-    return this.world.primaries();
+    return this.topology.primaries();
   }
 
   primaryOf(key: string): Promise<RedisServer> {
-    return this.world.primaryOf(`${PREFIX}:${key}`);
+    return this.topology.primaryOf(`${PREFIX}:${key}`);
   }
 
-  road(): Promise<Road> {
-    return this.roadWith({});
+  network(): Promise<Network> {
+    return this.networkWith({});
   }
 
-  resp2Network(): Promise<Road> {
-    return this.roadWith({ protocol: 2 });
+  resp2Network(): Promise<Network> {
+    return this.networkWith({ protocol: 2 });
   }
 
-  private roadWith(redisOptions: object): Promise<Road> {
-    const { servers } = this.world;
-    return RedisRoad.to(
+  private networkWith(redisOptions: object): Promise<Network> {
+    const { servers } = this.topology;
+    return RedisNetwork.to(
       servers.map(({ port }) => port),
       (portOf) => {
         const cluster = servers.map(({ port }) => ({ host: '127.0.0.1', port: portOf(port) }));
@@ -419,35 +419,35 @@ export class ClusterWorld extends RedisWorld {
   /** A restarted primary rejects writes for two seconds and forwards no messages until it has found its peers. */
   override async crash(key: string, downMs: number): Promise<void> {
     await super.crash(key, downMs);
-    await this.world.settle();
+    await this.topology.settle();
   }
 
   /** Promotes a replica, migrates the slot or pauses another shard, depending on the run. */
   async failOver(key: string, nth: number): Promise<void> {
-    const { world } = this;
+    const { topology } = this;
     const primary = await this.primaryOf(key);
-    if (nth % 3 === 0) return void (await world.failOver(primary));
-    const others = (await world.primaries()).filter((server) => server !== primary);
+    if (nth % 3 === 0) return void (await topology.failOver(primary));
+    const others = (await topology.primaries()).filter((server) => server !== primary);
     const [other] = others;
     if (!other) throw new Error('there is only one primary');
     if (nth % 3 === 1) {
-      const move = await world.beginMove(await world.slotOf(`${PREFIX}:${key}`), other);
+      const move = await topology.beginMove(await topology.slotOf(`${PREFIX}:${key}`), other);
       await sleep(200);
       await move.moveKeys();
       return move.finish();
     }
-    const lost = [other, await world.replicaOf(other)];
+    const lost = [other, await topology.replicaOf(other)];
     for (const server of lost) server.freeze();
     await sleep(2_000);
     for (const server of lost) server.thaw();
   }
 
   heal(): Promise<void> {
-    return this.world.heal();
+    return this.topology.heal();
   }
 
   stop(): Promise<void> {
-    return this.world.stop();
+    return this.topology.stop();
   }
 }
 

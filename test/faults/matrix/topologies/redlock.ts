@@ -3,9 +3,9 @@ import { ClockShim } from '../../../support/servers/clock-shim.js';
 import { RedisQuorum } from '../../../support/servers/redis-quorum.js';
 import type { RedisServer } from '../../../support/servers/redis-server.js';
 import { PREFIX } from '../actor-pool.js';
-import { RedisRoad } from '../networks/redis.js';
-import { RedisWorld, SETTINGS } from './redis.js';
-import type { Road } from '../network.js';
+import { RedisNetwork } from '../networks/redis.js';
+import { RedisTopology, SETTINGS } from './redis.js';
+import type { Network } from '../network.js';
 import type { Voter } from '../topology.js';
 
 const SIZE = 5;
@@ -15,7 +15,7 @@ const MAX_TTL = '1m';
 const QUARANTINE_MS = 3_000;
 
 /** Five independent Redis masters. Server faults apply to all of them. */
-export class QuorumWorld extends RedisWorld {
+export class RedlockTopology extends RedisTopology {
   readonly letter = 'L';
   override readonly kind = 'redlock';
   /** Per node, one for commands and, with RESP2, one for notifications. */
@@ -28,9 +28,9 @@ export class QuorumWorld extends RedisWorld {
     super();
   }
 
-  static async start(): Promise<QuorumWorld> {
+  static async start(): Promise<RedlockTopology> {
     const clock = await ClockShim.compile();
-    return new QuorumWorld(await RedisQuorum.start(SIZE, SETTINGS, clock.environment), clock);
+    return new RedlockTopology(await RedisQuorum.start(SIZE, SETTINGS, clock.environment), clock);
   }
 
   get nodes(): readonly RedisServer[] {
@@ -55,12 +55,12 @@ export class QuorumWorld extends RedisWorld {
     return this.quorum.server(0);
   }
 
-  road(): Promise<Road> {
-    return this.roadWith({ durable: true, maxTtl: MAX_TTL });
+  network(): Promise<Network> {
+    return this.networkWith({ durable: true, maxTtl: MAX_TTL });
   }
 
-  quarantiningNetwork(): Promise<Road> {
-    return this.roadWith({ maxTtl: QUARANTINE_MS });
+  quarantiningNetwork(): Promise<Network> {
+    return this.networkWith({ maxTtl: QUARANTINE_MS });
   }
 
   override async crash(_key: string, downMs: number): Promise<void> {
@@ -100,11 +100,11 @@ export class QuorumWorld extends RedisWorld {
     await this.clock[Symbol.asyncDispose]();
   }
 
-  private roadWith(options: object): Promise<Road> {
+  private networkWith(options: object): Promise<Network> {
     const ports = this.nodes.map(({ port }) => port);
     const targetOf = (portOf: (port: number) => number): { target: unknown } => ({
       target: { nodes: ports.map((port) => `redis://127.0.0.1:${portOf(port)}`), ...options },
     });
-    return RedisRoad.to(ports, targetOf, true);
+    return RedisNetwork.to(ports, targetOf, true);
   }
 }

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Letter } from '../fault-table.js';
-import type { Road } from '../network.js';
-import { SqlRoad } from '../networks/sql.js';
-import type { Denial, Servers, World } from '../topology.js';
+import type { Network } from '../network.js';
+import { SqlNetwork } from '../networks/sql.js';
+import type { Denial, Servers, Topology } from '../topology.js';
 
 /** The actors' unprivileged database user. */
 export const USER = 'app';
@@ -30,7 +30,7 @@ const SETTLE_MS = 100;
 export type Undo = () => Promise<unknown>;
 
 /** One database server, into which faults are injected through `Admin` connections. */
-export abstract class SqlWorld<Admin extends { end(): Promise<void> }> implements World, Servers {
+export abstract class SqlTopology<Admin extends { end(): Promise<void> }> implements Topology, Servers {
   abstract readonly letter: Letter;
   abstract readonly kind: string;
   abstract readonly connections: number;
@@ -39,24 +39,24 @@ export abstract class SqlWorld<Admin extends { end(): Promise<void> }> implement
   readonly isOneProcess = false;
   readonly hasSchema = true;
   readonly servers = this;
-  protected readonly roads: SqlRoad[] = [];
+  protected readonly networks: SqlNetwork[] = [];
 
   protected constructor(private readonly server: DatabaseServer) {}
 
   abstract readonly denials: readonly Denial[];
   abstract erase(): Promise<void>;
   abstract leftovers(stem: string): Promise<string[]>;
-  protected abstract makeRoad(): Promise<SqlRoad>;
+  protected abstract makeNetwork(): Promise<SqlNetwork>;
   /** Deletes the row of one lock. */
   protected abstract forget(key: string): Promise<void>;
   /** Blocks statements on the key until the admin connection closes. */
   protected abstract lockUp(admin: Admin, key: string, nth: number): Promise<unknown>;
   protected abstract connect(): Promise<Admin>;
 
-  async road(): Promise<Road> {
-    const road = await this.makeRoad();
-    this.roads.push(road);
-    return road;
+  async network(): Promise<Network> {
+    const network = await this.makeNetwork();
+    this.networks.push(network);
+    return network;
   }
 
   pids(): readonly number[] {
@@ -100,7 +100,7 @@ export abstract class SqlWorld<Admin extends { end(): Promise<void> }> implement
   }
 
   async requests(): Promise<number> {
-    return this.roads.reduce((sum, { requests }) => sum + requests, 0);
+    return this.networks.reduce((sum, { requests }) => sum + requests, 0);
   }
 
   async heal(): Promise<void> {

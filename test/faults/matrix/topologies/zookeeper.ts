@@ -5,9 +5,9 @@ import { zookeeperLeftovers } from '../../../support/backends/zookeeper-leftover
 import { ZookeeperEnsemble, ZookeeperServer } from '../../../support/servers/zookeeper-server.js';
 import { ZookeeperAdmin } from '../../../support/backends/zookeeper-admin.js';
 import { PREFIX } from '../actor-pool.js';
-import type { Road } from '../network.js';
-import type { Denial, Servers, World } from '../topology.js';
-import { ZookeeperRoad } from '../networks/zookeeper.js';
+import type { Network } from '../network.js';
+import type { Denial, Servers, Topology } from '../topology.js';
+import { ZookeeperNetwork } from '../networks/zookeeper.js';
 
 const FOLDER = '/interlock';
 const ALL = 31;
@@ -15,7 +15,7 @@ const ALL = 31;
 const READ = 1 | 16;
 
 /** One ZooKeeper server, and a three-member ensemble for quorum faults. */
-export class ZookeeperWorld implements World, Servers {
+export class ZookeeperTopology implements Topology, Servers {
   readonly letter = 'Z';
   readonly kind = 'zookeeper';
   readonly isOneProcess = false;
@@ -32,17 +32,17 @@ export class ZookeeperWorld implements World, Servers {
   readonly connections = 10;
   /** Each session has keep-alive timers. */
   readonly idleTimers = 20;
-  private readonly roads: ZookeeperRoad[] = [];
+  private readonly networks: ZookeeperNetwork[] = [];
   private cluster: ZookeeperEnsemble | undefined;
 
   private constructor(private readonly server: ZookeeperServer) {}
 
-  static async start(): Promise<ZookeeperWorld> {
-    return new ZookeeperWorld(await ZookeeperServer.start());
+  static async start(): Promise<ZookeeperTopology> {
+    return new ZookeeperTopology(await ZookeeperServer.start());
   }
 
-  async road(): Promise<Road> {
-    return this.roadTo([this.server.port]);
+  async network(): Promise<Network> {
+    return this.networkTo([this.server.port]);
   }
 
   pids(): readonly number[] {
@@ -81,7 +81,7 @@ export class ZookeeperWorld implements World, Servers {
 
   /** ZooKeeper has no command for this, so drop the connections at the proxies. */
   async disconnectAll(): Promise<void> {
-    for (const road of this.roads) road.cut();
+    for (const network of this.networks) network.cut();
   }
 
   async keepBusy(_key: string, ms: number): Promise<void> {
@@ -102,8 +102,8 @@ export class ZookeeperWorld implements World, Servers {
     ];
   }
 
-  async ensembleRoad(): Promise<Road> {
-    return this.roadTo((await this.ensemble()).servers.map(({ port }) => port));
+  async ensembleNetwork(): Promise<Network> {
+    return this.networkTo((await this.ensemble()).servers.map(({ port }) => port));
   }
 
   async ensemble(): Promise<ZookeeperEnsemble> {
@@ -112,7 +112,7 @@ export class ZookeeperWorld implements World, Servers {
   }
 
   async requests(): Promise<number> {
-    return this.roads.reduce((sum, { requests }) => sum + requests, 0);
+    return this.networks.reduce((sum, { requests }) => sum + requests, 0);
   }
 
   async leftovers(stem: string): Promise<string[]> {
@@ -128,10 +128,10 @@ export class ZookeeperWorld implements World, Servers {
     await Promise.all([this.server.stop(), this.cluster?.stop()]);
   }
 
-  private async roadTo(ports: readonly number[]): Promise<ZookeeperRoad> {
-    const road = await ZookeeperRoad.to(ports);
-    this.roads.push(road);
-    return road;
+  private async networkTo(ports: readonly number[]): Promise<ZookeeperNetwork> {
+    const network = await ZookeeperNetwork.to(ports);
+    this.networks.push(network);
+    return network;
   }
 
   /** Sets the permissions of all clients on the root znode of the locks. */
