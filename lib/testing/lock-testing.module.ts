@@ -4,7 +4,7 @@ import { resolveSettings } from '../core/settings.js';
 import { DrainModule } from '../module/drain.module.js';
 import type { LeadershipSettings } from '../leadership/leadership-settings.js';
 import { companionProviders } from '../module/companion-providers.js';
-import { checkName, lockServiceToken } from '../nest/tokens/lock.tokens.js';
+import { lockServiceToken, serviceToken } from '../nest/tokens/lock.tokens.js';
 import { LockDriver, type LockDriverSettings } from './lock-driver.js';
 import { passThroughLocks } from './pass-through.js';
 
@@ -85,5 +85,5 @@ function moduleOf(
  * service.
  */
 export function lockDriverToken(name?: string): InjectionToken<LockDriver> {
-  return name === undefined ? LockDriver : Symbol.for(`nestjs-interlock.driver:${checkName(name)}`);
+  return name === undefined ? LockDriver : serviceToken('driver', name);
 }

@@ -96,7 +96,7 @@ export const CELLS: readonly Cell[] = FAULTS.flatMap((fault) => {
   const letters = fault.on.filter((letter) => letter in TOPOLOGIES);
   return letters.flatMap((letter) => {
     const scenario = ('ZE'.includes(letter) && ENSEMBLE_SCENARIOS[fault.number]) || SCENARIOS[fault.number];
-    return scenario ? { name: `${fault.number}${letter}`, fault, letter, play: scenario } : [];
+    return scenario ? { name: `${fault.number}${letter}`, fault, letter, scenario } : [];
   });
 });
 

@@ -8,11 +8,11 @@ export interface Client {
   readonly reports: Error[];
 }
 
-/** Tracks the backends that a test starts and creates claims with unique owners. */
+/** Tracks the backends that a test starts and creates claims with unique ownerCount. */
 export class BackendFixture {
   readonly clock = new SystemClock();
   private readonly clients: Client[] = [];
-  private owners = 0;
+  private ownerCount = 0;
 
   async start(backend: LockBackend): Promise<Client> {
     const client: Client = { backend, doubts: [], reports: [] };
@@ -27,7 +27,7 @@ export class BackendFixture {
   }
 
   claim(overrides: Partial<Claim> = {}): Claim {
-    const owner = `owner-${++this.owners}`;
+    const owner = `owner-${++this.ownerCount}`;
     const of = overrides.mode === 'shared' ? 0 : 1;
     return {
       key: 'trial:key',

@@ -143,7 +143,7 @@ export class FailoverScenario {
     this.faultAtMs = this.clock.now();
     const probing = this.probe(prober, probes);
     let late = 0;
-    await target.strike(kind, async () => {
+    await target.failOver(kind, async () => {
       late = await this.holdLate(holders, waiters, lateKeys);
       this.faultAtMs = this.clock.now();
     });

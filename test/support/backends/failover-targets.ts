@@ -10,7 +10,7 @@ export function sentinelTarget(topology: RedisSentinelTopology, settings: RedisO
     isConfirmed: (settings.replicas ?? 0) > 0,
     backend: () => redis({ sentinels: topology.sentinels, name: topology.name, ...settings }),
     keys: async (stem, count) => Array.from({ length: count }, (_, at) => `${stem}:${at}`),
-    strike: async (kind, meanwhile) => {
+    failOver: async (kind, meanwhile) => {
       const primary = await topology.primary();
       if (kind === 'clean') await topology.failOver();
       if (kind === 'losing') await topology.losingFailOver(meanwhile);
@@ -42,7 +42,7 @@ export function clusterTarget(topology: RedisClusterTopology, settings: RedisOpt
       }
       return found;
     },
-    strike: async (kind, meanwhile) => {
+    failOver: async (kind, meanwhile) => {
       const primary = await topology.primaryOf(0);
       const replica = await topology.replicaOf(primary);
       if (kind === 'clean') await topology.failOver(primary);

@@ -5,7 +5,6 @@ import {
   renewScript,
 } from '../../../../lib/backends/redis/scripts/redis-script.js';
 import * as votes from '../../../../lib/backends/redlock/vote-scripts.js';
-import type { StoppedReply } from '../../../support/network/fault-proxy.js';
 import { FaultProxy, type CommandFilter } from '../../../support/network/fault-proxy.js';
 import type { Verb } from '../network.js';
 import { ProxiedNetwork } from './proxied-network.js';
