@@ -54,10 +54,7 @@ export interface ScriptStep {
    * Default false.
    */
   readonly replicated?: boolean;
-  /**
-   * True if the script may notify a waiter. After an idle period, the notification is then delivered before
-   * this process gets its response. Default false.
-   */
+  /** True if the script may notify a waiter. A latency hint that a backend may ignore. Default false. */
   readonly tells?: boolean;
 }
 
