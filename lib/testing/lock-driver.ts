@@ -1,5 +1,6 @@
 /** A lock service for tests, with a controllable clock, server and competing holders. */
 import { isAsyncFunction, isGeneratorFunction } from 'node:util/types';
+import { sleep } from '../common/timeouts.js';
 import { BackendError } from '../spi/backend-error.js';
 import type { MemoryLink } from '../spi/server-link.js';
 import type { NodeHealth } from '../spi/lock-backend.js';
@@ -175,11 +176,7 @@ class DrivenBackend extends FaultyBackend {
     const { outage } = this;
     const nodes = await super.nodes(limitMs);
     if (!outage) return nodes;
-    if (outage === 'silent') {
-      await new Promise<void>((resolve) => {
-        this.clock.setTimer(resolve, limitMs);
-      });
-    }
+    if (outage === 'silent') await sleep(this.clock, limitMs);
     const error = outage === 'silent' ? `no response within ${limitMs} ms` : 'the connection is refused';
     return nodes.map(({ node, role }) => ({ node, role, state: 'down', error }));
   }

@@ -39,6 +39,8 @@ interface Definition {
   readonly reserve?: boolean;
   /** Only for backends with a lockDelay. */
   readonly delayed?: boolean;
+  /** Only for backends with fencing tokens. */
+  readonly fenced?: boolean;
 }
 
 /** A case that is run once, and needs all its modes. */
@@ -51,19 +53,17 @@ export interface ModalDefinition extends Definition {
   runIn(mode: LockMode, fixture: ContractFixture): Promise<void>;
 }
 
+type Definitions = readonly (CaseDefinition | ModalDefinition)[];
+
 /** Builds the cases of one theme. */
-export function cases(
-  theme: string,
-  definitions: readonly (CaseDefinition | ModalDefinition)[],
-): RunnableCase[] {
-  const all = definitions.flatMap((definition) =>
-    'run' in definition ? [single(theme, definition)] : inEachMode(theme, definition),
-  );
-  return theme === 'fences' ? all.map(needFences) : all;
+export function cases(theme: string, definitions: Definitions): RunnableCase[] {
+  return definitions.flatMap((one) => ('run' in one ? [single(theme, one)] : inEachMode(theme, one)));
 }
 
-function needFences(one: RunnableCase): RunnableCase {
-  return { ...one, appliesTo: (traits) => traits.fence !== 'none' && one.appliesTo(traits) };
+/** Builds the cases of one theme with default requirements, which a case may override. */
+export function casesRequiring(theme: string, needs: Partial<Definition>, all: Definitions): RunnableCase[] {
+  const definitions = all.map((definition) => ({ ...needs, ...definition }));
+  return cases(theme, definitions);
 }
 
 function single(theme: string, definition: CaseDefinition): RunnableCase {
@@ -84,13 +84,14 @@ function inEachMode(theme: string, definition: ModalDefinition): RunnableCase[] 
 }
 
 function applicability(
-  { wakeUp, stay = false, reserve = false, delayed = false }: Definition,
+  { wakeUp, stay = false, reserve = false, delayed = false, fenced = false }: Definition,
   modes: readonly LockMode[],
 ): Pick<ContractCase, 'appliesTo'> {
   return {
     appliesTo: (traits) =>
       modes.every((mode) => traits.modes.includes(mode)) &&
       (!wakeUp || wakeUp.includes(traits.wakeUp)) &&
+      (!fenced || traits.fence !== 'none') &&
       (!stay || traits.stay === true) &&
       (!reserve || traits.reserve === true) &&
       (!delayed || (traits.lockDelayMs ?? 0) > 0),

@@ -10,6 +10,7 @@ import {
   type LockSnapshot,
   type Place,
 } from '../../spi/lock-backend.js';
+import { sleep } from '../../common/timeouts.js';
 import { SystemClock, type Clock } from '../../common/clock.js';
 import type { ClaimedTraits, ContractOptions } from './contract-options.js';
 import { expectGrant, expectPlace } from './expectations.js';
@@ -256,9 +257,7 @@ export class ContractFixture {
 
   /** Sleeps without advancing the clock. Use inside `drive`. */
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.clock.setTimer(resolve, ms);
-    });
+    return sleep(this.clock, ms);
   }
 
   /** Waits for a grant as the core does. Use with `drive`. */

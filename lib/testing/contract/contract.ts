@@ -78,9 +78,9 @@ export function describeLockBackend(name: string, options: ContractOptions): Con
   );
   for (const { id } of runnable) if (!applicable.some((one) => one.id === id)) ruledOut.add(id);
   describe(`the contract of a lock backend: ${name}`, () => {
-    for (const [theme, cases] of byTheme(applicable)) {
+    for (const theme of new Set(applicable.map((one) => one.theme))) {
       describe(theme, () => {
-        for (const one of cases) {
+        for (const one of applicable.filter((candidate) => candidate.theme === theme)) {
           const run = (): Promise<void> => {
             ran.add(one.id);
             return ahead.result(applicable.indexOf(one));
@@ -105,14 +105,4 @@ async function checkComplete(ran: ReadonlySet<string>, ruledOut: ReadonlySet<str
 
 async function checkEmpty({ leftovers }: ContractOptions): Promise<void> {
   assert.deepEqual((await leftovers?.()) ?? [], []);
-}
-
-function byTheme(cases: readonly RunnableCase[]): ReadonlyMap<string, readonly RunnableCase[]> {
-  const themes = new Map<string, RunnableCase[]>();
-  for (const one of cases) {
-    const others = themes.get(one.theme);
-    if (others) others.push(one);
-    else themes.set(one.theme, [one]);
-  }
-  return themes;
 }

@@ -1,7 +1,7 @@
 /** Contract cases for monotonically increasing fencing tokens. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
-import { cases } from '../contract-case.js';
+import { casesRequiring } from '../contract-case.js';
 import type { ContractFixture } from '../contract-fixture.js';
 
 function assertIncreasing(grants: readonly Grant[]): void {
@@ -117,7 +117,7 @@ async function overReservations(t: ContractFixture): Promise<void> {
   }
 }
 
-export const fences = cases('fences', [
+export const fences = casesRequiring('fences', { fenced: true }, [
   { id: 'fence', lines: [47], title: 'increases the fencing token with each holder', runIn: overReleases },
   {
     id: 'fence-ends',

@@ -1,7 +1,7 @@
 /** Contract cases for the lock delay, which keeps a key blocked after its lease expires. */
 import assert from 'node:assert/strict';
 import type { Grant, LockMode } from '../../../spi/lock-backend.js';
-import { cases } from '../contract-case.js';
+import { casesRequiring } from '../contract-case.js';
 import { expectPlace } from '../expectations.js';
 import { LONG_TTL_MS, type ContractFixture } from '../contract-fixture.js';
 
@@ -132,50 +132,43 @@ async function keepsWaitQueue(t: ContractFixture): Promise<void> {
   );
 }
 
-export const lockDelay = cases('the lock delay', [
+export const lockDelay = casesRequiring('the lock delay', { delayed: true }, [
   {
     id: 'delay-closes',
     title: 'blocks a key after its lease expires and reports the remaining delay',
-    delayed: true,
     runIn: blocksAfterExpiry,
   },
   {
     id: 'delay-release',
     title: 'frees a key immediately when it is released or abandoned',
-    delayed: true,
     runIn: opensAtARelease,
   },
   {
     id: 'delay-renewal',
     title: 'counts the delay from the end of the last renewed lease',
-    delayed: true,
     runIn: countsFromTheLastRenewal,
   },
   {
     id: 'delay-owner',
     lines: [29],
     title: 'does not let an expired holder renew, release or reacquire during the delay',
-    delayed: true,
     runIn: rejectsExpiredHolder,
   },
   {
     id: 'delay-evict',
     lines: [32],
     title: 'ends the delay on eviction',
-    delayed: true,
     runIn: isEvicted,
   },
   {
     id: 'delay-inspect',
     lines: [32],
     title: 'reports a delayed key with its last holder and the remaining delay',
-    delayed: true,
     runIn: isInspectable,
   },
   {
     id: 'delay-linger',
     title: 'adds no delay to a linger period',
-    delayed: true,
     runIn: doesNotFollowALinger,
   },
   {
@@ -183,7 +176,6 @@ export const lockDelay = cases('the lock delay', [
     lines: [41],
     title: 'admits readers but not writers during the delay of an expired reader',
     modes: ['shared', 'exclusive'],
-    delayed: true,
     run: keepsWritersOut,
   },
   {
@@ -191,7 +183,6 @@ export const lockDelay = cases('the lock delay', [
     lines: [42],
     title: 'blocks only the permits of the expired holder',
     modes: ['permits'],
-    delayed: true,
     run: keepsAShare,
   },
   {
@@ -199,7 +190,6 @@ export const lockDelay = cases('the lock delay', [
     lines: [36, 47],
     title: 'serves the wait queue in order after a delay, with higher fencing tokens',
     wakeUp: ['queue'],
-    delayed: true,
     run: keepsWaitQueue,
   },
 ]);

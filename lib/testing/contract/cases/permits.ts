@@ -1,7 +1,7 @@
 /** Contract cases for semaphores. */
 import assert from 'node:assert/strict';
 import type { Claim } from '../../../spi/lock-backend.js';
-import { cases } from '../contract-case.js';
+import { casesRequiring } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import type { ContractFixture } from '../contract-fixture.js';
 
@@ -123,42 +123,35 @@ async function singlePermitIsExclusive(t: ContractFixture): Promise<void> {
   await t.granted(take(t, 1, 1));
 }
 
-const modes = ['permits'] as const;
-
-export const permits = cases('permits', [
+export const permits = casesRequiring('permits', { modes: ['permits'] }, [
   {
     id: 'permits-alone',
     lines: [42],
     title: 'treats a semaphore with one permit as exclusive',
-    modes,
     run: singlePermitIsExclusive,
   },
   {
     id: 'permits-maximum',
     lines: [42],
     title: 'never grants more permits than the limit',
-    modes,
     run: enforcesLimit,
   },
   {
     id: 'permits-weighted',
     lines: [42],
     title: 'grants a weighted request in full or not at all',
-    modes,
     run: sumsWhatIsTaken,
   },
   {
     id: 'permits-smallest',
     lines: [42],
     title: 'applies the smallest permit limit among the holders',
-    modes,
     run: smallestNumberCounts,
   },
   {
     id: 'permits-large',
     lines: [42],
     title: 'does not let small requests starve a large one',
-    modes,
     wakeUp: ['queue'],
     run: largeRequestsAreNotStarved,
   },
@@ -166,7 +159,6 @@ export const permits = cases('permits', [
     id: 'permits-woken',
     lines: [15, 42],
     title: 'wakes, in order, the waiters whose permits are available',
-    modes,
     wakeUp: ['queue'],
     run: wakesAllWhoFit,
   },
@@ -174,14 +166,12 @@ export const permits = cases('permits', [
     id: 'permits-expiry',
     lines: [42],
     title: 'reclaims the permits of a crashed holder at expiry',
-    modes,
     run: returnAtExpiry,
   },
   {
     id: 'permits-contended',
     lines: [6, 42],
     title: 'stays within the permit limit under contention',
-    modes,
     run: enforcesLimitUnderContention,
   },
 ]);

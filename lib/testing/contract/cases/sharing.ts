@@ -1,6 +1,6 @@
 /** Contract cases for read-write locks. */
 import assert from 'node:assert/strict';
-import { cases } from '../contract-case.js';
+import { casesRequiring } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import type { ContractFixture } from '../contract-fixture.js';
 
@@ -125,21 +125,17 @@ async function modesNeverMix(t: ContractFixture): Promise<void> {
   }
 }
 
-const both = ['exclusive', 'shared'] as const;
-
-export const sharing = cases('sharing', [
+export const sharing = casesRequiring('sharing', { modes: ['exclusive', 'shared'] }, [
   {
     id: 'readers-together',
     lines: [39],
     title: 'admits concurrent readers or a single writer',
-    modes: both,
     run: readersTogether,
   },
   {
     id: 'writer-holds-back',
     lines: [39],
     title: 'blocks new readers while a writer waits',
-    modes: both,
     wakeUp: ['queue'],
     run: writerHoldsBackReaders,
   },
@@ -147,7 +143,6 @@ export const sharing = cases('sharing', [
     id: 'writer-leaves',
     lines: [13, 39],
     title: 'admits the readers queued behind a writer that leaves',
-    modes: both,
     wakeUp: ['queue'],
     run: leavingWriterLetsReadersIn,
   },
@@ -155,7 +150,6 @@ export const sharing = cases('sharing', [
     id: 'readers-woken',
     lines: [41],
     title: "wakes all waiting readers at a writer's release, up to the next writer",
-    modes: both,
     wakeUp: ['queue'],
     run: wakesAllReadersAtTheHead,
   },
@@ -163,21 +157,18 @@ export const sharing = cases('sharing', [
     id: 'dead-reader',
     lines: [41],
     title: 'keeps the lock held by the other readers when one reader expires',
-    modes: both,
     run: deadReaderChangesNothing,
   },
   {
     id: 'reader-renewal',
     lines: [41],
     title: "renews a reader's lease without extending the others",
-    modes: both,
     run: renewalProlongsNobodyElse,
   },
   {
     id: 'readers-writers',
     lines: [6, 39],
     title: 'starves neither readers nor writers',
-    modes: both,
     run: neitherStarves,
   },
   {

@@ -1,7 +1,7 @@
 /** Contract cases for `stay`, the batched heartbeat of waiters. */
 import assert from 'node:assert/strict';
 import type { Claim, LockBackend, LockMode } from '../../../spi/lock-backend.js';
-import { cases } from '../contract-case.js';
+import { casesRequiring } from '../contract-case.js';
 import { expectGrant, expectPlace } from '../expectations.js';
 import type { ContractFixture } from '../contract-fixture.js';
 
@@ -114,53 +114,41 @@ async function noticesALeaseThatRanOut(mode: LockMode, t: ContractFixture): Prom
   expectPlace(await t.backend.claim(t.rival(mode)));
 }
 
-export const stay = cases('signs of life', [
+export const stay = casesRequiring('signs of life', { wakeUp: ['queue'], stay: true }, [
   {
     id: 'stay-keeps',
     lines: [15, 37],
     title: 'keeps the queue entries of many keys alive with one heartbeat',
-    wakeUp: ['queue'],
-    stay: true,
     runIn: keepsQueueEntries,
   },
   {
     id: 'stay-free',
     lines: [14],
     title: 'requests a retry only from waiters whose key is free',
-    wakeUp: ['queue'],
-    stay: true,
     runIn: requestsRetryWhenFree,
   },
   {
     id: 'stay-expiry',
     lines: [16],
     title: "requests a retry from waiters when the holder's lease expires",
-    wakeUp: ['queue'],
-    stay: true,
     runIn: noticesALeaseThatRanOut,
   },
   {
     id: 'stay-lost',
     lines: [37],
     title: 'requests a retry from waiters without a queue entry, and creates none',
-    wakeUp: ['queue'],
-    stay: true,
     run: requestsRetryWithoutEntry,
   },
   {
     id: 'stay-dead-head',
     lines: [37],
     title: 'skips a crashed head for waiters that only send heartbeats',
-    wakeUp: ['queue'],
-    stay: true,
     run: skipsADeadHead,
   },
   {
     id: 'stay-abandoned',
     lines: [10],
     title: 'ignores heartbeats for abandoned claims',
-    wakeUp: ['queue'],
-    stay: true,
     run: revivesNobody,
   },
 ]);
