@@ -18,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: SCRIPTS,
-        find: "mine: `local value = call('GET', key)\nlocal mine = value and string.sub(value, 1, #owner + 1) == owner .. '|'",
-        replace: "mine: `local value = call('GET', key)\nlocal mine = value",
+        find: "checkOwner: `local value = call('GET', key)\nlocal isHolder = value and string.sub(value, 1, #owner + 1) == owner .. '|'",
+        replace: "checkOwner: `local value = call('GET', key)\nlocal isHolder = value",
       },
     ],
   },
@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a claim that counts from its answer',
+    name: 'a claim that counts from its response',
     cells: ['27R'],
     patches: [
       {
@@ -58,7 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'no clean-up after a time-out',
+    name: 'no cleanup after a timeout',
     cells: ['6R'],
     patches: [
       {
@@ -85,7 +85,7 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/acquire/pending-acquire.ts',
-        find: 'pace.afterAnswerMs(place.busy, this.pollMs())',
+        find: 'backoff.afterBusyMs(place.busy, this.pollMs())',
         replace: '1e9',
       },
     ],
@@ -155,7 +155,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'who stops waiting keeps the place',
+    name: 'a waiter that gives up keeps its queue entry',
     cells: ['4R', '4C'],
     patches: [
       {
@@ -166,12 +166,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a lock taken over by a message without a look at its lease',
+    name: 'a handoff is accepted without checking its lease',
     cells: ['27R'],
     patches: [
       {
         file: 'backends/shared/queue-entry.ts',
-        find: 'aliveUntil === stood.aliveUntil',
+        find: 'aliveUntil === lastHeartbeat.aliveUntil',
         replace: 'true',
       },
     ],
@@ -182,13 +182,13 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/request-limiters.ts',
-        find: 'new Gate(this.clock, sideBySide,',
-        replace: 'new Gate(this.clock, sideBySide * Infinity,',
+        find: 'new RequestLimiter(this.clock, sideBySide,',
+        replace: 'new RequestLimiter(this.clock, sideBySide * Infinity,',
       },
     ],
   },
   {
-    name: 'a loss that is not told',
+    name: 'a lock loss is not reported',
     cells: ['5R'],
     patches: [
       { file: 'core/lease/held-lock.ts', find: "this.state = 'lost';", replace: 'if (reason) return true;' },
@@ -219,13 +219,13 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/server-locks.ts',
-        find: '() => this.backend.inspect(canonical)',
-        replace: `async () => {
+        find: 'this.backend.inspect(canonical)',
+        replace: `(async () => {
           const sentAtMs = performance.now();
           const found = await this.backend.inspect(canonical);
           if (performance.now() - sentAtMs > found?.holders[0]?.expiresInMs) await this.backend.evict(canonical);
           return found;
-        }`,
+        })()`,
       },
     ],
   },
@@ -242,8 +242,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/lease/lease-renewer.ts',
-        find: "if (answer === 'gone') return this.lose(hold, 'gone');",
-        replace: "if (answer === 'gone') answer = 'renewed';",
+        find: "if (result === 'gone') return this.lose(hold, 'gone');",
+        replace: "if (result === 'gone') result = 'renewed';",
       },
     ],
   },

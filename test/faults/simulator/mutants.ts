@@ -1,14 +1,14 @@
 import { plantPatches, type Patch } from '../patching.js';
 import type { Flaws } from './simulation.js';
 
-/** A bug that a lock library may have, planted to see that it is found. */
+/** A plausible bug, injected to verify that the simulator detects it. */
 export interface Mutant {
   readonly name: string;
   readonly patches?: readonly Patch[];
   readonly flaws?: Flaws;
 }
 
-/** The bugs that a core, a wire or a server without quorum can have. */
+/** Bugs in the core, the transport or a single server. */
 export const MUTANTS: readonly Mutant[] = [
   { name: 'release without compare', flaws: { server: 'release without compare' } },
   { name: 'a claim that does not know its owner', flaws: { server: 'claim forgets its owner' } },
@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'no clean-up after a time-out',
+    name: 'no cleanup after a timeout',
     patches: [
       {
         file: 'core/lease/cleanup-queue.ts',
@@ -90,17 +90,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a lock taken over by a message without a look at its lease',
+    name: 'a handoff is accepted without checking its lease',
     patches: [
       {
         file: 'backends/shared/queue-entry.ts',
-        find: 'aliveUntil === stood.aliveUntil',
+        find: 'aliveUntil === lastHeartbeat.aliveUntil',
         replace: 'true',
       },
     ],
   },
   {
-    name: 'what was in flight at an abort is forgotten',
+    name: 'a claim in flight at an abort is not abandoned',
     patches: [
       {
         file: 'core/acquire/pending-acquire.ts',
@@ -110,13 +110,13 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'two turns with one fence',
+    name: 'local handoff reuses a fencing token',
     patches: [
       { file: 'core/lease/handoff-window.ts', find: 'return this.next++;', replace: 'return this.next;' },
     ],
   },
   {
-    name: 'renewals wait for their turn too',
+    name: 'renewals queue in the request limiter',
     patches: [
       {
         file: 'core/lease/held-lock-registry.ts',
@@ -125,10 +125,10 @@ export const MUTANTS: readonly Mutant[] = [
       Object.assign(Object.create(calls), {
         outcome: (send) =>
           new Promise((resolve) => {
-            const gate = gates.of('');
-            const onOutcome = (outcome) => [gate.leave(outcome), resolve(outcome)];
-            const go = (nowMs) => calls.make({ send, onOutcome }, nowMs);
-            gate.enter({ go, giveUp: resolve }, false, clock.now());
+            const limiter = limiters.of('');
+            const onOutcome = (outcome) => [limiter.leave(outcome), resolve(outcome)];
+            const dispatch = (nowMs) => calls.run({ send, onOutcome }, nowMs);
+            limiter.enter({ dispatch, reject: resolve }, false, clock.now());
           }),
       }),
       callTimeoutMs,`,
@@ -136,17 +136,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'what was given up before its turn is sent all the same',
+    name: 'a cancelled queued request is still sent',
     patches: [
       {
         file: 'core/acquire/pending-acquire.ts',
-        find: 'if (this.turn) this.gate.withdraw(this.turn);',
+        find: 'if (this.ticket) this.limiter.withdraw(this.ticket);',
         replace: '',
       },
     ],
   },
   {
-    name: 'a silent call keeps its room for ever',
+    name: 'a timed-out call never frees its limiter slot',
     patches: [
       {
         file: 'core/request-limiter.ts',
@@ -157,12 +157,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
 ];
 
-/** What looks like a mutant and is none: the core makes up for it, so nothing may be found. */
+/** Flaws that the core compensates for, so they must cause no violation. */
 export const HARMLESS: readonly Mutant[] = [
   { name: 'a server whose renewals revive', flaws: { server: 'renew revives' } },
 ];
 
-/** Takes effect for what is loaded from here on. */
+/** Applies to modules that are loaded afterwards. */
 export async function plant(name: string): Promise<Flaws> {
   const mutant = [...MUTANTS, ...HARMLESS].find((candidate) => candidate.name === name);
   if (!mutant) throw new Error(`There is no mutant "${name}".`);
