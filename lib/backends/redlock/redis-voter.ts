@@ -100,9 +100,9 @@ export class RedisVoter implements Voter {
     const args = [...this.voteArgs(attempt), ticket ?? '-', released.owner, String(nextFence), this.fenceTtl];
     const both = this.run('hand off', key, releaseAndVoteScript, args, (reply) => {
       const [wasHeld, answer] = readReleaseAndVote(reply);
-      return { isHis: wasHeld, vote: this.parseVote(attempt, answer) };
+      return { wasHeld, vote: this.parseVote(attempt, answer) };
     });
-    const ended = both.then(({ isHis: wasHeld }) => wasHeld);
+    const ended = both.then(({ wasHeld }) => wasHeld);
     const vote = both.then((response) => response.vote);
     this.abandonOnFailure(released, ended);
     this.withdrawIfUnknown(attempt, vote);

@@ -82,7 +82,7 @@ export function testMoves(
     await topology().failOver(before);
     expect(await backend.renew([grant])).toEqual(['renewed']);
     await until(() => doubts.includes(undefined), 'the doubt');
-    await until(() => listener.hints > 0, 'a hint for who waits');
+    await until(() => listener.hints > 0, 'a notification for the waiter');
     expect(await backend.release(grant)).toBe('released');
     const next = (await place.retry()) as Grant;
     expect(next.fence).toBeGreaterThan(grant.fence);

@@ -14,7 +14,7 @@ describe('cluster failover', () => {
 
   testFailovers(
     'Cluster',
-    '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
+    '[45] reports every loss in time, settles every waiter, and leaves nothing behind',
     () => clusterTarget(topology),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {

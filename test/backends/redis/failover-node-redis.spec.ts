@@ -39,7 +39,7 @@ describe('failover with node-redis clients', () => {
 
   testFailovers(
     'Sentinel, node-redis',
-    '[45] tells every loss in time, settles every waiter, and leaves nothing behind, by Sentinels',
+    '[45] reports every loss in time, settles every waiter, and leaves nothing behind, with Sentinel',
     () => ({ ...sentinelTarget(sentinels), backend: bySentinels }),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {
@@ -52,7 +52,7 @@ describe('failover with node-redis clients', () => {
 
   testFailovers(
     'Cluster, node-redis',
-    '[45] tells every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
+    '[45] reports every loss in time, settles every waiter, and leaves nothing behind, in a cluster',
     () => ({ ...clusterTarget(cluster), backend: inCluster }),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {

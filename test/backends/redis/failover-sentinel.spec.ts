@@ -14,7 +14,7 @@ describe('Sentinel failover', () => {
 
   testFailovers(
     'Sentinel',
-    '[45] tells every loss in time, settles every waiter, and leaves nothing behind',
+    '[45] reports every loss in time, settles every waiter, and leaves nothing behind',
     () => sentinelTarget(topology),
     failoverFaults(['losing', 'frozen', 'clean']),
     (report, fault) => {

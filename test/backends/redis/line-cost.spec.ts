@@ -70,7 +70,7 @@ describe('the cost of the Redis wait queue', () => {
       ['the last asks', (nth) => line[last - nth]!.retry()],
       ['the first asks', (nth) => line[nth]!.retry()],
       ['one in the middle leaves', (nth) => backend.abandon(claims[places / 2 + nth]!)],
-      ['one who never came leaves', () => backend.abandon(fixture.claim({ ...claimOptions, queue: true }))],
+      ['abandoning an unknown owner', () => backend.abandon(fixture.claim({ ...claimOptions, queue: true }))],
       ['a look', () => backend.inspect('trial:key')],
       ['a renewal', () => backend.renew([holder])],
     ];

@@ -31,11 +31,11 @@ describe('a release directly followed by a claim of the same key', () => {
   }
 
   // A user-supplied client always gets clock-based tokens, an owned one only after a pause.
-  it.each(['our own client', 'a client that was handed in'])(
+  it.each(['an owned client', 'a user-supplied client'])(
     'takes one script call and yields a new lease with a higher token (%s)',
     async (whose) => {
       const client = new Redis({ port: fixture.server.port });
-      const { backend } = await fixture.connect(whose === 'our own client' ? undefined : redis(client));
+      const { backend } = await fixture.connect(whose === 'an owned client' ? undefined : redis(client));
       const first = await granted(backend, fixture.claim());
       await fixture.admin.config('RESETSTAT');
       const claim = fixture.claim({ ttlMs: 5000 });

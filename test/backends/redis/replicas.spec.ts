@@ -206,7 +206,7 @@ describe('locks that replicas have to acknowledge', () => {
     );
   });
 
-  it.each([-1, 1.5, NaN, '1', 101])('refuse replicas: %p', (replicas) => {
+  it.each([-1, 1.5, NaN, 'one', 101])('refuse replicas: %p', (replicas) => {
     expect(() => redis(fixture.server.url, { replicas: replicas as number })).toThrow(
       /^replicas is .*; use an integer: the number of replicas that must acknowledge a grant, or 0\.$/,
     );

@@ -81,7 +81,7 @@ describe('a user-supplied client that resends in-flight commands', () => {
     const self = await service();
     const lease = await self.acquire('key');
     const next = self.acquire('key', { wait: '5s' });
-    await until(async () => (await self.inspect('key'))?.waiting === 1, 'a place in the line');
+    await until(async () => (await self.inspect('key'))?.waiting === 1, 'a queue entry');
     const lost = wire.loseReply(runs(releaseAndClaimScript));
     const released = lease.release();
     await lost.arrived;

@@ -58,7 +58,7 @@ describe('locks behind Redis Sentinels', () => {
       what: 'a client of our own',
       target: () => redis({ sentinels: topology.sentinels, name: topology.name }),
     },
-    { what: 'a client of the application', target: () => redis(client({})) },
+    { what: 'a user-supplied client', target: () => redis(client({})) },
   ];
 
   it.each(targets)('continues after a clean failover, with $what', async ({ target }) => {

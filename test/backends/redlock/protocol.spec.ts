@@ -403,9 +403,9 @@ describe('a waiter', () => {
   );
 
   it.each([
-    { what: 'whose process heard of a node that was ahead for a while', ahead: 1, isSetBack: true },
+    { what: 'whose process saw a node clock that was temporarily ahead', ahead: 1, isSetBack: true },
     { what: 'though the clocks of all nodes were set forward meanwhile', ahead: 5 },
-    { what: 'who came a moment after them', ahead: 0, crowdAtMs: 0 },
+    { what: 'that arrived just after a burst', ahead: 0, crowdAtMs: 0 },
   ])('[15] $what is not starved', async ({ ahead, isSetBack, crowdAtMs }) => {
     let grant = await granted(client.backend);
     const wrong = quorum.nodes.slice(0, ahead);
