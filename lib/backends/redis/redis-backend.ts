@@ -36,7 +36,6 @@ import { KeepAlive, MAX_POLL_MS, POLL_MS } from './operations/keep-alive.js';
 import { lockName } from './operations/key-names.js';
 import { scanKeys, scanLocks } from './operations/lock-scan.js';
 import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
-import { StepKeys } from './operations/step-keys.js';
 
 /** How long late claims of an abandoned owner, and resent evictions, are ignored. */
 const TOMBSTONE_TTL_MS = '60000';
@@ -185,7 +184,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
         verb: 'inspect',
         key: batch[0] ?? '',
         script: inspectAllScript,
-        keys: new StepKeys([...names, ...extraKeys]),
+        keys: [...names, ...extraKeys],
         args: [String(names.length), MAX_LISTED_WAITERS],
         parse: (reply) => readSnapshots(batch, reply as unknown[]),
       });
@@ -252,7 +251,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   ): Promise<T> {
     this.releases.flush();
     const { connection } = this.opened;
-    const keys = new StepKeys([lockName(key), ...connection.servers.migrationKeys(key, mode)]);
+    const keys = [lockName(key), ...connection.servers.migrationKeys(key, mode)];
     return connection.run({ verb, key, script, keys, args, parse: read });
   }
 

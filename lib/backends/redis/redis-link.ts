@@ -4,7 +4,6 @@ import type { RedisConnection } from './client/redis-connection.js';
 import { RedisScript } from './scripts/redis-script.js';
 import type { Replication } from './servers/replication.js';
 import { scanNames } from './operations/lock-scan.js';
-import { StepKeys } from './operations/step-keys.js';
 
 /** Requests that follow each other faster skip the reply reordering: their waiters are busy anyway. */
 const SILENCE_MS = 1;
@@ -14,7 +13,6 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
   const { notifications, servers } = connection;
   const scripts = new Map<string, RedisScript>();
   let toldAtMs = -Infinity;
-  let latest = new StepKeys([]);
   const breaksSilence = (): boolean => {
     const nowMs = connection.clock.now();
     const isFirst = nowMs - toldAtMs > SILENCE_MS;
@@ -38,7 +36,7 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
         verb: what,
         key: '',
         script: scriptOf(script),
-        keys: (latest = latest.names === keys ? latest : new StepKeys(keys)),
+        keys,
         args: given,
         othersFirst: tells && breaksSilence(),
         parse: (reply, wasResent) => {

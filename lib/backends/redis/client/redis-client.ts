@@ -131,7 +131,6 @@ export interface KnownOptions {
   readonly retryDelayOnFailover?: number;
   readonly commandTimeout?: number;
   readonly enableAutoPipelining?: boolean;
-  readonly showFriendlyErrorStack?: boolean;
   readonly maxRetriesPerRequest?: number | null;
   readonly redisOptions?: KnownOptions;
 }

@@ -10,6 +10,7 @@ import {
   isCluster,
   isIoredis4,
   isSentinelClient,
+  knownOptions,
   usesTls,
   type RedisClient,
   type RedisNode,
@@ -19,9 +20,7 @@ import { FenceClock } from '../servers/fence-clock.js';
 import { RedisNotifications } from '../notifications/redis-notifications.js';
 import { assertReplicated } from '../servers/replica-acks.js';
 import type { RedisServers } from '../servers/redis-servers.js';
-import { sendAnsweredLast } from '../notifications/answered-last.js';
 import { neverResent, resendTracker, type WasResent } from './resends.js';
-import { ScriptCall, takesScriptCalls } from '../operations/script-call.js';
 import type { ScriptRequest } from '../operations/script-request.js';
 import { settingsWarnings } from './risky-settings.js';
 import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
@@ -45,8 +44,6 @@ export type RedisTarget = { readonly client: SuppliedClient } | RedisConfig;
 export class RedisConnection {
   readonly notifications: RedisNotifications;
   readonly servers: RedisServers;
-  /** The client, if it accepts a {@link ScriptCall}. */
-  private readonly direct: RedisNode | undefined;
   private readonly trackResend: () => WasResent;
   /** Undefined if consecutive claims could reach different servers unnoticed. */
   private readonly fenceClock: FenceClock | undefined;
@@ -64,9 +61,9 @@ export class RedisConnection {
       ? new ClusterServers(client, context, ownsClient)
       : new SinglePrimary(client, context, ownsClient);
     this.notifications = new RedisNotifications(context);
-    this.direct = takesScriptCalls(client) ? client : undefined;
     this.trackResend = ownsClient ? neverResent : resendTracker(client, context.clock);
-    this.fenceClock = ownsClient && this.direct ? new FenceClock() : undefined;
+    const writesImmediately = !isCluster(client) && !knownOptions(client).enableAutoPipelining;
+    this.fenceClock = ownsClient && writesImmediately ? new FenceClock() : undefined;
   }
 
   /** Connects, checks the servers and loads the scripts. Leaves nothing open on failure. */
@@ -126,29 +123,37 @@ export class RedisConnection {
 
   /** Runs a script and parses its reply. */
   run<T>(request: ScriptRequest<T>): Promise<T> {
-    const { client, direct } = this;
+    const { client } = this;
     const stream = streamOf(client);
     const notSent = notWritableError(client, stream);
     if (notSent) return this.recover(request, notSent, this.trackResend());
     const isFirst = stream !== undefined && this.batchWrites(stream);
     try {
-      return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
+      return request.othersFirst && stream ? this.sendReplyLast(request, stream) : this.send(request);
     } finally {
       if (isFirst) nextTick(this.flushWrites, stream);
     }
   }
 
-  private callDirectly<T>(direct: RedisNode, request: ScriptRequest<T>): Promise<T> {
-    const call = new ScriptCall(request, this.recover, this.trackResend());
-    if (request.othersFirst && direct.stream) sendAnsweredLast(direct, direct.stream, call);
-    else direct.sendCommand(call as never);
-    return call.promise;
+  /**
+   * Makes the server write the script's notifications before its reply. Redis flushes clients in reverse order of
+   * their first pending output, so a leading TIME puts this connection last (ADR 16).
+   */
+  private sendReplyLast<T>(request: ScriptRequest<T>, stream: Stream): Promise<T> {
+    const { client } = this;
+    stream.cork();
+    try {
+      if (!isCluster(client)) client.call('time').catch(() => undefined);
+      return this.send(request);
+    } finally {
+      stream.uncork();
+    }
   }
 
-  private callByName<T>(client: RedisClient, request: ScriptRequest<T>): Promise<T> {
+  private send<T>(request: ScriptRequest<T>): Promise<T> {
     const { script, keys, args, parse } = request;
     const wasResent = this.trackResend();
-    const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...args);
+    const reply = this.client.evalsha(script.sha, keys.length, ...keys, ...args);
     return reply.then(
       (answer) => parse(answer, wasResent),
       (error: unknown) => this.recover(request, error, wasResent),
@@ -177,11 +182,7 @@ export class RedisConnection {
    * Translates a failure. After NOSCRIPT (restart, failover, SCRIPT FLUSH) nothing ran, so it retries with EVAL, which
    * caches the script on the right cluster node.
    */
-  private readonly recover = async <T>(
-    request: ScriptRequest<T>,
-    failure: unknown,
-    wasResent: WasResent,
-  ): Promise<T> => {
+  private async recover<T>(request: ScriptRequest<T>, failure: unknown, wasResent: WasResent): Promise<T> {
     const what = `${request.verb} ${request.key}`.trimEnd();
     const { client, servers } = this;
     if (isDemoted(failure)) this.leaveDemotedServer();
@@ -195,12 +196,12 @@ export class RedisConnection {
       const notSent = notWritableError(client);
       if (notSent) throw notSent;
       const { script, keys, args } = request;
-      reply = await client.eval(script.source, keys.names.length, ...keys.names, ...args);
+      reply = await client.eval(script.source, keys.length, ...keys, ...args);
     } catch (error) {
       throw redisError(what, servers.address, error, wasEitherResent());
     }
     return request.parse(reply, wasEitherResent);
-  };
+  }
 
   async scan(node: RedisNode, cursor: string, pattern: string, size: string): Promise<[string, string[]]> {
     try {

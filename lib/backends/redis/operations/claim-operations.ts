@@ -10,7 +10,6 @@ import type { Replication } from '../servers/replication.js';
 import type { ClaimFormat } from './claim-format.js';
 import { lockName } from './key-names.js';
 import { readBusy } from './redis-reply.js';
-import { StepKeys } from './step-keys.js';
 import { Memo } from '../../../common/memo.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
@@ -20,9 +19,7 @@ const SHORT_HOLD_MS = 1;
 const RESOLVED = Promise.resolve();
 
 export class ClaimOperations {
-  private readonly lockAndFence = new Memo(
-    (key) => new StepKeys([lockName(key), this.connection.servers.fenceName(key)]),
-  );
+  private readonly lockAndFence = new Memo((key) => [lockName(key), this.connection.servers.fenceName(key)]);
 
   constructor(
     private readonly backend: QueueEntryHost,
@@ -45,7 +42,7 @@ export class ClaimOperations {
     const { servers, clock } = connection;
     // A cluster has no direct handoff, so the release needs no fencing token key.
     const keys = servers.redirects
-      ? new StepKeys([lockName(key), ...servers.migrationKeys(key, mode)])
+      ? [lockName(key), ...servers.migrationKeys(key, mode)]
       : this.lockAndFence.of(key);
     return connection.run({
       verb: 'release',

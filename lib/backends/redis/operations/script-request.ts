@@ -1,13 +1,12 @@
 import type { RedisScript } from '../scripts/redis-script.js';
 import type { WasResent } from '../client/resends.js';
-import type { StepKeys } from './step-keys.js';
 
 /** A script call on one lock, or on several locks of one slot. */
 export interface ScriptRequest<T = unknown> {
   readonly verb: string;
   readonly key: string;
   readonly script: RedisScript;
-  readonly keys: StepKeys;
+  readonly keys: readonly string[];
   readonly args: readonly string[];
   readonly parse: (reply: unknown, wasResent: WasResent) => T | Promise<T>;
   /** Asks the server to deliver the script's notifications before its reply, if the client allows it. */

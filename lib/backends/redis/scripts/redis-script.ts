@@ -25,7 +25,6 @@ function assemble(source: string): string {
 export class RedisScript {
   private assembled: string | undefined;
   private hash: string | undefined;
-  private beginning: string | undefined;
 
   constructor(private readonly text: string) {}
 
@@ -35,11 +34,6 @@ export class RedisScript {
 
   get sha(): string {
     return (this.hash ??= createHash('sha1').update(this.source).digest('hex'));
-  }
-
-  /** The RESP encoding of `EVALSHA <sha>`. */
-  get head(): string {
-    return (this.beginning ??= `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`);
   }
 
   load(client: RedisNode): Promise<unknown> {
