@@ -5,20 +5,10 @@ import { RedisScript } from './scripts/redis-script.js';
 import type { Replication } from './servers/replication.js';
 import { scanNames } from './operations/lock-scan.js';
 
-/** Requests that follow each other faster skip the reply reordering: their waiters are busy anyway. */
-const SILENCE_MS = 1;
-
 /** Lets queues, signals, latches and jobs run scripts over the lock backend's connection. */
 export function createLink(connection: RedisConnection, replication?: Replication): RedisLink {
   const { notifications, servers } = connection;
   const scripts = new Map<string, RedisScript>();
-  let toldAtMs = -Infinity;
-  const breaksSilence = (): boolean => {
-    const nowMs = connection.clock.now();
-    const isFirst = nowMs - toldAtMs > SILENCE_MS;
-    toldAtMs = nowMs;
-    return isFirst;
-  };
   const scriptOf = (source: string): RedisScript => {
     const script = scripts.get(source) ?? new RedisScript(source);
     scripts.set(source, script);
@@ -29,7 +19,7 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
     isDivided: servers.isDivided,
     names: (beginning, ending) => scanNames(connection, beginning, ending),
     listen: (mail) => notifications.openSubscription(notifications.channel, mail),
-    run: async ({ what, script, keys, given, replicated = false, tells = false }) => {
+    run: async ({ what, script, keys, given, replicated = false }) => {
       connection.assertOpen();
       const confirm = replicated ? replication?.prepareScript(what, keys) : undefined;
       const answer = await connection.run({
@@ -38,7 +28,6 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
         script: scriptOf(script),
         keys,
         args: given,
-        othersFirst: tells && breaksSilence(),
         parse: (reply, wasResent) => {
           if (!wasResent()) return reply;
           throw new BackendError(

@@ -111,44 +111,18 @@ describe.each([2, 3] as const)('the reply to a release, with RESP%i', (protocol)
     return names;
   }
 
-  it('arrives after the handoff message', async () => {
-    const other = new Redis({ port: fixture.server.port, protocol });
-    try {
-      const messages = subscriberSocketOf(other);
-      const { backend: there } = await fixture.connect(redis(other));
-      for (let nth = 0; nth < 5; nth++) {
-        const holder = await granted(here, fixture.claim());
-        const place = await busy(there, fixture.claim({ queue: true }));
-        const listener = listenTo(place);
-        await sleep(20);
-        const order: string[] = [];
-        client.stream.once('data', () => order.push('answer'));
-        messages().once('data', () => order.push('message'));
-        expect(await here.release(holder)).toBe('released');
-        await until(() => listener.hints > 0, 'the hint');
-        expect(order).toEqual(['message', 'answer']);
-        await there.release((await place.retry()) as Grant);
-      }
-    } finally {
-      await fixture.stopAll();
-      other.disconnect();
-    }
-  });
-
-  it('takes a single command after a brief hold', async () => {
+  it('takes a single command', async () => {
     const grant = await granted(here, fixture.claim());
     const names = namesSent();
-    expect(await here.release({ ...grant, sentAtMs: Infinity })).toBe('released');
+    expect(await here.release(grant)).toBe('released');
     expect(names).toEqual(['evalsha']);
   });
 
   it('arrives even if the client resends the script', async () => {
     const grant = await granted(here, fixture.claim());
-    await sleep(5);
     await fixture.admin.script('FLUSH');
     const names = namesSent();
     expect(await here.release(grant)).toBe('released');
-    expect(names.filter((name) => name === 'time')).toHaveLength(1);
     expect(names.at(-1)).toBe('eval');
     expect(await client.echo('in step')).toBe('in step');
   });

@@ -288,9 +288,8 @@ describe('the keys on a Redis server', () => {
     const cost = async (backend: LockBackend): Promise<string[]> => {
       await backend.release(await granted(backend, fixture.claim()));
       await fixture.admin.config('RESETSTAT');
-      // Simulates an instant release, since a longer hold adds a command.
       const grant = await granted(backend, fixture.claim());
-      await backend.release({ ...grant, sentAtMs: Infinity });
+      await backend.release(grant);
       const stats = await fixture.admin.info('commandstats');
       return [...stats.matchAll(/cmdstat_(\w+):calls=(\d+)/g)]
         .map(([, name, calls]) => `${name} ${calls}`)

@@ -1,5 +1,4 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { redis } from '../../../lib/backends/redis/index.js';
@@ -53,9 +52,8 @@ describe.each([2, 3] as const)('a client whose commands are traced, with RESP%i'
   it('records a span for each lock operation', async () => {
     const grant = await granted(backend, fixture.claim());
     expect(spans).toEqual(['evalsha']);
-    await sleep(5);
     expect(await backend.release(grant)).toBe('released');
-    expect(spans).toEqual(['evalsha', 'time', 'evalsha']);
+    expect(spans).toEqual(['evalsha', 'evalsha']);
   });
 
   it('recovers from SCRIPT FLUSH', async () => {

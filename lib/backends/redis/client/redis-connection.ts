@@ -129,24 +129,9 @@ export class RedisConnection {
     if (notSent) return this.recover(request, notSent, this.trackResend());
     const isFirst = stream !== undefined && this.batchWrites(stream);
     try {
-      return request.othersFirst && stream ? this.sendReplyLast(request, stream) : this.send(request);
-    } finally {
-      if (isFirst) nextTick(this.flushWrites, stream);
-    }
-  }
-
-  /**
-   * Makes the server write the script's notifications before its reply. Redis flushes clients in reverse order of
-   * their first pending output, so a leading TIME puts this connection last (ADR 16).
-   */
-  private sendReplyLast<T>(request: ScriptRequest<T>, stream: Stream): Promise<T> {
-    const { client } = this;
-    stream.cork();
-    try {
-      if (!isCluster(client)) client.call('time').catch(() => undefined);
       return this.send(request);
     } finally {
-      stream.uncork();
+      if (isFirst) nextTick(this.flushWrites, stream);
     }
   }
 

@@ -13,9 +13,6 @@ import { readBusy } from './redis-reply.js';
 import { Memo } from '../../../common/memo.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
-/** A lock held for less than this is unlikely to have waiters, so its release skips the reply reordering. */
-const SHORT_HOLD_MS = 1;
-
 const RESOLVED = Promise.resolve();
 
 export class ClaimOperations {
@@ -36,10 +33,10 @@ export class ClaimOperations {
       : this.claimOnce(claim, place);
   }
 
-  release({ claim, sentAtMs }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
+  release({ claim }: Grant, lingerMs: number): Promise<'released' | 'gone'> {
     const { key, owner, mode } = claim;
     const { connection } = this;
-    const { servers, clock } = connection;
+    const { servers } = connection;
     // A cluster has no direct handoff, so the release needs no fencing token key.
     const keys = servers.redirects
       ? [lockName(key), ...servers.migrationKeys(key, mode)]
@@ -51,7 +48,6 @@ export class ClaimOperations {
       keys,
       args: lingerMs > 0 ? [owner, String(lingerMs)] : [owner],
       parse: (reply, wasResent) => releaseOutcome(reply, key, wasResent()),
-      othersFirst: clock.now() - sentAtMs > SHORT_HOLD_MS,
     });
   }
 

@@ -9,6 +9,4 @@ export interface ScriptRequest<T = unknown> {
   readonly keys: readonly string[];
   readonly args: readonly string[];
   readonly parse: (reply: unknown, wasResent: WasResent) => T | Promise<T>;
-  /** Asks the server to deliver the script's notifications before its reply, if the client allows it. */
-  readonly othersFirst?: boolean;
 }
