@@ -15,7 +15,7 @@ describe('on Redis', () => {
   handoffSuite(async () => {
     const fixture = await RedisFixture.open();
     return {
-      trial: fixture,
+      fixture,
       make: (options = {}) => redis(fixture.server.url, options),
       close: () => fixture.close(),
     };
