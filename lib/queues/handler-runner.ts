@@ -1,3 +1,4 @@
+import { describeError } from '../common/describe-error.js';
 import { backoffMs } from '../common/backoff.js';
 import { settledWithin } from '../common/timeouts.js';
 import type { LockEvent } from '../core/events.js';
@@ -76,7 +77,7 @@ export class HandlerRunner {
       outcome = thrown instanceof HandlerTimeout ? 'timed-out' : 'failed';
       if (this.isInterrupted) outcome = 'interrupted';
       runner.warn(
-        `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(errorMessage(error))}`,
+        `${site} failed to process message ${id} of queue ${queue} (delivery ${deliveries}): ${quote(describeError(error).error)}`,
       );
     }
     const settled = message.ended ? undefined : this.settle(message, outcome, error);

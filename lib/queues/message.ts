@@ -1,6 +1,7 @@
 /** A received queue message and the methods that settle it. */
+import { describeError } from '../common/describe-error.js';
 import { durationMs, type Duration } from '../common/duration.js';
-import { errorMessage, LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
+import { LockConfigurationError, LockUnavailableError, show } from '../common/errors.js';
 import { assertKnownKeys } from '../core/options.js';
 import type { QueueReceiver, TimedDelivery } from './queue-receiver.js';
 import type { MessageLease, VisibilityRenewer } from './visibility-renewer.js';
@@ -185,9 +186,7 @@ export class Message<T = unknown> implements AsyncDisposable {
 }
 
 function describe(error: unknown): string {
-  // errors from another realm, and those of some clients, are not instances of Error
-  const text = (error as Partial<Error> | null)?.message ?? error;
-  return truncate(typeof text === 'string' ? text : errorMessage(text), MAX_ERROR_LENGTH);
+  return truncate(typeof error === 'string' ? error : describeError(error).error, MAX_ERROR_LENGTH);
 }
 
 /** Also replaces lone surrogates, which cannot be sent. */

@@ -290,6 +290,18 @@ describe('a consumer', () => {
     expect(() => consumer(never, { timeout: 0 })).toThrow('timeout is 0');
   });
 
+  it.each([
+    [new Error('fetch failed', { cause: new Error('refused') }), 'fetch failed: refused'],
+    [new AggregateError([new Error('first'), new Error('second')]), 'AggregateError: first: second'],
+  ])('stores the causes of an error with the dead letter (%#)', async (error, expected) => {
+    const { queues } = await apps.start([consumer(() => Promise.reject(error))], {
+      queues: { maxDeliveries: 1 },
+    });
+    await queues.push('q', 1);
+    await apps.clock.settle();
+    expect((await queues.take('q:dead'))?.death?.error).toBe(expected);
+  });
+
   it('logs a dead letter with its error, and stores the error', async () => {
     const Worker = consumer(() => Promise.reject(new Error('no such address')));
     const { queues, events } = await apps.start([Worker], { queues: { maxDeliveries: 1 } });
