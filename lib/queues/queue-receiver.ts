@@ -200,10 +200,11 @@ export class QueueReceiver {
     });
   }
 
-  /** Rejects pending receives. */
-  cancel(reason: Error): void {
+  /** Rejects pending receives, except those with a wait of at most `allowedWaitMs`. */
+  cancel(reason: Error, allowedWaitMs = -1): void {
     if (this.receives.size === 0) return;
-    for (const receive of this.receives.toArray()) receive.fail(reason);
+    for (const receive of this.receives.toArray())
+      if (receive.options.waitMs > allowedWaitMs) receive.fail(reason);
     this.unsubscribeIfIdle();
   }
 

@@ -155,9 +155,13 @@ export class QueueRuntime {
     return pending.length === 0 ? undefined : settledWithin(clock, calls.limitMs, Promise.all(pending));
   }
 
+  cancelWaits(reason: Error, allowedWaitMs?: number): void {
+    for (const { receiver } of this.handles.values()) receiver.cancel(reason, allowedWaitMs);
+  }
+
   /** Rejects pending receives and returns unsettled messages, without counting their deliveries. */
   stopReceiving(reason: Error, resolver: QueueSettingsResolver): void {
-    for (const { receiver } of this.handles.values()) receiver.cancel(reason);
+    this.cancelWaits(reason);
     this.renewer.close((queue, id, fence) => this.of(resolver.of(queue)).receiver.requeue(id, fence));
   }
 

@@ -3,6 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import {
   Injectable,
+  type BeforeApplicationShutdown,
   type OnApplicationBootstrap,
   type OnApplicationShutdown,
   type OnModuleInit,
@@ -90,7 +91,9 @@ const BATCH_PAUSE_MS = 1;
  */
 @AliasFor(queueServiceToken())
 @Injectable()
-export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApplicationShutdown {
+export class QueueService
+  implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown, OnApplicationShutdown
+{
   private readonly runner: GuardRunner;
   private readonly resolver: QueueSettingsResolver;
   private readonly nonce = randomBytes(9).toString('base64url');
@@ -104,6 +107,7 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
   private runtime: QueueRuntime | undefined;
   private readonly opening = new Lazy(() => this.open());
   private pushed = 0;
+  private maxWaitMs = Infinity;
 
   /** @internal */
   constructor(
@@ -312,6 +316,15 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
     this.consumers.start();
   }
 
+  /** Cancels waits longer than `shutdownTimeout`, which would keep the HTTP server open, and limits later ones to it. */
+  beforeApplicationShutdown(): void {
+    this.maxWaitMs = this.runner.server.settings.shutdownTimeoutMs;
+    const reason = new LockUnavailableError(
+      'The wait was cancelled because the application is shutting down.',
+    );
+    this.runtime?.cancelWaits(reason, this.maxWaitMs);
+  }
+
   /**
    * Returns unsettled messages and closes the queues; `LockService.stop()` waits for it. While an application shuts
    * down, the queues stay open as long as the locks do, so that other shutdown hooks can push.
@@ -394,7 +407,13 @@ export class QueueService implements OnModuleInit, OnApplicationBootstrap, OnApp
         error: closing.reason as Error,
       });
     const handle = runtime.of(rules);
-    const deliveries = await handle.receiver.take({ max, visibilityMs, waitMs, signal, renew });
+    const deliveries = await handle.receiver.take({
+      max,
+      visibilityMs,
+      waitMs: Math.min(waitMs, this.maxWaitMs),
+      signal,
+      renew,
+    });
     return deliveries.map((one: TimedDelivery) => handle.messageOf<T>(one, visibilityMs, renew));
   }
 
