@@ -1,5 +1,5 @@
-import type { Clock } from '../../common/clock.js';
-import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
+import type { ClaimTracker } from '../shared/claim-registry.js';
+import type { Busy } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { ProcessEpochKey } from './process-epoch-key.js';
 import type { LeasePool } from './lease-pool.js';
@@ -8,19 +8,12 @@ import type { QueueWatches } from './predecessor-watcher.js';
 import type { NamePool } from './name-pool.js';
 
 /** The backend services that `ClaimState` and `QueueEntryWriter` depend on. */
-export interface ClaimHost {
-  readonly clock: Clock;
+export interface ClaimHost extends ClaimTracker {
   readonly queues: WaitQueues;
   readonly pool: NamePool;
   readonly leases: LeasePool;
   readonly epochKey: ProcessEpochKey;
   readonly watches: QueueWatches;
-  /** Retries through the backend, which creates a new state if this one has ended. */
-  acquire(claim: Claim): Promise<Grant | Place>;
-  /** Stops tracking a claim that has nothing left on the server. */
-  forget(claimState: object): void;
-  scheduleExpiry(atMs: number): void;
-  report(error: Error): void;
   /**
    * Returns the holder and an upper bound for its TTL, or undefined if the queue must be read again.
    *

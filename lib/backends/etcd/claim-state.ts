@@ -1,4 +1,5 @@
 /** The state machine of one claim on etcd. */
+import { MAX_READS, WAITER_TIMEOUT_MS, type TrackedClaim } from '../shared/claim-registry.js';
 import { asError } from '../../common/errors.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
@@ -13,16 +14,11 @@ import { PredecessorWatcher } from './predecessor-watcher.js';
 import type { PiggybackedRelease } from './piggybacked-release.js';
 import type { ClaimHost } from './claim-host.js';
 
-/** A waiter without heartbeats is dropped after slightly more than three polls. */
-const WAITER_TIMEOUT_MS = 1_000;
-/** Bounds the rereads of a queue that keeps changing. */
-const MAX_READS = 100;
-
 /**
  * States: `waiting` → `holding` → `ended`; a waiter can also end directly. etcd keeps the entry as long as the
  * process's shared lease, so this process must delete it when its own TTL expires.
  */
-export class ClaimState {
+export class ClaimState implements TrackedClaim {
   private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly waker: Waker;
   readonly writer: QueueEntryWriter;
@@ -227,7 +223,7 @@ export class ClaimState {
         this.isStale = false;
       }
       const sentAtMs = this.registry.clock.now();
-      const view = await this.view();
+      const view = await this.read();
       if (this.state === 'ended') throw abandoned(this.claim);
       const response = view && (await this.evaluate(view, sentAtMs, isBackground));
       if (response && ('fence' in response || !isBackground || !this.isStale)) return response;
@@ -236,7 +232,7 @@ export class ClaimState {
   }
 
   /** Returns undefined if the caller must retry. */
-  private async view(): Promise<QueueView | undefined> {
+  private async read(): Promise<QueueView | undefined> {
     const { claim, registry, own } = this;
     if (!this.lease) {
       const granted = await registry.leases.for(claim.ttlMs);
@@ -247,7 +243,7 @@ export class ClaimState {
     const { lease } = this;
     const alive = lease.cover(claim.ttlMs);
     try {
-      const reading = own ? registry.queues.view(claim, own) : this.join(lease);
+      const reading = own ? registry.queues.readUpTo(claim, own) : this.join(lease);
       return alive ? (await Promise.all([reading, alive]))[0] : await reading;
     } catch (error) {
       if (!lease.hasEnded && !isRejection(error, ServerError.noLease)) throw error;

@@ -1,4 +1,5 @@
 /** The `LockBackend` for etcd. */
+import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
@@ -8,12 +9,10 @@ import type {
   Claim,
   Grant,
   LockBackend,
-  LockSnapshot,
   NodeHealth,
   Place,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { BackendUsers } from '../shared/backend-users.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { PendingReleases } from '../shared/pending-releases.js';
@@ -30,7 +29,7 @@ const HEALTH_TIMEOUT_MS = 1_000;
 const tombstones = new OwnerTombstones();
 
 /** Stores one entry per holder or waiter, in leases that expire when the process dies. */
-export class EtcdBackend implements LockBackend {
+export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBackend {
   readonly traits: BackendTraits = {
     name: 'etcd',
     modes: ['exclusive', 'shared', 'permits'],
@@ -41,33 +40,13 @@ export class EtcdBackend implements LockBackend {
     // gRPC calls are CPU-heavy, and more concurrency would delay renewals.
     sideBySide: 32,
   };
-  private readonly users = new BackendUsers('etcd');
   private readonly releases = new PendingReleases();
   private readonly where: { readonly servers: string; readonly folder: string };
-  private runtime: EtcdRuntime | undefined;
-  private starting: Promise<EtcdRuntime> | undefined;
 
   constructor(private readonly settings: ResolvedEtcdSettings) {
+    super('etcd', settings.diagnostics);
     const { addresses, folder } = settings;
     this.where = { servers: `etcd at ${addresses.join(', ')}`, folder };
-  }
-
-  async start(context: BackendContext): Promise<void> {
-    this.users.add(context);
-    try {
-      this.starting ??= this.settings.diagnostics.connect(context, () =>
-        this.connect(this.users.combinedContext(context)),
-      );
-      this.runtime = await this.starting;
-    } catch (error) {
-      this.starting = undefined;
-      this.users.remove();
-      throw error;
-    }
-  }
-
-  claim(claim: Claim): Promise<Grant | Place> {
-    return this.acquire(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
@@ -98,42 +77,13 @@ export class EtcdBackend implements LockBackend {
     });
   }
 
-  inspect(key: string): Promise<LockSnapshot | null> {
-    return this.execute(`inspect ${quote(key)}`, ({ admin }) => admin.inspect(key));
-  }
-
-  async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
-    const what = 'list the locks';
-    const list = await this.execute(what, async ({ admin }) => ({ next: admin.list(prefix) }));
-    for (;;) {
-      const { value, done } = await this.execute(what, () => list.next.next());
-      if (done) return;
-      yield value;
-    }
-  }
-
-  async evict(key: string): Promise<boolean> {
-    const owners = await this.execute(`force-release ${quote(key)}`, ({ admin }) => admin.evict(key));
-    for (const owner of owners) this.users.doubt(owner);
-    return owners.length > 0;
-  }
-
   async nodes(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
     const error = 'The etcd backend is not running.';
     if (this.runtime) return this.runtime.health(limitMs);
     return this.settings.addresses.map((node) => ({ node, role: 'unknown', state: 'down', error }));
   }
 
-  async stop(): Promise<void> {
-    if (!this.users.remove()) return;
-    this.releases.flush();
-    const { runtime } = this;
-    this.runtime = undefined;
-    this.starting = undefined;
-    await runtime?.stop();
-  }
-
-  private acquire(claim: Claim): Promise<Grant | Place> {
+  claim(claim: Claim): Promise<Grant | Place> {
     const what = `acquire ${quote(claim.key)}`;
     const piggyback = PiggybackedRelease.of(this.releases.takeFor(claim), this.runtime?.registry);
     const response = this.execute(what, async ({ registry }) => {
@@ -163,20 +113,22 @@ export class EtcdBackend implements LockBackend {
     return piggyback ? response.finally(() => piggyback.end()) : response;
   }
 
-  private async execute<T>(what: string, work: (runtime: EtcdRuntime) => Promise<T>): Promise<T> {
-    const { runtime } = this;
-    if (!runtime)
-      throw new BackendError('The etcd backend is not running: call start() before using it.', 'denied');
-    try {
-      return await work(runtime);
-    } catch (error) {
-      throw toBackendError(this.where, what, error);
-    }
+  protected disconnect(runtime: EtcdRuntime): Promise<void> {
+    this.releases.flush();
+    return runtime.stop();
   }
 
-  private async connect(context: BackendContext): Promise<EtcdRuntime> {
+  protected async admin(runtime: EtcdRuntime): Promise<AdminOperations> {
+    return runtime.admin;
+  }
+
+  protected errorOf(what: string, cause: unknown): BackendError {
+    return toBackendError(this.where, what, cause);
+  }
+
+  protected async connect(context: BackendContext): Promise<EtcdRuntime> {
     try {
-      return await EtcdRuntime.open(this.settings, context, (claim) => this.acquire(claim));
+      return await EtcdRuntime.open(this.settings, context, (claim) => this.claim(claim));
     } catch (error) {
       const { message, cause, certainty } = toBackendError(this.where, 'accept the connection', error);
       // Other failures may resolve while startup retries.

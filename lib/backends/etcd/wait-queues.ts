@@ -97,7 +97,7 @@ export class WaitQueues {
   }
 
   /** Reads the queue up to an existing entry. */
-  async view(claim: Claim, own: Pick<Entry, 'created'>): Promise<QueueView> {
+  async readUpTo(claim: Claim, own: Pick<Entry, 'created'>): Promise<QueueView> {
     const response = await this.client.txn({ success: this.readOperations(claim, String(own.created)) });
     return this.viewOf(claim.key, response.header.revision, response.responses, false);
   }

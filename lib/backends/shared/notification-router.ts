@@ -1,4 +1,5 @@
 /** Routes server notifications to local waiters, holders and feature subscriptions. */
+import { evictOldest } from '../../common/evict-oldest.js';
 import type { BackendContext } from '../../spi/lock-backend.js';
 import type { ChannelSubscription, MessageListener } from '../../spi/server-link.js';
 import { queueMicrotask } from '../../common/native-scheduling.js';
@@ -88,7 +89,7 @@ export class NotificationRouter {
   private notify(owner: string, handoff?: Handoff): void {
     const listener = this.listeners.get(owner);
     if (listener) listener.notify(handoff);
-    else this.remember(owner);
+    else evictOldest(this.early.add(owner), MAX_EARLY_WAKEUPS);
   }
 
   wakeAll(): void {
@@ -99,14 +100,5 @@ export class NotificationRouter {
   private deliver(payload: string): void {
     const end = payload.indexOf(':') + 1;
     this.subscribers.get(payload.slice(0, end))?.receive(payload.slice(end));
-  }
-
-  private remember(owner: string): void {
-    this.early.add(owner);
-    if (this.early.size <= MAX_EARLY_WAKEUPS) return;
-    for (const oldest of this.early) {
-      this.early.delete(oldest);
-      return;
-    }
   }
 }

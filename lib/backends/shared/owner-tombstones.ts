@@ -33,6 +33,6 @@ export class OwnerTombstones {
 }
 
 /** Unambiguous, because neither keys nor owners contain spaces. */
-function claimId({ key, owner }: Claim): string {
+export function claimId({ key, owner }: Claim): string {
   return `${key} ${owner}`;
 }

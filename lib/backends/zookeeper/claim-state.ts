@@ -1,6 +1,11 @@
 /** The state machine of one claim on ZooKeeper. */
+import {
+  MAX_READS,
+  WAITER_TIMEOUT_MS,
+  type ClaimTracker,
+  type TrackedClaim,
+} from '../shared/claim-registry.js';
 import { asError } from '../../common/errors.js';
-import type { Clock } from '../../common/clock.js';
 import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
 import { nextTick } from '../../common/native-scheduling.js';
@@ -14,30 +19,18 @@ import type { LockNode } from './node-name.js';
 import { holdersOf } from '../shared/queue-order.js';
 import { SerialExecutor } from './serial-executor.js';
 
-/** A waiter without heartbeats is dropped after slightly more than three polls. */
-const WAITER_TIMEOUT_MS = 1_000;
-/** Bounds the rereads of a queue that keeps changing. */
-const MAX_READS = 100;
-
 /** The backend services that a claim depends on. */
-export interface ClaimHost {
-  readonly clock: Clock;
+export interface ClaimHost extends ClaimTracker {
   readonly tree: LockTree;
-  /** Retries through the backend, which creates a new state if this one has ended. */
-  acquire(claim: Claim): Promise<Grant | Place>;
-  /** Stops tracking a claim that has nothing left on the server. */
-  forget(claimState: ClaimState): void;
   /** Its node may have changed between ephemeral and persistent. */
   recount(claimState: ClaimState): void;
-  scheduleExpiry(atMs: number): void;
-  report(error: Error): void;
 }
 
 /**
  * States: `waiting` → `holding` → `ended`; a waiter can also end directly. Operations run one at a time. The server
  * keeps the node as long as the shared session, so this process must delete it when its own TTL expires.
  */
-export class ClaimState {
+export class ClaimState implements TrackedClaim {
   private readonly node: ClaimedNode;
   private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly executor = new SerialExecutor();

@@ -38,7 +38,7 @@ export class ClaimedNode {
   async ensureQueued(): Promise<LockNode[] | undefined> {
     if (this.isUncertain) await this.find();
     const { key, owner } = this.claim;
-    const waitQueue = this.node ? await this.tree.waitQueue(key) : await this.join();
+    const waitQueue = this.node ? await this.tree.readQueue(key) : await this.join();
     if (waitQueue.some((node) => node.name === this.name && isExhausted(node))) {
       this.awaitsReset = true;
       await this.remove();
@@ -75,7 +75,7 @@ export class ClaimedNode {
   async takeOver(timed: Timed | undefined, ttlMs: number, fence: bigint): Promise<string | undefined> {
     const { tree, claim } = this;
     const ownerId = ownerIdOf(claim.owner);
-    const holders = holdersOf(await tree.waitQueue(claim.key));
+    const holders = holdersOf(await tree.readQueue(claim.key));
     const own = holders.find((one) => one.ownerId === ownerId && one.timed !== 'lingering');
     const found = own?.timed && (await tree.read(claim.key, own.name));
     const hasEnded = own?.timed !== undefined && (!found || tree.wasExpired(found));
@@ -139,7 +139,7 @@ export class ClaimedNode {
     const stem = stemOf(claim, tree.sessionId);
     // Goes through the quorum first, because a deposed leader may not know the node.
     await tree.exists(claim.key, stem);
-    const waitQueue = await tree.waitQueue(claim.key);
+    const waitQueue = await tree.readQueue(claim.key);
     return waitQueue.filter(
       ({ name, timed }) => timed !== 'lingering' && name.replace(/^t/, '').startsWith(stem),
     );

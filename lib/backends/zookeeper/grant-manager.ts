@@ -114,7 +114,7 @@ export class GrantManager {
   }
 
   private async nodesOf({ key, owner }: Claim): Promise<LockNode[]> {
-    return (await this.tree.waitQueue(key)).filter((node) => isOf(node, owner));
+    return (await this.tree.readQueue(key)).filter((node) => isOf(node, owner));
   }
 }
 

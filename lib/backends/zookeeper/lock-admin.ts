@@ -15,7 +15,7 @@ export class LockAdmin {
 
   async inspect(key: string): Promise<LockSnapshot | null> {
     for (let reads = 1; ; reads++) {
-      const waitQueue = await this.tree.waitQueue(key);
+      const waitQueue = await this.tree.readQueue(key);
       const nodes = holdersOf(waitQueue);
       const holders = (await Promise.all(nodes.map((node) => this.holder(key, node)))).flatMap(
         (one) => one ?? [],
@@ -53,7 +53,7 @@ export class LockAdmin {
 
   /** Returns the evicted owners. */
   async evict(key: string): Promise<string[]> {
-    const nodes = holdersOf(await this.tree.waitQueue(key));
+    const nodes = holdersOf(await this.tree.readQueue(key));
     const owners = nodes.map(async ({ name }) => {
       const [found, wasThere] = await Promise.all([this.tree.read(key, name), this.tree.remove(key, name)]);
       return wasThere ? (found?.data.owner ?? '') : undefined;

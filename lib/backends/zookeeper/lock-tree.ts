@@ -159,7 +159,7 @@ export class LockTree {
   }
 
   /** Reads the queue after a `sync`, because a follower may lag. Empty if the key has no node. */
-  async waitQueue(key: string): Promise<LockNode[]> {
+  async readQueue(key: string): Promise<LockNode[]> {
     const [, waitQueue] = await Promise.all([
       this.session.call(sync(this.pathOf(key))),
       this.localQueue(key),

@@ -1,11 +1,9 @@
+import { Backoff } from '../../common/backoff.js';
 import type { Timer } from '../../common/clock.js';
 import { getEphemerals, isUnimplemented } from './client/requests.js';
 import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { keyOfName, ownerIdOf, parseNode } from './node-name.js';
 import type { SessionClaimRegistry } from './session-claim-registry.js';
-
-const MIN_RETRY_MS = 250;
-const MAX_RETRY_MS = 600_000;
 
 /**
  * Deletes the nodes of a session that belong to no claim. A restore from backup brings released nodes back,
@@ -14,7 +12,7 @@ const MAX_RETRY_MS = 600_000;
  */
 export class OrphanCleaner {
   private retry: Timer | undefined;
-  private failures = 0;
+  private readonly backoff = new Backoff({ initialMs: 250, maxMs: 600_000 });
   private isStopped = false;
 
   constructor(private readonly registry: SessionClaimRegistry) {}
@@ -23,7 +21,7 @@ export class OrphanCleaner {
   async run(): Promise<void> {
     if (this.isStopped || this.retry) return;
     try {
-      if (await this.clean()) this.failures = 0;
+      if (await this.clean()) this.backoff.reset();
       else this.retryLater();
     } catch (error) {
       // ZooKeeper 3.5 cannot list the nodes of a session
@@ -65,7 +63,7 @@ export class OrphanCleaner {
 
   private retryLater(): void {
     if (this.isStopped) return;
-    const delayMs = Math.min(MAX_RETRY_MS, MIN_RETRY_MS * 2 ** this.failures++);
+    const delayMs = this.backoff.nextMs();
     const run = (): void => {
       this.retry = undefined;
       void this.run();

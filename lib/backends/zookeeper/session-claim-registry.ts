@@ -1,12 +1,9 @@
-import type { Clock } from '../../common/clock.js';
+/** The claim registry of one ZooKeeper session, which also limits the total size of its ephemeral paths. */
+import { ClaimRegistry } from '../shared/claim-registry.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
-import { ExpiryScheduler, type Expiring } from '../shared/expiry-scheduler.js';
-import { within } from '../../common/timeouts.js';
 import type { LockTree } from './lock-tree.js';
 import { ClaimState, type ClaimHost } from './claim-state.js';
 
-/** Whoever stops does not wait longer for a silent server, which ends the session sooner or later. */
-const SHUTDOWN_TIMEOUT_MS = 500;
 /**
  * A session ends with one transaction that lists all its ephemeral paths. If that exceeds `jute.maxbuffer`
  * (1 MB by default), the server writes a log that it cannot read again (ZOOKEEPER-4306).
@@ -15,27 +12,16 @@ const MAX_PATH_BYTES = 768 * 1024;
 /** From this size on, new leases go to another session. The rest is room for those already assigned. */
 const FULL_PATH_BYTES = 512 * 1024;
 
-/** What this process has on the servers under one session, and who ends it when its time is over. */
-export class SessionClaimRegistry implements ClaimHost {
-  readonly clock: Clock;
-  private readonly byClaim = new Map<string, ClaimState>();
-  /** With those that are being removed, until that has succeeded; each with its share of `pathBytes`. */
-  private readonly all = new Map<ClaimState, number>();
+export class SessionClaimRegistry extends ClaimRegistry<ClaimState> implements ClaimHost {
+  private readonly bytesByClaim = new Map<ClaimState, number>();
   private pathBytes = 0;
-  private readonly lingering = new Set<Expiring>();
-  private readonly dueTimes: ExpiryScheduler;
 
   constructor(
     readonly tree: LockTree,
-    private readonly context: BackendContext,
-    readonly acquire: (claim: Claim) => Promise<Grant | Place>,
+    context: BackendContext,
+    acquire: (claim: Claim) => Promise<Grant | Place>,
   ) {
-    this.clock = context.clock;
-    this.dueTimes = new ExpiryScheduler(this.clock, () => this.dues());
-  }
-
-  get isEmpty(): boolean {
-    return this.all.size === 0 && this.lingering.size === 0;
+    super(context, acquire);
   }
 
   get isFull(): boolean {
@@ -47,98 +33,44 @@ export class SessionClaimRegistry implements ClaimHost {
     return this.pathBytes < MAX_PATH_BYTES || this.find(claim) !== undefined;
   }
 
-  values(): Iterable<ClaimState> {
-    return this.all.keys();
+  protected create(claim: Claim): ClaimState {
+    const state = new ClaimState(claim, this);
+    this.bytesByClaim.set(state, 0);
+    this.recount(state);
+    return state;
   }
 
-  find(claim: Claim): ClaimState | undefined {
-    const claimState = this.byClaim.get(nameOf(claim));
-    return claimState?.hasEnded ? undefined : claimState;
-  }
-
-  /** What that claim had, while it is being removed. */
-  findEnding(claim: Claim): ClaimState | undefined {
-    const claimState = this.byClaim.get(nameOf(claim));
-    return claimState?.hasEnded ? claimState : undefined;
-  }
-
-  getOrCreate(claim: Claim): ClaimState {
-    const claimState = this.find(claim) ?? this.add(new ClaimState(claim, this));
-    // who tried first may want to wait now
-    claimState.claim = claim;
-    return claimState;
-  }
-
-  private add(claimState: ClaimState): ClaimState {
-    this.byClaim.set(nameOf(claimState.claim), claimState);
-    this.all.set(claimState, 0);
-    this.recount(claimState);
-    return claimState;
-  }
-
-  recount(claimState: ClaimState): void {
-    const before = this.all.get(claimState);
+  recount(state: ClaimState): void {
+    const before = this.bytesByClaim.get(state);
     if (before === undefined) return;
-    const bytes = claimState.isLasting ? 0 : this.tree.pathBytes(claimState.claim.key);
-    this.all.set(claimState, bytes);
+    const bytes = state.isLasting ? 0 : this.tree.pathBytes(state.claim.key);
+    this.bytesByClaim.set(state, bytes);
     this.pathBytes += bytes - before;
   }
 
-  forget(claimState: ClaimState): void {
-    const name = nameOf(claimState.claim);
-    if (this.byClaim.get(name) === claimState) this.byClaim.delete(name);
-    this.pathBytes -= this.all.get(claimState) ?? 0;
-    this.all.delete(claimState);
+  override forget(state: ClaimState): void {
+    super.forget(state);
+    this.pathBytes -= this.bytesByClaim.get(state) ?? 0;
+    this.bytesByClaim.delete(state);
   }
 
-  /** That node keeps its key busy for a while after its release. */
+  /** Deletes the node of a released lock after the delay. */
   linger(key: string, name: string, ms: number): void {
-    const dueAtMs = this.clock.now() + ms;
-    const end = async (): Promise<void> => {
-      await this.tree.remove(key, name);
-      this.lingering.delete(one);
-    };
-    const one: Expiring = { expiresAtMs: dueAtMs, held: name, isBusy: false, end };
-    this.lingering.add(one);
-    this.scheduleExpiry(dueAtMs);
+    this.removeLater(ms, () => this.tree.remove(key, name));
   }
 
-  report(error: Error): void {
-    this.context.report(error);
-  }
-
-  scheduleExpiry(atMs: number): void {
-    this.dueTimes.add(atMs);
-  }
-
-  /**
-   * Gives up all places; what is held stays, because somebody may have its handle.
-   *
-   * @returns whether anything stays
-   */
+  /** Removes the waiters. Returns whether a held lock still depends on the session. */
   async shutdown(): Promise<boolean> {
     const states = [...this.values()];
-    this.dueTimes.close();
-    const ends = states.filter(({ held }) => held === undefined).map((claimState) => claimState.end());
-    await within(this.clock, SHUTDOWN_TIMEOUT_MS, Promise.allSettled(ends)).catch(() => undefined);
+    await this.close(states);
     return states.some(({ held, isLasting }) => held !== undefined && !isLasting);
   }
 
-  /** The session is over: nothing of it is left but what lingers. */
   onSessionExpired(): void {
-    this.dueTimes.close();
-    for (const claimState of this.values()) claimState.onSessionExpired();
-    this.all.clear();
-    this.byClaim.clear();
+    this.scheduler.close();
+    for (const state of this.values()) {
+      state.onSessionExpired();
+      this.forget(state);
+    }
   }
-
-  private *dues(): Iterable<Expiring> {
-    yield* this.values();
-    yield* this.lingering;
-  }
-}
-
-/** Neither keys nor owners have spaces. */
-function nameOf({ key, owner }: Claim): string {
-  return `${key} ${owner}`;
 }

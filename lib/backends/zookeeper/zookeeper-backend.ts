@@ -1,4 +1,5 @@
 /** The `LockBackend` for ZooKeeper. */
+import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
@@ -8,12 +9,10 @@ import type {
   Claim,
   Grant,
   LockBackend,
-  LockSnapshot,
   NodeHealth,
   Place,
   RenewOutcome,
 } from '../../spi/lock-backend.js';
-import { BackendUsers } from '../shared/backend-users.js';
 import { abandoned, assertPossible } from '../shared/denied-claim.js';
 import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
@@ -49,35 +48,15 @@ const SIMPLE: BackendTraits = {
 const tombstones = new OwnerTombstones();
 
 /** Stores one node per holder or waiter, in sessions that expire when the process dies. */
-export class ZookeeperBackend implements LockBackend {
+export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements LockBackend {
   readonly traits: BackendTraits;
-  private readonly users = new BackendUsers('zookeeper');
   private readonly where: { readonly servers: string; readonly folder: string };
-  private pool: SessionPool | undefined;
-  private starting: Promise<SessionPool> | undefined;
 
   constructor(private readonly settings: ResolvedZookeeperSettings) {
+    super('ZooKeeper', settings.diagnostics);
     const { hosts, folder, recipe } = settings;
     this.traits = recipe === 'simple' ? SIMPLE : SEQUENTIAL;
     this.where = { servers: `ZooKeeper at ${hosts.map(nameOf).join(', ')}`, folder };
-  }
-
-  async start(context: BackendContext): Promise<void> {
-    this.users.add(context);
-    try {
-      this.starting ??= this.settings.diagnostics.connect(context, () =>
-        this.connect(this.users.combinedContext(context)),
-      );
-      this.pool = await this.starting;
-    } catch (error) {
-      this.starting = undefined;
-      this.users.remove();
-      throw error;
-    }
-  }
-
-  claim(claim: Claim): Promise<Grant | Place> {
-    return this.acquire(claim);
   }
 
   async abandon(claim: Claim): Promise<void> {
@@ -131,52 +110,20 @@ export class ZookeeperBackend implements LockBackend {
     return wasHeld ? 'released' : 'gone';
   }
 
-  inspect(key: string): Promise<LockSnapshot | null> {
-    return this.execute(`inspect ${quote(key)}`, async (pool) =>
-      (await pool.anySession()).admin.inspect(key),
-    );
-  }
-
-  async *list(prefix: string): AsyncGenerator<LockSnapshot | undefined> {
-    const what = 'list the locks';
-    const { admin } = await this.execute(what, (pool) => pool.anySession());
-    const list = admin.list(prefix);
-    for (;;) {
-      const { value, done } = await this.execute(what, () => list.next());
-      if (done) return;
-      yield value;
-    }
-  }
-
-  async evict(key: string): Promise<boolean> {
-    const evict = async (pool: SessionPool): Promise<string[]> => (await pool.anySession()).admin.evict(key);
-    const owners = await this.execute(`force-release ${quote(key)}`, evict);
-    for (const owner of owners) this.users.doubt(owner);
-    return owners.length > 0;
-  }
-
   async nodes(limitMs = HEALTH_TIMEOUT_MS): Promise<readonly NodeHealth[]> {
     const { hosts, tls } = this.settings;
     const clock = this.users.first?.clock;
     const error = 'The ZooKeeper backend is not running.';
     if (!clock) return hosts.map((host) => ({ node: nameOf(host), role: 'unknown', state: 'down', error }));
-    const connected = this.pool?.hosts.map(nameOf) ?? [];
+    const connected = this.runtime?.hosts.map(nameOf) ?? [];
     const transport = { clock, tls, login: undefined };
     return Promise.all(
       hosts.map((host) => healthOf(host, transport, limitMs, connected.includes(nameOf(host)))),
     );
   }
 
-  async stop(): Promise<void> {
-    if (!this.users.remove()) return;
-    const { pool } = this;
-    this.pool = undefined;
-    this.starting = undefined;
-    await pool?.stop();
-  }
-
   /** Makes one attempt in the claim's current session, or in a suitable new one. */
-  private acquire(claim: Claim): Promise<Grant | Place> {
+  claim(claim: Claim): Promise<Grant | Place> {
     const what = `acquire ${quote(claim.key)}`;
     return this.execute(what, async (pool) => {
       assertPossible(claim);
@@ -195,19 +142,20 @@ export class ZookeeperBackend implements LockBackend {
     });
   }
 
-  private async execute<T>(what: string, work: (pool: SessionPool) => Promise<T>): Promise<T> {
-    const { pool } = this;
-    if (!pool)
-      throw new BackendError('The ZooKeeper backend is not running: call start() before using it.', 'denied');
-    try {
-      return await work(pool);
-    } catch (error) {
-      throw toBackendError(this.where, what, error);
-    }
+  protected disconnect(pool: SessionPool): Promise<void> {
+    return pool.stop();
   }
 
-  private async connect(context: BackendContext): Promise<SessionPool> {
-    const pool = new SessionPool(this.settings, context, (claim) => this.acquire(claim));
+  protected async admin(pool: SessionPool): Promise<AdminOperations> {
+    return (await pool.anySession()).admin;
+  }
+
+  protected errorOf(what: string, cause: unknown): BackendError {
+    return toBackendError(this.where, what, cause);
+  }
+
+  protected async connect(context: BackendContext): Promise<SessionPool> {
+    const pool = new SessionPool(this.settings, context, (claim) => this.claim(claim));
     try {
       await pool.start();
       return pool;

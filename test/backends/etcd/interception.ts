@@ -4,7 +4,7 @@ import type { Method } from '../../../lib/backends/etcd/client/grpc.js';
 import { Member } from '../../../lib/backends/etcd/client/member.js';
 import type { Clock } from '../../../lib/common/clock.js';
 
-const { send: ask } = Member.prototype;
+const { send: original } = Member.prototype;
 
 type Handler = (send: () => Promise<object>) => Promise<object>;
 
@@ -12,7 +12,7 @@ type Handler = (send: () => Promise<object>) => Promise<object>;
 export function intercept(method: Method, handle: Handler, times = 1): void {
   let left = times;
   jest.spyOn(Member.prototype, 'send').mockImplementation(function (this: Member, ...args) {
-    const send = (): Promise<object> => ask.apply(this, args);
+    const send = (): Promise<object> => original.apply(this, args);
     return args[0] === method && left-- > 0 ? handle(send) : send();
   });
 }

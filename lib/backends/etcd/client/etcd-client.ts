@@ -1,5 +1,6 @@
 /** The etcd client: authentication, failover between members and rollback detection. */
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
+import { Lazy } from '../../../common/lazy.js';
 import type { Clock } from '../../../common/clock.js';
 import { EtcdFailure, isRejection, ServerError } from './etcd-failure.js';
 import { loadGrpc, type Method, type GrpcDriver } from './grpc.js';
@@ -44,7 +45,7 @@ export class EtcdClient {
   private readonly login: Login | undefined;
   private readonly termTracker = new RaftTermTracker();
   private memberIndex: number;
-  private metadata: Promise<Metadata> | undefined;
+  private readonly metadata = new Lazy(() => this.createMetadata());
   private hasAuthenticated = false;
   /** The highest revision seen so far. */
   private revision = 0;
@@ -102,7 +103,7 @@ export class EtcdClient {
 
   /** Opens a watch stream, which ends if the member loses its leader. */
   async watch(): Promise<ClientDuplexStream<WatchRequest, WatchResponse>> {
-    const metadata = await this.getMetadata();
+    const metadata = await this.metadata.get();
     return this.member.stream('Watch/Watch', metadata);
   }
 
@@ -112,7 +113,7 @@ export class EtcdClient {
   }
 
   forgetLogin(): void {
-    this.metadata = undefined;
+    this.metadata.reset();
   }
 
   close(): void {
@@ -121,14 +122,14 @@ export class EtcdClient {
 
   /** Repeats the request once if its auth token is outdated. */
   private async withLogin<T>(send: (metadata: Metadata) => Promise<T>): Promise<T> {
-    const used = this.getMetadata();
+    const used = this.metadata.get();
     try {
       return await send(await used);
     } catch (error) {
       if (!this.login || !EtcdFailure.of(error).isStaleLogin) throw error;
       // Concurrent requests share one new login.
-      if (this.metadata === used) this.forgetLogin();
-      return send(await this.getMetadata());
+      if (this.metadata.current === used) this.forgetLogin();
+      return send(await this.metadata.get());
     }
   }
 
@@ -172,17 +173,6 @@ export class EtcdClient {
   }
 
   /** The metadata of every call: the auth token, and `hasleader`, which makes a leaderless member fail fast. */
-  private getMetadata(): Promise<Metadata> {
-    if (!this.metadata) {
-      const metadata = this.createMetadata();
-      this.metadata = metadata;
-      metadata.catch(() => {
-        if (this.metadata === metadata) this.metadata = undefined;
-      });
-    }
-    return this.metadata;
-  }
-
   private async createMetadata(): Promise<Metadata> {
     const metadata = new this.driver.grpc.Metadata();
     metadata.set('hasleader', 'true');

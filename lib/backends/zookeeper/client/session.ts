@@ -1,4 +1,5 @@
 /** A ZooKeeper session that survives reconnections and failovers. */
+import { backoffMs } from '../../../common/backoff.js';
 import type { Timer } from '../../../common/clock.js';
 import { reconnectDelayMs } from '../../shared/connection/reconnect-delay.js';
 import { within } from '../../../common/timeouts.js';
@@ -191,7 +192,8 @@ export class Session {
     const { options, ticket } = this;
     const shareMs = Math.max(MIN_ATTEMPT_MS, ticket.timeoutMs / 3 / options.hosts.length);
     // A new session cannot expire during a slow attempt.
-    const limitMs = ticket.id === 0n ? MAX_ATTEMPT_MS : Math.min(MAX_ATTEMPT_MS, shareMs * 2 ** round);
+    const limitMs =
+      ticket.id === 0n ? MAX_ATTEMPT_MS : backoffMs({ initialMs: shareMs, maxMs: MAX_ATTEMPT_MS }, round);
     const listener = {
       onEvent: (path: string, isGone: boolean) => this.notify(path, isGone),
       onCommitted: (sentAtMs: number) => void (this.committedAtMs = sentAtMs),
