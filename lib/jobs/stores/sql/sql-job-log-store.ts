@@ -1,4 +1,6 @@
 /** Stores job logs in PostgreSQL or MySQL. */
+import { DIALECTS, type SqlDialect } from '../../../sql/dialect.js';
+import { bindNamed, type NamedValues } from '../../../sql/statements.js';
 import { tableText } from '../../../sql/schema/feature-table.js';
 import { JOBS } from '../../../sql/schema/job-table.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -12,30 +14,6 @@ import {
   type LogAppend,
 } from '../../job-log-store.js';
 
-/** What databases say differently. */
-interface Dialect {
-  /** The server's time in ms as a string. */
-  readonly now: string;
-  /** Between the values of a new row and the changes of one that is there. */
-  readonly upsert: string;
-  /** Whether one statement may add and read. */
-  readonly returns: boolean;
-}
-
-const DIALECTS: Readonly<Record<SqlLink['kind'], Dialect>> = {
-  postgres: {
-    now: 'floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint::text',
-    upsert: 'ON CONFLICT (prefix, name) DO UPDATE SET',
-    returns: true,
-  },
-  mysql: {
-    // local time is ambiguous when daylight saving time ends
-    now: "CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000 AS CHAR)",
-    upsert: 'ON DUPLICATE KEY UPDATE',
-    returns: false,
-  },
-};
-
 /** A literal newline, because not every server interprets `\n`. */
 const NEWLINE = `'\n'`;
 /** Concurrent creation of the table can fail. */
@@ -43,7 +21,7 @@ const MAX_CREATE_ATTEMPTS = 3;
 
 /** Keeps one row per log and appends with an atomic upsert. Creates the table on first use. */
 export class SqlJobLogStore implements JobLogStore {
-  private readonly dialect: Dialect;
+  private readonly sql: SqlDialect;
   private readonly table: string;
   private isCreated = false;
 
@@ -51,24 +29,24 @@ export class SqlJobLogStore implements JobLogStore {
     private readonly link: SqlLink,
     private readonly prefix: string,
   ) {
-    this.dialect = DIALECTS[link.kind];
+    this.sql = DIALECTS[link.kind];
     this.table = link.nameOf(JOBS.part);
   }
 
   async exchange(
-    post: LogAppend | undefined,
+    append: LogAppend | undefined,
     wanted: readonly LogPosition[] | 'all',
   ): Promise<ExchangeResult> {
-    const marks = [...(post ? [post.position] : []), ...(wanted === 'all' ? [] : wanted)];
-    const known = wanted === 'all' ? wanted : marks;
+    const positions = [...(append ? [append.position] : []), ...(wanted === 'all' ? [] : wanted)];
+    const known = wanted === 'all' ? wanted : positions;
     try {
-      return parseResponse(await this.send(post, known));
+      return parseResponse(await this.send(append, known));
     } catch (error) {
       const isRefused = error instanceof BackendError && error.certainty === 'denied';
       if (isRefused && error.code === 'SQL_TABLES_MISSING') this.isCreated = false;
       if (!isRefused || this.isCreated) throw error;
       await this.createTable(error);
-      return parseResponse(await this.send(post, known));
+      return parseResponse(await this.send(append, known));
     }
   }
 
@@ -94,15 +72,14 @@ export class SqlJobLogStore implements JobLogStore {
   }
 
   private async send(
-    post: LogAppend | undefined,
+    append: LogAppend | undefined,
     known: readonly LogPosition[] | 'all',
   ): Promise<readonly string[]> {
-    const { now, returns } = this.dialect;
-    const { prefix } = this;
-    const values = { prefix, ...listsOf(known === 'all' ? [] : known), ...(post && valuesOf(post)) };
-    const read = `SELECT ${now} UNION ALL SELECT ${PAGE} FROM ${this.table} WHERE prefix = :prefix AND ${known === 'all' ? IS_LISTED : HAS_CHANGED}`;
-    if (!post) return this.query('read the job records', read, values);
-    if (!returns) {
+    const { prefix, sql } = this;
+    const values = { prefix, ...listsOf(known === 'all' ? [] : known), ...(append && valuesOf(append)) };
+    const read = `SELECT ${sql.asText(sql.nowMs)} UNION ALL SELECT ${PAGE} FROM ${this.table} WHERE prefix = :prefix AND ${known === 'all' ? IS_LISTED : HAS_CHANGED}`;
+    if (!append) return this.query('read the job records', read, values);
+    if (sql.kind === 'mysql') {
       await this.query('record a job', this.appendStatement, values);
       return this.query('read the job records', read, values);
     }
@@ -113,56 +90,40 @@ export class SqlJobLogStore implements JobLogStore {
 
   /** MySQL applies assignments in order, so `nth` changes after those that read it. */
   private get appendStatement(): string {
-    const { now, upsert } = this.dialect;
-    const own = this.dialect.returns ? 'own.' : '';
+    const { sql } = this;
+    const own = sql.kind === 'postgres' ? 'own.' : '';
     const isNext = `:base <> '' AND ${own}nth = :nth`;
-    const line = `CONCAT(${now}, ' ', :entry, ${NEWLINE})`;
+    const line = `CONCAT(${sql.asText(sql.nowMs)}, ' ', :entry, ${NEWLINE})`;
     return `INSERT INTO ${this.table} ${own && 'AS own '}(prefix, name, nth, base, tail, changed_at)
-      VALUES (:prefix, :name, 0, '', ${line}, CURRENT_TIMESTAMP) ${upsert}
+      VALUES (:prefix, :name, 0, '', ${line}, CURRENT_TIMESTAMP) ${sql.upsert('prefix, name')}
         tail = CONCAT(CASE WHEN ${isNext} THEN SUBSTR(${own}tail, :length) ELSE ${own}tail END, ${line}),
         base = CASE WHEN ${isNext} THEN :base ELSE ${own}base END,
         nth = CASE WHEN ${isNext} THEN ${own}nth + 1 ELSE ${own}nth END,
         changed_at = CURRENT_TIMESTAMP`;
   }
 
-  /** Binds `:name` parameters. An array expands to the contents of an IN list. */
-  private query(
-    what: string,
-    named: string,
-    given: Readonly<Record<string, string | number | readonly string[]>>,
-  ): Promise<readonly string[]> {
-    const isPostgres = this.link.kind === 'postgres';
-    const names: string[] = [];
-    const text = named.replace(/(?<!:):([a-z]+)/g, (_, name: string) => {
-      const at = names.indexOf(name);
-      if (!isPostgres || at < 0) names.push(name);
-      const value = given[name];
-      if (!isPostgres) return typeof value === 'object' ? value.map(() => '?').join(', ') : '?';
-      const parameter = `$${at < 0 ? names.length : at + 1}::${typeof value === 'number' ? 'integer' : 'text'}`;
-      return typeof value === 'object' ? `SELECT unnest(string_to_array(${parameter}, '|'))` : parameter;
-    });
-    const values = names.flatMap((name): string | number | readonly string[] => {
-      const value = given[name] ?? '';
-      return isPostgres && typeof value === 'object' ? value.join('|') : value;
-    });
-    return this.link.ask({ what, text, values });
+  private query(what: string, template: string, values: NamedValues): Promise<readonly string[]> {
+    return this.link.ask({ what, ...bindNamed(this.sql, template, values) });
   }
 }
 
 const IS_LISTED = `name NOT LIKE '${UNLISTED}%'`;
 /** Servers hash or sort these lists, so the cost stays proportional to the number of logs. */
-const HAS_CHANGED = `name IN (:names) AND CONCAT(name, ' ', nth, ' ', OCTET_LENGTH(tail)) NOT IN (:marks)`;
+const HAS_CHANGED = `name IN (:names) AND CONCAT(name, ' ', nth, ' ', OCTET_LENGTH(tail)) NOT IN (:positions)`;
 const PAGE = `CONCAT(name, ${NEWLINE}, nth, ${NEWLINE},
   CASE WHEN CONCAT(name, ' ', nth) IN (:bases) THEN '' ELSE base END, ${NEWLINE}, tail)`;
 
 /** Each list starts with a value that matches nothing, because SQL has no empty list. */
-function listsOf(marks: readonly LogPosition[]): Record<string, readonly string[]> {
+function listsOf(positions: readonly LogPosition[]): Record<string, readonly string[]> {
   return {
-    names: ['', ...marks.map(({ log }) => log)],
-    bases: ['', ...marks.flatMap(({ log, generation }) => (generation > 0 ? [`${log} ${generation}`] : []))],
-    marks: [
+    names: ['', ...positions.map(({ log }) => log)],
+    bases: [
       '',
-      ...marks.flatMap(({ log, generation, length }) =>
+      ...positions.flatMap(({ log, generation }) => (generation > 0 ? [`${log} ${generation}`] : [])),
+    ],
+    positions: [
+      '',
+      ...positions.flatMap(({ log, generation, length }) =>
         length > 0 ? [`${log} ${generation} ${length}`] : [],
       ),
     ],

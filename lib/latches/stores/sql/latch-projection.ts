@@ -1,7 +1,5 @@
+import type { Bind } from '../../../sql/statements.js';
 import type { LatchMembers } from '../documents/atomic-document-store.js';
-
-/** Binds an ASCII string to a statement and returns the SQL expression for it. Call in order of appearance. */
-export type Bind = (value: string) => string;
 
 type MemberSet = keyof LatchMembers;
 type Sets = Record<MemberSet, Record<string, number>>;

@@ -1,5 +1,6 @@
 /** Updates latch, barrier and counter documents atomically in PostgreSQL or MySQL. */
 import { randomBytes } from 'node:crypto';
+import { Batcher } from '../../../common/batcher.js';
 import { pause } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
@@ -20,11 +21,10 @@ const MAX_JITTER_MS = 10;
 /** For a larger batch, reading the whole latch once is cheaper than a search per member. */
 const MAX_PROJECTED_BATCH = 200;
 
-interface Pending {
+interface Update {
   readonly rule: Rule<object, unknown>;
   readonly members: LatchMembers | undefined;
-  readonly resolve: (answer: unknown) => void;
-  readonly reject: (error: unknown) => void;
+  readonly what: string;
 }
 
 /**
@@ -35,7 +35,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
   readonly pollMs: number;
   readonly losesResponses = true;
   readonly maxCount = 10_000;
-  private readonly lines = new Map<string, Pending[]>();
+  private readonly batchers = new Map<string, Batcher<Update, unknown>>();
   private readonly subscription: ChannelSubscription;
   private readonly nonce = randomBytes(12).toString('base64url');
   private writes = 0;
@@ -60,17 +60,15 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     rule: Rule<S, T>,
     members?: LatchMembers,
   ): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const pending = { rule, members, resolve, reject } as Pending;
-      const line = this.lines.get(name);
-      if (line) {
-        line.push(pending);
-        return;
-      }
-      const begun = [pending];
-      this.lines.set(name, begun);
-      void this.serve(what, name, begun);
-    });
+    let batcher = this.batchers.get(name);
+    if (!batcher) {
+      batcher = new Batcher({
+        send: (batch) => this.applyBatch(`${batch[0]!.what} ${name}`, name, batch),
+        onIdle: () => this.batchers.delete(name),
+      });
+      this.batchers.set(name, batcher);
+    }
+    return batcher.add({ rule, members, what } as Update) as Promise<T>;
   }
 
   reserve(what: string, name: string, count: number): Promise<ReserveResult> {
@@ -87,40 +85,24 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     this.subscription.close();
   }
 
-  private async serve(what: string, name: string, line: Pending[]): Promise<void> {
-    while (line.length > 0) {
-      const batch = line.splice(0);
-      await this.applyBatch(`${what} ${name}`, name, batch).then(
-        (results) => batch.forEach(({ resolve }, nth) => resolve(results[nth])),
-        (error: unknown) => batch.forEach(({ reject }) => reject(error)),
-      );
-    }
-    this.lines.delete(name);
-  }
-
-  private async applyBatch(what: string, name: string, batch: readonly Pending[]): Promise<unknown[]> {
+  private async applyBatch(what: string, name: string, batch: readonly Update[]): Promise<unknown[]> {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const projection = this.projectionFor(batch);
       const { nowMs, version: found, state: before } = await this.table.read(what, name, projection);
-      let cell: { state: object | undefined; untilMs: number } | undefined;
+      let document: { state: object | undefined; untilMs: number } | undefined;
       const subscribers = new Set<string>();
       const results = batch.map(({ rule }) => {
-        const change = rule(cell ? cell.state : before, nowMs);
-        if (change.document !== undefined) cell = change.document ?? { state: undefined, untilMs: 0 };
+        const change = rule(document ? document.state : before, nowMs);
+        if (change.document !== undefined) document = change.document ?? { state: undefined, untilMs: 0 };
         for (const subscriber of change.notify ?? []) subscribers.add(subscriber);
         return change.result;
       });
-      if (!cell) return results;
+      if (!document) return results;
       const version = `${this.nonce}${(++this.writes).toString(36)}`;
       // BIGINT cannot store Infinity.
-      const untilMs = Math.ceil(Math.min(cell.untilMs, Number.MAX_SAFE_INTEGER));
-      if (
-        await this.table.write(
-          what,
-          { name, expectedVersion: found, version, state: cell.state, untilMs },
-          projection,
-        )
-      ) {
+      const untilMs = Math.ceil(Math.min(document.untilMs, Number.MAX_SAFE_INTEGER));
+      const write = { name, expectedVersion: found, version, state: document.state, untilMs };
+      if (await this.table.write(what, write, projection)) {
         if (subscribers.size > 0) void this.notify([...subscribers], version);
         return results;
       }
@@ -132,7 +114,7 @@ export class SqlDocumentStore implements AtomicDocumentStore {
     );
   }
 
-  private projectionFor(batch: readonly Pending[]): LatchProjection | undefined {
+  private projectionFor(batch: readonly Update[]): LatchProjection | undefined {
     const all = batch.map(({ members }) => members);
     if (all.length > MAX_PROJECTED_BATCH || !all.every((members) => members !== undefined)) return undefined;
     const members = { parts: all.flatMap(({ parts }) => parts), calls: all.flatMap(({ calls }) => calls) };

@@ -1,6 +1,7 @@
 /** Deletes expired rows from the table of queue metadata ("notes"). */
+import { deleteBatch } from '../../../sql/statements.js';
+import { DIALECTS } from '../../../sql/dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
-import { ROUTINE_DIALECTS, placeholders } from '../../../sql/schema/queues/routine.js';
 
 const BATCH = 500;
 /** Expired notes stay this much longer, so that no operation in flight still uses them. */
@@ -30,7 +31,7 @@ export class NoteSweeper {
     this.isSweeping = true;
     while (this.budget >= BATCH && !this.isClosed) {
       this.budget -= BATCH;
-      if ((await this.deleteBatch().catch(() => 0)) < BATCH) this.budget = 0;
+      if ((await this.deleteExpired().catch(() => 0)) < BATCH) this.budget = 0;
     }
     this.isSweeping = false;
   }
@@ -39,17 +40,11 @@ export class NoteSweeper {
     this.isClosed = true;
   }
 
-  private async deleteBatch(): Promise<number> {
+  private deleteExpired(): Promise<number> {
     const { link, table } = this;
     const what = 'delete expired queue metadata';
     // As a subquery, the time is a constant that can bound the index scan.
-    const isExpired = `until < (SELECT ${ROUTINE_DIALECTS[link.kind].now} - ${GRACE_US})`;
-    // MySQL locks every row that a DELETE examines, so the rows are selected first.
-    const text = `SELECT name FROM ${table} WHERE ${isExpired} ORDER BY until LIMIT ${BATCH}`;
-    const found = await link.ask({ what, text, values: [] });
-    if (found.length === 0) return 0;
-    const deletion = `DELETE FROM ${table} WHERE name IN (${placeholders(link.kind, found.length).join(', ')}) AND ${isExpired}`;
-    await link.ask({ what, text: deletion, values: found });
-    return found.length;
+    const isExpired = `until < (SELECT ${DIALECTS[link.kind].nowUs} - ${GRACE_US})`;
+    return deleteBatch(link, { what, table, where: isExpired, limit: `ORDER BY until LIMIT ${BATCH}` });
   }
 }

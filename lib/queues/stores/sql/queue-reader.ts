@@ -1,3 +1,4 @@
+import { DIALECTS, type SqlDialect } from '../../../sql/dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { DeadLetterQuery, QueueCounts, StoredDeadLetterPage } from '../../queue-store.js';
 import {
@@ -8,7 +9,6 @@ import {
   withinBytes,
 } from '../../stored-format.js';
 import { queueNames } from '../../../sql/schema/queues/definitions.js';
-import { ROUTINE_DIALECTS, placeholders, type RoutineDialect } from '../../../sql/schema/queues/routine.js';
 import { FIRST, PRIORITY, type QueueNames } from '../../../sql/schema/queues/state.js';
 
 const PAGE = 500;
@@ -17,14 +17,14 @@ const COUNTERS = ['high', 'usual', 'low', 'behind', 'later', 'flying'];
 /** Non-locking queries on the queue tables. Queue names include the prefix. */
 export class QueueReader {
   private readonly names: QueueNames;
-  private readonly sql: RoutineDialect;
+  private readonly sql: SqlDialect;
 
   constructor(
     private readonly link: SqlLink,
     private readonly hasOutbox: () => boolean,
   ) {
     this.names = queueNames(link);
-    this.sql = ROUTINE_DIALECTS[link.kind];
+    this.sql = DIALECTS[link.kind];
   }
 
   /** `hasExpired` is true if the retention of a counted dead letter may have ended. */
@@ -34,18 +34,18 @@ export class QueueReader {
     dead: string,
   ): Promise<{ readonly counts: QueueCounts; readonly hasExpired: boolean }> {
     const { queues, notes, outbox } = this.names;
-    const { now } = this.sql;
+    const { nowUs } = this.sql;
     // One statement, so that a message that moves meanwhile is counted once.
     const selects = [
       `SELECT CONCAT_WS(' ', 'queue', paused, ${COUNTERS.join(', ')}, high_from, usual_from, low_from) FROM ${queues} WHERE name = ?`,
       `SELECT CONCAT_WS(' ', 'dead', ${COUNTERS.join(' + ')}, usual, usual_from) FROM ${queues} WHERE name = ?`,
-      `SELECT CONCAT_WS(' ', 'cutoff', ${now} - mark) FROM ${notes} WHERE name = ?`,
+      `SELECT CONCAT_WS(' ', 'cutoff', ${nowUs} - mark) FROM ${notes} WHERE name = ?`,
     ];
     const values = [queue, dead, `${dead} r`];
     if (this.hasOutbox()) {
       const undelayed = 'CASE WHEN delay = 0 THEN pushed END';
       selects.push(
-        `SELECT CONCAT_WS(' ', 'outbox', COUNT(*), COUNT(${undelayed}), ${now} - MIN(${undelayed})) FROM ${outbox} WHERE queue = ?`,
+        `SELECT CONCAT_WS(' ', 'outbox', COUNT(*), COUNT(${undelayed}), ${nowUs} - MIN(${undelayed})) FROM ${outbox} WHERE queue = ?`,
       );
       values.push(queue);
     }
@@ -105,7 +105,7 @@ export class QueueReader {
     if (page.length === 0) return { letters: [] };
     const rows = await this.query(
       what,
-      `SELECT CONCAT(id, ' ', queue, ' ', ${sql.now}, ' ', turn, ' ', death, ' ', data) FROM ${names.messages}
+      `SELECT CONCAT(id, ' ', queue, ' ', ${sql.nowUs}, ' ', turn, ' ', death, ' ', data) FROM ${names.messages}
         WHERE id IN (${page.map(() => '?').join(', ')})`,
       page.map(({ id }) => id),
     );
@@ -130,7 +130,7 @@ export class QueueReader {
     const { sql, names } = this;
     const selects = bounds.flatMap((bound, nth) => {
       const middle = BigInt(nth - 1) * BigInt(PRIORITY);
-      const select = `SELECT CONCAT(${sql.now} - ABS(spot - (${middle}))) FROM ${names.messages}${sql.forceIndex('shelves')}
+      const select = `SELECT CONCAT(${sql.nowUs} - ABS(spot - (${middle}))) FROM ${names.messages}${sql.forceIndex('shelves')}
         WHERE queue = ? AND shelf = '${nth + 1}' AND spot >= ${bound}`;
       const fifo = `(${select} AND spot > ${middle} ORDER BY spot LIMIT 1)`;
       return BigInt(bound) > middle
@@ -143,7 +143,11 @@ export class QueueReader {
 
   /** @param text with `?` as the placeholder on every database */
   private query(what: string, text: string, values: readonly string[]): Promise<readonly string[]> {
-    const marks = placeholders(this.link.kind, values.length);
-    return this.link.ask({ what, text: text.replaceAll('?', () => marks.shift() ?? ''), values });
+    let position = 0;
+    return this.link.ask({
+      what,
+      text: text.replaceAll('?', () => this.sql.placeholder(++position)),
+      values,
+    });
   }
 }

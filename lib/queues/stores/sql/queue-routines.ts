@@ -1,5 +1,6 @@
 /** Creates and calls the stored routines of queues. */
-import { createHash } from 'node:crypto';
+import { DIALECTS, type SqlDialect } from '../../../sql/dialect.js';
+import { placeholders, preparedName } from '../../../sql/statements.js';
 import { provide, provideTable } from '../../../sql/schema/feature-table.js';
 import { TRANSIENT_REFUSALS } from '../../../sql/rejection-reasons.js';
 import { BackendError } from '../../../spi/backend-error.js';
@@ -13,7 +14,6 @@ import {
   type QueueCall,
   type RoutineKind,
 } from '../../../sql/schema/queues/definitions.js';
-import { placeholders } from '../../../sql/schema/queues/routine.js';
 import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tables.js';
 
 export type RoutineValue = string | number;
@@ -23,15 +23,15 @@ const TRANSIENT = [TRANSIENT_REFUSALS.starting, TRANSIENT_REFUSALS.connections];
 
 /** Falls back to the version 1 routines if the current ones are missing and cannot be created. */
 export class QueueRoutines {
-  private readonly isPostgres: boolean;
-  /** The beginning of each call, and by what name a connection of PostgreSQL prepares it. */
+  private readonly sql: SqlDialect;
+  /** The text and prepared statement name of each call. */
   private readonly texts = new Map<string, { readonly text: string; readonly name: string }>();
   private calls: Readonly<Record<RoutineKind, QueueCall>>;
   /** Why the current schema is unavailable, if the version 1 routines are used instead. */
   private fallbackReason: string | undefined;
 
   constructor(private readonly link: SqlLink) {
-    this.isPostgres = link.kind === 'postgres';
+    this.sql = DIALECTS[link.kind];
     this.calls = currentCalls(link);
   }
 
@@ -88,9 +88,7 @@ export class QueueRoutines {
 
   /** Encodes rows as one parameter. */
   documentOf(rows: readonly (readonly RoutineValue[])[]): string {
-    const document = JSON.stringify(rows);
-    // without quotes and backslashes, which not every session of MySQL reads alike
-    return this.isPostgres ? document : Buffer.from(document).toString('base64');
+    return this.sql.encodeJson(JSON.stringify(rows));
   }
 
   private async provideCurrent(): Promise<void> {
@@ -125,23 +123,19 @@ export class QueueRoutines {
     const known = this.texts.get(verb);
     if (known) return known;
     const { name, arity: count } = this.calls[verb];
-    const text = this.isPostgres
-      ? `SELECT ${name}(${this.places(count + 1)})`
-      : `CALL ${name}(${this.places(count)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`;
-    // services with other tables may share the connections, and one name has one text there
-    const call = { text, name: `interlock_queue_${createHash('sha1').update(text).digest('hex')}` };
+    const text =
+      this.sql.kind === 'postgres'
+        ? `SELECT ${name}(${placeholders(this.sql, count + 1)})`
+        : `CALL ${name}(${placeholders(this.sql, count)}, CONVERT(FROM_BASE64(?) USING utf8mb4))`;
+    const call = { text, name: preparedName('queue', text) };
     this.texts.set(verb, call);
     return call;
-  }
-
-  private places(count: number): string {
-    return placeholders(this.link.kind, count).join(', ');
   }
 
   /** The schema for a command-line client. MySQL's needs a delimiter for procedures. */
   private get script(): string {
     const definitions = queueDefinitions(this.link);
-    if (this.isPostgres) return `${definitions.join(';\n')};`;
+    if (this.sql.kind === 'postgres') return `${definitions.join(';\n')};`;
     return `\nDELIMITER //\n${definitions.map((definition) => `${definition} //`).join('\n')}\nDELIMITER ;\n`;
   }
 }

@@ -1,5 +1,6 @@
 /** The `QueueStore` for PostgreSQL and MySQL. */
 import { createHash } from 'node:crypto';
+import { asciiJson } from '../../../sql/statements.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { ChannelSubscription, SqlLink } from '../../../spi/server-link.js';
@@ -25,6 +26,7 @@ import {
   decodeDeadLettered,
   decodeDeath,
   decodePayload,
+  decodePushResults,
   encodeCause,
   encodePayload,
   withinBytes,
@@ -134,7 +136,8 @@ export class SqlQueueStore implements QueueStore {
     rejectIfLate(response);
     this.sweeper.record(countDeduplicated(batches.flat()));
     this.notifyLocal(name);
-    return arrivedBy(response, batches);
+    // The routine ends every pair with a space.
+    return decodePushResults(response.trimEnd(), batches);
   }
 
   async receive(mark: RequestId, rules: QueueRules, service: ReceiveRequest): Promise<ReceiveResponse> {
@@ -346,7 +349,7 @@ function fieldsOf(message: NewMessage): readonly RoutineValue[] {
     micros(delayMs),
     ends,
     ...once,
-    ascii(encodePayload(message)),
+    asciiJson(encodePayload(message)),
   ];
 }
 
@@ -355,37 +358,12 @@ function hashOf(letter: string, text: string): string {
   return letter + createHash('sha256').update(text).digest('base64url').slice(0, 27);
 }
 
-/** The same JSON: every database keeps that as it is, whatever its encoding. */
-function ascii(json: string): string {
-  return json.replace(/[\u0080-\uffff]/g, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`);
-}
-
 function rejectIfLate(response: string | undefined): void {
   if (response === 'late')
     throw new BackendError(
       'The database rejected an out-of-order request: a newer one was already applied.',
       'denied',
     );
-}
-
-/** @param response only what is out of the ordinary, as `3 <id> 7 full`, by the number of the message */
-function arrivedBy(
-  response: string,
-  batches: readonly (readonly NewMessage[])[],
-): (readonly PushReceipt[] | 'full')[] {
-  const notes = new Map<number, string>();
-  const words = response.split(' ');
-  for (let at = 0; at + 1 < words.length; at += 2) notes.set(Number(words[at]), words[at + 1] ?? '');
-  let first = 0;
-  return batches.map((batch) => {
-    const from = first;
-    first += batch.length;
-    if (notes.get(from) === 'full') return 'full';
-    return batch.map(({ id }, nth) => {
-      const earlier = notes.get(from + nth);
-      return { id: earlier ?? id, duplicate: earlier !== undefined };
-    });
-  });
 }
 
 function decodeStepResult(rows: readonly string[]): StepResult {

@@ -1,15 +1,15 @@
 /** Chooses how often a subscriber polls for signals. */
+import { backoffMs } from '../../../common/backoff.js';
 import type { Clock } from '../../../common/clock.js';
 
-const MIN_MS = 25;
-const MAX_MS = 250;
+const BACKOFF = { initialMs: 25, maxMs: 250 };
 /** With notifications, polling only covers lost ones. */
 const SAFETY_POLL_MS = 1_000;
 /** After a missed notification, the subscriber polls quickly for this long. */
 const FALLBACK_MS = 60_000;
 
 export class PollInterval {
-  private pauseMs = MIN_MS;
+  private idlePolls = 0;
   private wasNotified = true;
   private pollUntilMs: number;
 
@@ -35,7 +35,7 @@ export class PollInterval {
       this.pollUntilMs = Math.max(this.pollUntilMs, this.clock.now() + FALLBACK_MS);
     this.wasNotified = false;
     if (!this.mustPoll) return SAFETY_POLL_MS;
-    this.pauseMs = hasNewSubscriptions || hasMessages ? MIN_MS : Math.min(MAX_MS, 2 * this.pauseMs);
-    return this.pauseMs;
+    this.idlePolls = hasNewSubscriptions || hasMessages ? 0 : this.idlePolls + 1;
+    return backoffMs(BACKOFF, this.idlePolls);
   }
 }

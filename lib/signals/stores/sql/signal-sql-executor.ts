@@ -1,11 +1,10 @@
 /** Runs statements on the signal tables and sweeps their expired rows. */
+import { DIALECTS, hasAffectedRows, type SqlDialect } from '../../../sql/dialect.js';
+import { parameters, type Bind } from '../../../sql/statements.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { provideTables, type SignalTables } from '../../../sql/schema/signal-tables.js';
 
-/** What stands in a text in the place of a value. */
-export type Bind = (value: string) => string;
-/** Writes the text of a statement. */
-export type BuildStatement = (bind: Bind) => string;
+type BuildStatement = (bind: Bind) => string;
 
 /** A statement may have 65,535 values. */
 const MAX_ROWS = 5_000;
@@ -15,6 +14,7 @@ const SWEEP_INTERVAL = 500;
 export const GRACE_MS = 10_000;
 
 export class SignalSqlExecutor {
+  readonly sql: SqlDialect;
   readonly isPostgres: boolean;
   /** The server's time in ms. */
   readonly now: string;
@@ -25,9 +25,8 @@ export class SignalSqlExecutor {
     readonly tables: SignalTables,
   ) {
     this.isPostgres = link.kind === 'postgres';
-    this.now = this.isPostgres
-      ? 'floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
-      : "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000)";
+    this.sql = DIALECTS[link.kind];
+    this.now = this.sql.nowMs;
   }
 
   static async open(link: SqlLink): Promise<SignalSqlExecutor> {
@@ -37,26 +36,17 @@ export class SignalSqlExecutor {
   }
 
   query(what: string, build: BuildStatement): Promise<readonly string[]> {
-    const values: string[] = [];
-    const text = build((value) => {
-      values.push(value);
-      return this.isPostgres ? `$${values.length}::text` : '?';
-    });
-    return this.link.ask({ what, text, values });
+    const { values, bind } = parameters(this.sql, 'text');
+    return this.link.ask({ what, text: build(bind), values });
   }
 
   /** @returns whether a row was affected */
   async change(what: string, build: BuildStatement): Promise<boolean> {
-    const changed = await this.query(
-      what,
-      (bind) => `${build(bind)}${this.isPostgres ? " RETURNING ''" : ''}`,
-    );
-    return this.isPostgres ? changed.length > 0 : changed[0] !== '0';
+    return hasAffectedRows(await this.query(what, (bind) => this.sql.withAffectedRows(build(bind))));
   }
 
   async insertIgnore(what: string, build: BuildStatement): Promise<void> {
-    const [into, unless] = this.isPostgres ? ['INTO', ' ON CONFLICT DO NOTHING'] : ['IGNORE INTO', ''];
-    await this.query(what, (bind) => `INSERT ${into} ${build(bind)}${unless}`);
+    await this.query(what, (bind) => this.sql.insertIgnore(build(bind)));
   }
 
   /** Also deletes their subscriptions and inboxes. Waits for publishers that have locked their rows. */

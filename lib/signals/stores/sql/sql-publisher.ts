@@ -1,8 +1,9 @@
 /** Writes signals to the subscribers' inboxes and collects their acknowledgements. */
+import type { Bind } from '../../../sql/statements.js';
 import type { Address } from '../../signal-envelope.js';
 import { MAX_UNACKED_BYTES, CLAIM_TTL_MS, type PublishRequest } from '../../signal-store.js';
 import { retainedBox, waitKey } from './sql-subscriber.js';
-import { GRACE_MS, listOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
+import { GRACE_MS, listOf, type SignalSqlExecutor } from './signal-sql-executor.js';
 import { escapeName, encodeContent } from './encoding.js';
 import { UnicastClaimBatcher } from './unicast-claim-batcher.js';
 
@@ -22,31 +23,24 @@ export class SqlPublisher {
     this.claims = new UnicastClaimBatcher(executor, `${prefix}:one`);
   }
 
-  async publish({
-    id,
-    names,
-    envelope,
-    isUnicast,
-    retainMs,
-    ackTimeoutMs,
-  }: PublishRequest): Promise<readonly string[]> {
+  async publish(request: PublishRequest): Promise<readonly string[]> {
+    const { id, names, envelope, isUnicast, retainMs, ackTimeoutMs } = request;
     const content = encodeContent(envelope);
     if (retainMs > 0) await this.retain(names[0] ?? '', content, retainMs);
-    const { isFull, isAsleep, ears } = await this.findSubscribers(names, ackTimeoutMs);
-    if (isFull.size > 0)
-      await this.executor.removeSubscribers('remove unresponsive subscribers', [...isFull]);
-    const reached = ears.filter((subscriber) => !isFull.has(subscriber));
+    const subscribers = await this.findSubscribers(names);
+    const full = subscribers.filter(({ isFull }) => isFull).map(({ box }) => box);
+    if (full.length > 0) await this.executor.removeSubscribers('remove unresponsive subscribers', full);
+    const reached = subscribers.filter(({ isFull }) => !isFull);
     if (reached.length === 0) return [];
-    await this.deliver(id, content, reached, isUnicast);
+    const boxes = reached.map(({ box }) => box);
+    await this.deliver(id, content, boxes, isUnicast);
     // A unicast signal also waits for stalled subscribers, which may recover.
-    const awaited = reached.filter((subscriber) => isUnicast || !isAsleep.has(subscriber));
-    return awaited.map((subscriber) =>
-      subscriber.slice(subscriber.indexOf(':') + 1, subscriber.lastIndexOf('.')),
-    );
+    const awaited = reached.filter(({ lagMs }) => isUnicast || lagMs <= ackTimeoutMs);
+    return awaited.map(({ box }) => box.slice(box.indexOf(':') + 1, box.lastIndexOf('.')));
   }
 
-  take(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
-    return this.claims.take(id, taker);
+  take(id: string, claimant: string): Promise<'mine' | 'gone' | 'nobody'> {
+    return this.claims.take(id, claimant);
   }
 
   /** Polls for new acknowledgements when notifications are unavailable. */
@@ -68,7 +62,7 @@ export class SqlPublisher {
     return rows.map((row) => row.slice(row.indexOf(' ') + 1));
   }
 
-  private async findSubscribers(names: readonly string[], patienceMs: number) {
+  private async findSubscribers(names: readonly string[]) {
     const { executor, prefix } = this;
     const { ears, waits, mail } = executor.tables;
     const keys = names.map((name) => waitKey(prefix, name));
@@ -81,60 +75,49 @@ export class SqlPublisher {
         WHERE ears.expires > ${executor.now} - ${GRACE_MS} AND ears.ear IN (SELECT ear FROM ${waits} WHERE name IN ${listOf(keys, bind)})
         GROUP BY ears.ear`,
     );
-    const found = rows.map((row) => row.split(' '));
-    const of = (isSo: (bytes: number, ageMs: number) => boolean): Set<string> =>
-      new Set(
-        found
-          .filter(([, bytes, ageMs]) => isSo(Number(bytes), Number(ageMs)))
-          .map(([subscriber = '']) => subscriber),
-      );
-    return {
-      ears: found.map(([subscriber = '']) => subscriber),
-      isFull: of((bytes) => bytes > MAX_UNACKED_BYTES),
-      isAsleep: of((_, ageMs) => ageMs > patienceMs),
-    };
+    return rows.map((row) => {
+      const [box = '', bytes, lagMs] = row.split(' ');
+      return { box, isFull: Number(bytes) > MAX_UNACKED_BYTES, lagMs: Number(lagMs) };
+    });
   }
 
   /** Inserts the signal into each inbox, and notifies the subscribers that have a channel. */
   private async deliver(
     id: string,
     content: string,
-    ears: readonly string[],
-    isForOne: boolean,
+    boxes: readonly string[],
+    isUnicast: boolean,
   ): Promise<void> {
     const { executor, claims } = this;
     const { tables, now } = executor;
-    const untaken = (bind: Bind): string =>
-      isForOne
+    const unclaimed = (bind: Bind): string =>
+      isUnicast
         ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS} UNION ALL `
         : '';
     // Avoids orphaned rows for a subscriber that is being removed. MySQL locks the rows implicitly.
     const held = executor.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
-    const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${untaken(bind)}
+    const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${unclaimed(bind)}
       SELECT ear, ${bind(id)}, ${bind(content)}, ${now}, ${now} + ${MESSAGE_TTL_MS}
-      FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(ears, bind)}${held}) AS staying`;
+      FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(boxes, bind)}${held}) AS staying`;
     const what = 'send a signal';
     if (!executor.isPostgres) return executor.insertIgnore(what, rows);
     const message = content.length > MAX_NOTIFY_LENGTH ? '' : content;
     await executor.query(
       what,
-      (bind) => `WITH put AS (INSERT INTO ${rows(bind)} ON CONFLICT DO NOTHING)
+      (bind) => `WITH put AS (${executor.sql.insertIgnore(rows(bind))})
         SELECT CASE WHEN pg_notify(split_part(address, '|', 1), split_part(address, '|', 2) || ${bind(message)}) IS NULL THEN '' ELSE '' END
-        FROM ${tables.ears} WHERE address <> '|' AND ear IN ${listOf(ears, bind)}`,
+        FROM ${tables.ears} WHERE address <> '|' AND ear IN ${listOf(boxes, bind)}`,
     );
   }
 
   private async retain(name: string, content: string, forMs: number): Promise<void> {
-    const { tables, now, isPostgres } = this.executor;
-    const values = ['content', 'sent', 'expires'].map(
-      (column) => `${column} = ${isPostgres ? `EXCLUDED.${column}` : `VALUES(${column})`}`,
-    );
-    const unless = isPostgres ? 'ON CONFLICT (box, id) DO UPDATE SET' : 'ON DUPLICATE KEY UPDATE';
+    const { tables, now, sql } = this.executor;
+    const values = ['content', 'sent', 'expires'].map((column) => `${column} = ${sql.inserted(column)}`);
     await this.executor.query(
       'retain a signal',
       (bind) => `INSERT INTO ${tables.mail} (box, id, content, sent, expires)
         VALUES (${bind(retainedBox(this.prefix))}, ${bind(escapeName(name))}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(forMs)})
-        ${unless} ${values.join(', ')}`,
+        ${sql.upsert('box, id')} ${values.join(', ')}`,
     );
   }
 }

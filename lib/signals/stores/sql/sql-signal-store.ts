@@ -1,5 +1,6 @@
 /** The signal store for PostgreSQL and MySQL. */
 import { randomBytes } from 'node:crypto';
+import type { Bind } from '../../../sql/statements.js';
 import { settledWithin } from '../../../common/timeouts.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { Clock } from '../../../common/clock.js';
@@ -8,7 +9,7 @@ import type { Address } from '../../signal-envelope.js';
 import type { PublishRequest, SyncResponse, SignalStore, SyncRequest } from '../../signal-store.js';
 import { PollInterval } from './poll-interval.js';
 import { SqlSubscriber } from './sql-subscriber.js';
-import { SignalSqlExecutor, type Bind } from './signal-sql-executor.js';
+import { SignalSqlExecutor } from './signal-sql-executor.js';
 import { SqlPublisher } from './sql-publisher.js';
 import { decodeContent } from './encoding.js';
 

@@ -1,7 +1,8 @@
+import type { Bind } from '../../../sql/statements.js';
 import type { Clock } from '../../../common/clock.js';
 import type { Address } from '../../signal-envelope.js';
 import type { SyncRequest } from '../../signal-store.js';
-import { listOf, slicesOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
+import { listOf, slicesOf, type SignalSqlExecutor } from './signal-sql-executor.js';
 import { escapeName, decodeContent } from './encoding.js';
 
 const ACK_TTL_MS = 60_000;

@@ -1,18 +1,22 @@
-import { listOf, type Bind, type SignalSqlExecutor } from './signal-sql-executor.js';
+import { Batcher } from '../../../common/batcher.js';
+import type { Bind } from '../../../sql/statements.js';
+import { listOf, type SignalSqlExecutor } from './signal-sql-executor.js';
+
+const MAX_BATCH_SIZE = 100;
 
 type Outcome = 'mine' | 'gone' | 'nobody';
 
 interface Pending {
   readonly id: string;
   readonly claimant: string;
-  readonly resolve: (outcome: Outcome) => void;
-  readonly reject: (error: unknown) => void;
 }
 
 /** Decides which subscriber gets each unicast signal. Claims that arrive during a request share the next one. */
 export class UnicastClaimBatcher {
-  private pending: Pending[] = [];
-  private isBusy = false;
+  private readonly batcher = new Batcher<Pending, Outcome>({
+    send: (batch) => this.send(batch),
+    batchSize: () => MAX_BATCH_SIZE,
+  });
 
   /** @param box the mailbox that maps signal IDs to their claimant, or to '' while unclaimed */
   constructor(
@@ -21,33 +25,22 @@ export class UnicastClaimBatcher {
   ) {}
 
   take(id: string, claimant: string): Promise<Outcome> {
-    return new Promise((resolve, reject) => {
-      this.pending.push({ id, claimant, resolve, reject });
-      if (!this.isBusy) void this.serve();
-    });
+    return this.batcher.add({ id, claimant });
   }
 
-  private async serve(): Promise<void> {
-    this.isBusy = true;
-    while (this.pending.length > 0) {
-      const [first] = this.pending;
-      const isNext = ({ claimant }: Pending): boolean => claimant === first?.claimant;
-      const batch = this.pending.filter(isNext).slice(0, 100);
-      this.pending = this.pending.filter((one) => !batch.includes(one));
-      try {
-        const takers = await this.claimAll(
-          batch.map(({ id }) => id),
-          first?.claimant ?? '',
-        );
-        for (const { id, claimant, resolve } of batch) {
-          const known = takers.get(id);
-          resolve(known === undefined ? 'nobody' : known === claimant ? 'mine' : 'gone');
-        }
-      } catch (error) {
-        for (const { reject } of batch) reject(error);
-      }
+  /** Sends one update per claimant, in order. A failure affects only that claimant. */
+  private async send(batch: readonly Pending[]): Promise<Promise<Outcome>[]> {
+    const updates = new Map<string, Promise<ReadonlyMap<string, string>>>();
+    for (const claimant of new Set(batch.map((claim) => claim.claimant))) {
+      const ids = batch.filter((claim) => claim.claimant === claimant).map(({ id }) => id);
+      const update = this.claimAll(ids, claimant);
+      updates.set(claimant, update);
+      await Promise.allSettled([update]);
     }
-    this.isBusy = false;
+    return batch.map(async ({ id, claimant }) => {
+      const winner = (await updates.get(claimant))?.get(id);
+      return winner === undefined ? 'nobody' : winner === claimant ? 'mine' : 'gone';
+    });
   }
 
   /** @returns the winning claimant by signal ID */

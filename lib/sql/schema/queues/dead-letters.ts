@@ -50,7 +50,7 @@ export class DeadLetters {
     return `SELECT q.usual, q.usual_from INTO d_usual, d_from FROM ${names.queues} AS q ${sql.whereName('q', 'p_dead')};
       IF d_usual > 0 THEN
         ${this.readRetention('p_dead')}
-        IF COALESCE(d_keep, 0) <> p_keep_dead OR d_from < ${sql.now} - p_keep_dead THEN SET d_overdue = 1; END IF;
+        IF COALESCE(d_keep, 0) <> p_keep_dead OR d_from < ${sql.nowUs} - p_keep_dead THEN SET d_overdue = 1; END IF;
       END IF;`;
   }
 

@@ -1,8 +1,10 @@
 /** The names, versions and definitions of all queue tables and routines. */
+import { tableText } from '../feature-table.js';
+import { DIALECTS } from '../../dialect.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import { listenFunction, tellFunction } from './notify-functions.js';
 import { push } from './push.js';
-import { definitionOf, ROUTINE_DIALECTS, type Routine } from './routine.js';
+import { definitionOf, type Routine } from './routine.js';
 import { QueueState, type QueueNames } from './state.js';
 import { step } from './step.js';
 import { MESSAGES, NOTES, OUTBOX, QUEUES } from './tables.js';
@@ -50,7 +52,7 @@ export type RoutineKind = 'push' | 'step';
 export function currentCalls(
   namespace: SqlNamespace,
 ): Readonly<Record<RoutineKind, QueueRoutine & QueueCall>> {
-  const sql = ROUTINE_DIALECTS[namespace.kind];
+  const sql = DIALECTS[namespace.kind];
   const state = new QueueState(sql, queueNames(namespace));
   const define = (part: string, routine: Routine): QueueRoutine & QueueCall => ({
     ...callOf(namespace, part, routine),
@@ -61,7 +63,7 @@ export function currentCalls(
 
 /** The routines of a database that has not been migrated. They take the leading parameters of the current ones. */
 export function version1Calls(namespace: SqlNamespace): Readonly<Record<RoutineKind, QueueCall>> {
-  const state = new QueueState(ROUTINE_DIALECTS[namespace.kind], queueNames(namespace));
+  const state = new QueueState(DIALECTS[namespace.kind], queueNames(namespace));
   return {
     push: callOf(namespace, 'queue_push_v1', push(state), 7),
     step: callOf(namespace, 'queue_step_v1', step(state), 15),
@@ -101,9 +103,6 @@ export function queueRoutines(namespace: SqlNamespace): readonly QueueRoutine[] 
 
 /** Returns idempotent statements that create the whole queue schema. */
 export function queueDefinitions(namespace: SqlNamespace): readonly string[] {
-  const tables = QUEUE_TABLES.map(
-    ({ part, columns }) =>
-      `CREATE TABLE IF NOT EXISTS ${namespace.nameOf(part)} (${columns[namespace.kind]})`,
-  );
+  const tables = QUEUE_TABLES.map((table) => tableText(namespace.nameOf(table.part), table, namespace.kind));
   return [...tables, ...queueRoutines(namespace).map(({ definition }) => definition)];
 }

@@ -1,5 +1,6 @@
 /** Generates the SQL of the transactional outbox. */
-import { ROUTINE_DIALECTS, jsonTable, type Kind, type Type } from './routine.js';
+import { DIALECTS, type SqlKind } from '../../dialect.js';
+import { jsonTable, type Type } from './routine.js';
 import { NEVER, PRIORITY, type QueueNames, type QueueState } from './state.js';
 import { LENGTHS } from './tables.js';
 
@@ -42,9 +43,9 @@ export const OUTBOX_VARIABLES: Readonly<Record<string, Type>> = {
  * The statement that runs in the user's transaction; its parameter is a JSON array of rows. It only inserts new rows and takes
  * no lock on existing ones, so it cannot block, deadlock or cause a serialization failure.
  */
-export function outboxInsert(kind: Kind, { outbox, queues }: QueueNames): string {
+export function outboxInsert(kind: SqlKind, { outbox, queues }: QueueNames): string {
   const columns = Object.keys(FIELDS);
-  const insert = `INSERT INTO ${outbox} (pushed, ${columns.join(', ')}) SELECT ${ROUTINE_DIALECTS[kind].now} + t.n`;
+  const insert = `INSERT INTO ${outbox} (pushed, ${columns.join(', ')}) SELECT ${DIALECTS[kind].nowUs} + t.n`;
   if (kind === 'mysql')
     return `${insert}, ${columns.map((column) => `t.${column}`).join(', ')}
       FROM ${jsonTable('CONVERT(FROM_BASE64(?) USING utf8mb4)', FIELDS)} AS t`;

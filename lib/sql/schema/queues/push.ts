@@ -1,3 +1,4 @@
+import type { SqlKind } from '../../dialect.js';
 import { Outbox, OUTBOX_VARIABLES } from './outbox.js';
 import type { Routine } from './routine.js';
 import { TOTAL, NEVER, PARAMETERS, PRIORITY, READY, VARIABLES, type QueueState } from './state.js';
@@ -117,12 +118,12 @@ export function push(state: QueueState): Routine {
 }
 
 /** The batch and the `once` of each message. */
-function rowsOf(kind: QueueState['sql']['kind']): string {
+function rowsOf(kind: SqlKind): string {
   return kind === 'postgres'
     ? '(SELECT (e->>0)::bigint AS batch, e->>9 AS once FROM jsonb_array_elements(p_doc) AS e)'
     : `JSON_TABLE(p_doc, '$[*]' COLUMNS (batch BIGINT PATH '$[0]', once VARCHAR(${LENGTHS.line}) PATH '$[9]'))`;
 }
 
-function inNotes(kind: QueueState['sql']['kind'], name: string): string {
+function inNotes(kind: SqlKind, name: string): string {
   return kind === 'postgres' ? name : `CONVERT(${name} USING ascii) COLLATE ascii_bin`;
 }

@@ -1,13 +1,9 @@
 /** Compiles one routine body to a PostgreSQL function or a MySQL procedure. */
-import { COMMIT, NOW, ROLLBACK } from '../../mysql/fragments.js';
+import type { SqlDialect, SqlKind } from '../../dialect.js';
+import { COMMIT, ROLLBACK } from '../../mysql/fragments.js';
 import { BY_INDEX } from '../../postgres/planner-settings.js';
-import { isLatest, latest } from '../../postgres/latest.js';
 import { LOCK_TIMEOUT } from '../../postgres/lock-timeout.js';
-import { MICROS } from '../../postgres/timestamps.js';
-import type { SqlLink } from '../../../spi/server-link.js';
 import { typeOf } from './tables.js';
-
-export type Kind = SqlLink['kind'];
 
 /** An integer, an unbounded string, or a string of this maximum length. */
 export type Type = 'number' | 'long' | number;
@@ -15,7 +11,7 @@ type Typed = Readonly<Record<string, Type>>;
 
 /**
  * A routine that runs as one transaction. The body uses MySQL syntax with only strings and integers. Differences come
- * from a {@link RoutineDialect} or are rewritten for PostgreSQL.
+ * from a {@link SqlDialect} or are rewritten for PostgreSQL.
  */
 export interface Routine {
   readonly parameters: Typed;
@@ -26,46 +22,12 @@ export interface Routine {
   readonly body: string;
 }
 
-/** Extends the dialect with syntax for queue tables and routines. */
-export interface RoutineDialect {
-  readonly kind: Kind;
-  /** The server's time in µs, of this moment. */
-  readonly now: string;
-  /** Follows `FROM … AS alias` and selects a row by name. FOR UPDATE may follow. */
-  whereName(alias: string, name: string): string;
-  /** Selects an already locked row in an UPDATE or DELETE without an alias. */
-  whereLocked(table: string, name: string): string;
-  forceIndex(index: string): string;
-  /** Returns the rows of a single-column query and exits the routine. */
-  returnRows(select: string): string;
-}
-
-const POSTGRES: RoutineDialect = {
-  kind: 'postgres',
-  now: MICROS,
-  whereName: (alias, name) => latest(alias, name, ['name']),
-  whereLocked: (table, name) => `WHERE ${isLatest(table, table, name, ['name'])}`,
-  forceIndex: () => '',
-  returnRows: (select) => `RETURN QUERY ${select};\n    RETURN;`,
-};
-
-const MYSQL: RoutineDialect = {
-  kind: 'mysql',
-  now: NOW,
-  whereName: (alias, name) => `WHERE ${alias}.name = ${name}`,
-  whereLocked: (_, name) => `WHERE name = ${name}`,
-  forceIndex: (index) => ` FORCE INDEX (${index})`,
-  returnRows: (select) => `${select};\n    LEAVE step;`,
-};
-
-export const ROUTINE_DIALECTS: Readonly<Record<Kind, RoutineDialect>> = { postgres: POSTGRES, mysql: MYSQL };
-
 /** The idempotent statement that creates the routine. */
-export function definitionOf({ kind }: RoutineDialect, name: string, routine: Routine): string {
+export function definitionOf({ kind }: SqlDialect, name: string, routine: Routine): string {
   return kind === 'postgres' ? postgresFunction(name, routine) : mysqlProcedure(name, routine);
 }
 
-function listed(kind: Kind, types: Typed): readonly string[] {
+function listed(kind: SqlKind, types: Typed): readonly string[] {
   const textOf = (type: number | 'long'): string => (kind === 'postgres' ? 'text' : typeOf(kind, type));
   return Object.entries(types).map(([one, type]) => `${one} ${type === 'number' ? 'BIGINT' : textOf(type)}`);
 }
@@ -126,10 +88,6 @@ export function jsonTable(document: string, fields: Typed): string {
     ([one, type], nth) => `${one} ${columnType(type)} PATH '$[${nth}]'`,
   );
   return `JSON_TABLE(${document}, '$[*]' COLUMNS (n FOR ORDINALITY, ${columns.join(', ')}))`;
-}
-
-export function placeholders(kind: Kind, count: number): string[] {
-  return Array.from({ length: count }, (_, nth) => (kind === 'postgres' ? `$${nth + 1}` : '?'));
 }
 
 /** JSON_TABLE columns use the document's character set. */

@@ -1,5 +1,6 @@
 /** Generates the SQL that the queue routines share: locking, counters, idempotency and per-key ordering. */
-import type { RoutineDialect, Type } from './routine.js';
+import type { SqlDialect } from '../../dialect.js';
+import type { Type } from './routine.js';
 import { LENGTHS, SHELVES } from './tables.js';
 
 /** Qualified and quoted names. */
@@ -78,7 +79,7 @@ export const READY = 'v_high + v_usual + v_low';
 /** The fragments work on variables that {@link begin} loads from the queue's row and {@link save} writes back. */
 export class QueueState {
   constructor(
-    readonly sql: RoutineDialect,
+    readonly sql: SqlDialect,
     readonly names: QueueNames,
   ) {}
 
@@ -97,18 +98,18 @@ export class QueueState {
       ${this.insertRow('p_queue')}
       ${this.read(' FOR UPDATE')}
     END IF;
-    SET v_now = ${this.sql.now};
+    SET v_now = ${this.sql.nowUs};
     SET v_soon = ${NEVER};`;
   }
 
   insertRow(name: string): string {
     const { sql, names } = this;
     const values = COLUMNS.map((column) => {
-      if (column === 'last') return sql.now;
+      if (column === 'last') return sql.nowUs;
       return column === 'ears' ? "''" : column.endsWith('_from') ? NEVER : '0';
     });
-    const [into, unless] = sql.kind === 'mysql' ? ['IGNORE INTO', ''] : ['INTO', ' ON CONFLICT DO NOTHING'];
-    return `INSERT ${into} ${names.queues} (name, ${COLUMNS.join(', ')}) VALUES (${name}, ${values.join(', ')})${unless};`;
+    const row = `${names.queues} (name, ${COLUMNS.join(', ')}) VALUES (${name}, ${values.join(', ')})`;
+    return `${sql.insertIgnore(row)};`;
   }
 
   save(): string {

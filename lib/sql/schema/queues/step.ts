@@ -126,7 +126,7 @@ export function step(state: QueueState): Routine {
       ${outbox.peek()}
       ${state.read()}
       ${state.readLastRequest()}
-      SET v_now = ${sql.now};
+      SET v_now = ${sql.nowUs};
       ${due}
       IF o_id IS NULL AND COALESCE(v_did, 0) < p_number AND v_due > v_now AND (COALESCE(v_paused, 0) = 1 OR COALESCE(${READY}, 0) = 0) THEN
         SET v_ended = ' ';

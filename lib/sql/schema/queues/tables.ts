@@ -1,21 +1,19 @@
 /** The tables of SQL queues and the meaning of their columns. */
+import type { SqlKind } from '../../dialect.js';
 import type { FeatureTable } from '../feature-table.js';
-import type { SqlLink } from '../../../spi/server-link.js';
-
-type Kind = SqlLink['kind'];
 
 /** Short ASCII strings with binary collation. */
-const TEXT: Readonly<Record<Kind, (length: number) => string>> = {
+const TEXT: Readonly<Record<SqlKind, (length: number) => string>> = {
   postgres: () => 'text COLLATE "C"',
   mysql: (length) => `VARCHAR(${length}) CHARACTER SET ascii COLLATE ascii_bin`,
 };
-const LONG: Readonly<Record<Kind, string>> = {
+const LONG: Readonly<Record<SqlKind, string>> = {
   postgres: 'text',
   mysql: 'MEDIUMTEXT CHARACTER SET ascii COLLATE ascii_bin',
 };
 
 /** The string type of a column, parameter or variable. */
-export function typeOf(kind: Kind, length: number | 'long'): string {
+export function typeOf(kind: SqlKind, length: number | 'long'): string {
   return length === 'long' ? LONG[kind] : TEXT[kind](length);
 }
 
@@ -37,9 +35,9 @@ const text = (name: string, length: number | 'long'): Column => ({ name, length 
 function table(
   part: string,
   columns: readonly Column[],
-  keys: Readonly<Record<Kind, readonly string[]>>,
+  keys: Readonly<Record<SqlKind, readonly string[]>>,
 ): FeatureTable {
-  const listed = (kind: Kind): string =>
+  const listed = (kind: SqlKind): string =>
     [
       ...columns.map(
         ({ name, length }) => `${name} ${length === undefined ? 'BIGINT' : typeOf(kind, length)} NOT NULL`,
