@@ -15,10 +15,10 @@ describe('the tables and routines of a database', () => {
     ['PostgreSQL', postgres, 'v5', '4da12791e8df6b2c'],
     ['MySQL and MariaDB', mysql, 'v7', 'bb53f4a9ea399bb9'],
   ])(
-    'of %s keep their text for as long as they keep their number, because what is there is left alone',
+    'of %s change only with their version, because existing objects are never replaced',
     (_, migration, number, fingerprint) => {
       const text = migration();
-      // after a change: the next number in *-names.ts and in docs/upgrading.md, and then what this says it is
+      // After a change, increment the version in *-names.ts and docs/upgrading.md, then update the fingerprint.
       expect([text.match(/interlock_claim_(v\d+)/)?.[1], fingerprintOf(text)]).toEqual([number, fingerprint]);
     },
   );
@@ -26,9 +26,10 @@ describe('the tables and routines of a database', () => {
   it.each([
     ['PostgreSQL', 'postgres', '14e02cadd26be6c7'],
     ['MySQL and MariaDB', 'mysql', 'df81d52b9697e9a5'],
-  ] as const)('of %s keep the text of queues as well', (_, kind, fingerprint) => {
+  ] as const)('of %s change only with their version for queues too', (_, kind, fingerprint) => {
     const text = queueDefinitions({ kind, nameOf: (part) => part }).join('\n');
-    // after a change: the next number in lib/sql/schema/queues/definitions.ts and in docs/upgrading.md, and then what this says it is
+    // After a change, increment the version in lib/sql/schema/queues/definitions.ts and docs/upgrading.md, then update
+    // the fingerprint.
     expect(fingerprintOf(text)).toBe(fingerprint);
   });
 });

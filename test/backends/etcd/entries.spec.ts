@@ -15,12 +15,12 @@ beforeAll(async () => {
 afterEach(() => void jest.restoreAllMocks());
 afterAll(() => server.stop());
 
-/** The transactions of all clients from now on. */
+/** Records the transactions of all clients. */
 function overhear() {
   const { mock } = jest.spyOn(EtcdClient.prototype, 'txn');
   return {
     names: () => new Set(mock.calls.flatMap(([{ success }]) => success[0]?.requestPut?.key ?? [])),
-    /** What sends those so far that remove something once more, as if they had been long on their way. */
+    /** Returns a function that replays the deletions so far, as if they had been delayed. */
     removals: () =>
       mock.calls.flatMap(([request], nth) =>
         request.success.some(({ requestDeleteRange }) => requestDeleteRange)
@@ -34,8 +34,8 @@ async function lockOften(trial: EtcdFixture, backend: LockBackend): Promise<void
   for (let nth = 0; nth < 10; nth++) await backend.release(await granted(backend, trial.claim()));
 }
 
-describe('the names in a line, all of which etcd goes through until it compacts,', () => {
-  it('are two for a process, however often it locks, hands on, is refused or gives up', async () => {
+describe('reused entry names', () => {
+  it('stay at two per process across acquisitions, handoffs, rejections and abandonments', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const heard = overhear();
@@ -54,7 +54,7 @@ describe('the names in a line, all of which etcd goes through until it compacts,
     expect(heard.names().size).toBe(2);
   });
 
-  it('let no release that comes late end the lock of a later owner', async () => {
+  it('do not let a delayed release end the lock of a later owner', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const heard = overhear();
@@ -70,7 +70,7 @@ describe('the names in a line, all of which etcd goes through until it compacts,
     expect(await backend.renew([grant])).toEqual(['renewed']);
   });
 
-  it('give an owner who comes by another client what it has, and nothing beside', async () => {
+  it('give an owner on another client its existing entry and no duplicate', async () => {
     await using trial = new EtcdFixture(server);
     const [one, other] = [await trial.client(), await trial.client()];
     const claim = trial.claim({ queue: true });
@@ -82,7 +82,7 @@ describe('the names in a line, all of which etcd goes through until it compacts,
   });
 });
 
-describe('a step that was carried out is not said to be denied when the server refuses what follows:', () => {
+describe('an applied request is not reported as denied when a follow-up is rejected:', () => {
   function refuseAfter(operation: keyof Operation): void {
     const { txn } = EtcdClient.prototype;
     let isDone = false;
@@ -93,7 +93,7 @@ describe('a step that was carried out is not said to be denied when the server r
     });
   }
 
-  it('the release of a lock whose first answer was lost', async () => {
+  it('a release whose first response was lost', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim();
@@ -104,7 +104,7 @@ describe('a step that was carried out is not said to be denied when the server r
     expect(await backend.release(grant)).toBe('released');
   });
 
-  it('a claim that has joined a line, and cannot read all of it', async () => {
+  it('a claim that joined a queue but cannot read all of it', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     for (let nth = 0; nth < 9; nth++) await server.put(`interlock/${trial.key}/stray${nth}`, 'x');
@@ -114,24 +114,21 @@ describe('a step that was carried out is not said to be denied when the server r
   });
 });
 
-describe('a process that has come to expect free keys', () => {
-  it.each([true, false])(
-    'is refused a busy one, by one call more the first time (waiting: %s)',
-    async (queue) => {
-      await using trial = new EtcdFixture(server);
-      const [{ backend, proxy }, other] = [await trial.client(), await trial.client()];
-      await lockOften(trial, backend);
-      await granted(other.backend, trial.claim());
-      const before = proxy.commands;
-      await busy(backend, trial.claim({ queue }));
-      expect(proxy.commands - before).toBe(2);
-      await busy(backend, trial.claim());
-      expect(proxy.commands - before).toBe(3);
-      expect(await trial.owners()).toHaveLength(queue ? 2 : 1);
-    },
-  );
+describe('the fast path for uncontended keys', () => {
+  it.each([true, false])('costs one extra request on the first busy key (waiting: %s)', async (queue) => {
+    await using trial = new EtcdFixture(server);
+    const [{ backend, proxy }, other] = [await trial.client(), await trial.client()];
+    await lockOften(trial, backend);
+    await granted(other.backend, trial.claim());
+    const before = proxy.commands;
+    await busy(backend, trial.claim({ queue }));
+    expect(proxy.commands - before).toBe(2);
+    await busy(backend, trial.claim());
+    expect(proxy.commands - before).toBe(3);
+    expect(await trial.owners()).toHaveLength(queue ? 2 : 1);
+  });
 
-  it('finds the lock of which the answer was lost', async () => {
+  it('recovers a lock whose response was lost', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     await lockOften(trial, backend);
@@ -143,7 +140,7 @@ describe('a process that has come to expect free keys', () => {
   });
 });
 
-describe('the entry of a lock whose time is over', () => {
+describe('the entry of an expired lock', () => {
   it.each([
     ['in one step when it is as it was', false, 1],
     ['in two when somebody has written it anew meanwhile', true, 2],

@@ -31,7 +31,7 @@ function waiting(answer: Grant | Place): Place {
   return answer;
 }
 
-/** Shows life until it is told to ask: a place is dropped after a second of silence. */
+/** Sends heartbeats until notified, because an entry is dropped after a second without one. */
 async function called(backend: LockBackend, claim: Claim): Promise<void> {
   await until(
     async () => (await backend.stay!([claim]).catch(() => []))[0] === true,
@@ -46,8 +46,8 @@ async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome
   return outcome;
 }
 
-describe('an answer that is lost', () => {
-  it('to a claim leaves one entry, and the next try has the lock by it', async () => {
+describe('a lost response', () => {
+  it('to a claim leaves one entry, with which the retry acquires', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim();
@@ -61,7 +61,7 @@ describe('an answer that is lost', () => {
     expect(await trial.entries()).toEqual(entries);
   });
 
-  it('to a claim that is repeated while its old entry is removed gives a lock that stays', async () => {
+  it('to a claim that is retried during the removal of its old entry yields a lasting lock', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim();
@@ -69,7 +69,7 @@ describe('an answer that is lost', () => {
     const lost = failureOf(backend.claim(claim));
     await made;
     await lost;
-    // after a second of silence, and before anything is removed
+    // After the waiter timeout, but before the removal.
     const removal = proxy.holdReply(isEpochChange);
     await removal.arrived;
     expect(await trial.entries()).toHaveLength(1);
@@ -79,7 +79,7 @@ describe('an answer that is lost', () => {
     expect(await trial.entries()).toHaveLength(1);
   });
 
-  it('to a release takes nothing from whoever is next when the release is repeated', async () => {
+  it('to a release does not affect the next holder when the release is retried', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -92,12 +92,12 @@ describe('an answer that is lost', () => {
     expect(await renewed(backend, next)).toBe('renewed');
   });
 
-  it('leaves nothing once the claim is given up, though it is carried out after that', async () => {
+  it('leaves no entry if the claim arrives after it was abandoned', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const other = await trial.client();
     const claim = trial.claim();
-    // on its way for so long that whoever sent it has given up, by another connection
+    // Delayed until the sender has abandoned it over another connection.
     proxy.latencyMs = 400;
     const late = failureOf(backend.claim(claim));
     await backend.abandon(claim);
@@ -108,8 +108,8 @@ describe('an answer that is lost', () => {
   });
 });
 
-describe('whoever waits', () => {
-  it('is told when its lease was revoked, and has no lock by it', async () => {
+describe('a waiter', () => {
+  it('is notified when its lease is revoked, and gets no lock from it', async () => {
     await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -126,7 +126,7 @@ describe('whoever waits', () => {
     await until(async () => isGrant(await waiter.backend.claim(claim)), 'its turn');
   });
 
-  it('has its turn though the server forgot the past while the connection was broken', async () => {
+  it('acquires after a compaction during a disconnection', async () => {
     await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -142,7 +142,7 @@ describe('whoever waits', () => {
     await until(async () => await waiter.backend.claim(claim).then(isGrant, () => false), 'its turn');
   });
 
-  it('has its turn though the event never came', async () => {
+  it('acquires although its watch event was lost', async () => {
     await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -151,13 +151,13 @@ describe('whoever waits', () => {
     const place = waiting(await waiter.backend.claim(claim));
     waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
-    // a waiter shows life three times a second, and the first sign has to find it out
+    // Waiters send three heartbeats per second, and the first must detect the release.
     expect(await waiter.backend.stay!([claim])).toEqual([true]);
     granted(await place.retry());
     await until(() => waiter.proxy.droppedNotifications > 0, 'the event that does not come');
   });
 
-  it('is not let in when one ahead leaves, and the holder has not', async () => {
+  it('does not acquire when an earlier waiter leaves but the holder stays', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -170,7 +170,7 @@ describe('whoever waits', () => {
     granted(await last.retry());
   });
 
-  it('does not wait for a key that goes on with a slash', async () => {
+  it('is not blocked by a key that extends its own with a slash', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     granted(await backend.claim(trial.claim({ key: `${trial.key}/b` })));
@@ -179,7 +179,7 @@ describe('whoever waits', () => {
 });
 
 describe('a holder', () => {
-  it('is told before its ttl is over when the server does not answer any more', async () => {
+  it('is notified before its TTL expires when the server is unresponsive', async () => {
     await using trial = new EtcdFixture(server);
     const wire = await trial.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
@@ -195,7 +195,7 @@ describe('a holder', () => {
     await Promise.all([cutOff.stop(), other.stop()]);
   });
 
-  it('is told when its entry was deleted by hand, though its lease is renewed', async () => {
+  it('is notified when its entry is deleted manually, although its lease is renewed', async () => {
     const locks = new Locks(etcd(server.url), { prefix: 'by-hand', ttl: '1500ms' });
     const lease = await locks.acquire('k');
     await server.ctl('del', '--prefix', 'interlock/by-hand:k/');
@@ -205,7 +205,7 @@ describe('a holder', () => {
   });
 
   it.each([1_000, 2_500, 20_000, 90_000])(
-    'has a lease of its ttl of %i ms and at most 3 s more, also beside a longer lock',
+    'with a TTL of %i ms gets a lease at most 3 s longer, even alongside a longer lock',
     async (ttlMs) => {
       await using trial = new EtcdFixture(server);
       const { backend } = await trial.client();
@@ -220,8 +220,8 @@ describe('a holder', () => {
   );
 });
 
-describe('beside others on one prefix', () => {
-  it('etcdctl lock waits for us, and we wait for it', async () => {
+describe('a prefix shared with other clients', () => {
+  it('gives mutual exclusion with etcdctl lock', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -238,7 +238,7 @@ describe('beside others on one prefix', () => {
     await until(async () => isGrant(await place.retry()), 'our turn');
   });
 
-  it('a key without a lease is no lock, and keeps nobody out', async () => {
+  it('ignores keys without a lease', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     await server.ctl('put', `interlock/${trial.key}/stray`, 'x');

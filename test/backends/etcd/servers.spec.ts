@@ -24,14 +24,14 @@ function granted(answer: Grant | Place): Grant {
   throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
 }
 
-describe('what is given to etcd()', () => {
+describe('etcd()', () => {
   it.each([
     ['', /received ""/],
     ['http://etcd1:2379,,etcd2', /cannot parse the address ""/],
     ['etcd1:99999', /cannot parse the address "etcd1:99999"/],
     ['redis://localhost:6379', /cannot parse the address/],
     ['http://etcd1:2379/a//b', /received the invalid folder "\/a\/\/b"/],
-  ])('%j is refused in a sentence', (address, message) => {
+  ])('rejects the address %j with a descriptive error', (address, message) => {
     expect(() => etcd(address)).toThrow(message);
     expect(() => etcd(address)).toThrow(LockConfigurationError);
   });
@@ -42,17 +42,17 @@ describe('what is given to etcd()', () => {
     [{ tls: { cert: 'x' } }, /tls\.cert and tls\.key together/],
     [{ tls: { pfx: 'x' } }, /has no tls option "pfx"; valid options: ca, cert, key/],
     [{ folder: 'a/' }, /without a trailing slash/],
-  ])('the options %j are refused in a sentence', (options, message) => {
+  ])('rejects the options %j with a descriptive error', (options, message) => {
     expect(() => etcd('localhost', options as EtcdOptions)).toThrow(message);
   });
 
-  it('an address that is undefined is not taken for the usual one', () => {
+  it('does not replace an undefined address with a default', () => {
     expect(() => etcd(undefined as unknown as string)).toThrow(/received undefined as its address/);
   });
 });
 
 describe('one member', () => {
-  it('that is not there is named, and may be there in a moment', async () => {
+  it('that is unreachable is named in a retryable error', async () => {
     const port = await freePort();
     const { message, certainty } = await startFailure(etcd(`http://127.0.0.1:${port}`));
     expect(message).toMatch(
@@ -61,7 +61,7 @@ describe('one member', () => {
     expect(certainty).toBe('unknown');
   });
 
-  it('that is full lets holders renew and release, tells others why they get nothing, and says so of itself', async () => {
+  it('that is full allows renewal and release, and reports the cause in errors and health checks', async () => {
     await using server = await EtcdServer.start('--quota-backend-bytes=200000');
     const trial = new BackendFixture();
     const { backend } = await trial.start(etcd(server.url));
@@ -79,7 +79,7 @@ describe('one member', () => {
     await trial.stopAll();
   });
 
-  it('that asks for a user has the locks of one who may, for longer than a login lasts', async () => {
+  it('with authentication serves an authorized user beyond the expiry of its token', async () => {
     await using server = await EtcdServer.start('--auth-token-ttl=2');
     const as = ['--user', 'root:secret'];
     await server.ctl('user', 'add', 'root:secret');
@@ -113,7 +113,7 @@ describe('one member', () => {
     expect(await server.ctl(...as, 'get', '--prefix', 'interlock/login')).toBe('');
   });
 
-  it('that speaks TLS is asked by a certificate that both sides trust', async () => {
+  it('with TLS is reached with mutually trusted certificates', async () => {
     const certificate = await Certificate.issue();
     const { file, keyFile } = certificate;
     const [cert, key] = [await certificate.read(), await readFile(keyFile)];
@@ -138,10 +138,10 @@ describe('three members', () => {
   });
   afterAll(() => cluster.stop());
 
-  it('keep a lock when another one leads, and when the one that is asked is frozen', async () => {
+  it('keep a lock across a leader change and a pause of the connected member', async () => {
     const locks = new Locks(etcd(cluster.url), { prefix: 'moved', ttl: '3s' });
     const other = new Locks(etcd(cluster.url), { prefix: 'moved', ttl: '3s' });
-    // both ask the first one
+    // Both connect to the first member.
     const random = jest.spyOn(Math, 'random').mockReturnValue(0);
     await Promise.all([locks.start(), other.start()]);
     random.mockRestore();
@@ -163,7 +163,7 @@ describe('three members', () => {
     await Promise.all([locks.stop(), other.stop()]);
   });
 
-  it('do not leave a claim waiting that was passed on to a frozen leader, once another one leads', async () => {
+  it('fail a claim that was forwarded to a paused leader once a new one is elected', async () => {
     const trial = new BackendFixture();
     const leader = await cluster.leader();
     const [follower] = await cluster.followers();
@@ -181,7 +181,7 @@ describe('three members', () => {
     await trial.stopAll();
   });
 
-  it('give no lock when only one is left, which says why, and nobody is said to have lost one', async () => {
+  it('grant no lock without a quorum, report the cause, and report no lock as lost', async () => {
     const trial = new BackendFixture();
     const { backend } = await trial.start(etcd(cluster.url));
     const grant = granted(await backend.claim(trial.claim()));
@@ -200,13 +200,13 @@ describe('three members', () => {
   });
 });
 
-it('a holder and a waiter leave a member that answers them, but has lost the others', async () => {
+it('a holder and a waiter fail over from a responsive but partitioned member', async () => {
   await using cluster = await EtcdCluster.startPartitionable();
   const leader = await cluster.leader();
   const [asked, other] = await cluster.followers();
   const url = [asked, other, leader].map((server) => server!.url).join(',');
   const [holder, waiter] = [0, 1].map(() => new Locks(etcd(url), { prefix: 'apart', ttl: '6s' }));
-  // both ask the first one
+  // Both connect to the first member.
   const random = jest.spyOn(Math, 'random').mockReturnValue(0);
   await Promise.all([holder!.start(), waiter!.start()]);
   random.mockRestore();

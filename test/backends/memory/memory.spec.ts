@@ -29,7 +29,7 @@ describe('time', () => {
     await granted(place.retry());
   });
 
-  it('skips a head that is silent for a second, to the millisecond, and says when', async () => {
+  it('drops the first waiter after exactly one second without heartbeats, and reports that time', async () => {
     const holder = await granted(backend.claim(claimOf()));
     await busy(backend.claim(claimOf()));
     await clock.advance(400);
@@ -43,7 +43,7 @@ describe('time', () => {
     await granted(second.retry());
   });
 
-  it('says that asking again is worth while when the last reader is due, or the first permit', async () => {
+  it('suggests a retry when the last reader or the first permit expires', async () => {
     for (const [n, ttlMs] of [300, 900].entries()) {
       await granted(backend.claim(claimOf({ mode: 'shared', of: 0, ttlMs, key: 'read' })));
       await granted(backend.claim(claimOf({ mode: 'permits', of: 2, ttlMs, key: 'permit', owner: `p${n}` })));
@@ -59,7 +59,7 @@ describe('time', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('goes by its own clock when it is given one', async () => {
+  it('uses a supplied clock', async () => {
     const own = new ManualClock();
     const other = memory({ clock: own });
     await other.start(context);
@@ -72,8 +72,8 @@ describe('time', () => {
   });
 });
 
-describe('hints', () => {
-  it('are given outside of the call that causes them', async () => {
+describe('wake-ups', () => {
+  it('are delivered after the call that causes them', async () => {
     const holder = await granted(backend.claim(claimOf()));
     let hints = 0;
     (await busy(backend.claim(claimOf()))).onHint(() => hints++);
@@ -84,7 +84,7 @@ describe('hints', () => {
     expect(hints).toBe(1);
   });
 
-  it('report a callback that throws, and nothing else suffers', async () => {
+  it('report and isolate a callback that throws', async () => {
     const holder = await granted(backend.claim(claimOf()));
     const place = await busy(backend.claim(claimOf()));
     place.onHint(() => {
@@ -96,7 +96,7 @@ describe('hints', () => {
     await granted(place.retry());
   });
 
-  it('reach a waiter who was dropped and came back', async () => {
+  it('reach a waiter that was dropped and rejoined', async () => {
     const holder = await granted(backend.claim(claimOf()));
     const place = await busy(backend.claim(claimOf()));
     let hints = 0;
@@ -110,15 +110,15 @@ describe('hints', () => {
   });
 });
 
-describe('memory', () => {
-  it('is free of keys that nobody holds', async () => {
+describe('memory use', () => {
+  it('excludes free keys', async () => {
     for (let n = 0; n < 100; n++) {
       await backend.release(await granted(backend.claim(claimOf({ key: `key-${n}` }))));
     }
     expect(server.size.keys).toBe(0);
   });
 
-  it('is swept of keys that expired unseen', async () => {
+  it('excludes expired keys that are never accessed again', async () => {
     for (let n = 0; n < 100; n++) await granted(backend.claim(claimOf({ key: `key-${n}`, ttlMs: 1_000 })));
     expect(server.size.keys).toBe(100);
     await clock.advance(1_000);
@@ -126,7 +126,7 @@ describe('memory', () => {
     expect(server.size.keys).toBe(1);
   });
 
-  it('remembers who abandoned for at least a minute, and forgets them within three', async () => {
+  it('includes tombstones for one to three minutes', async () => {
     const claim = claimOf();
     await backend.abandon(claim);
     await clock.advance(MINUTE_MS - 1);
@@ -136,12 +136,12 @@ describe('memory', () => {
     expect(server.size.marks).toBe(0);
   });
 
-  it('has a limit on who it remembers', async () => {
+  it('is bounded for tombstones', async () => {
     for (let n = 0; n < 5_000; n++) await backend.release(await granted(backend.claim(claimOf())));
     expect(server.size.marks).toBeLessThanOrEqual(2_000);
   });
 
-  it('says released again to a release whose answer was lost', async () => {
+  it('includes recent releases, so that a retry reports released', async () => {
     const grant = await granted(backend.claim(claimOf()));
     expect(await backend.release(grant)).toBe('released');
     expect(await backend.release(grant)).toBe('released');
@@ -149,8 +149,8 @@ describe('memory', () => {
   });
 });
 
-describe('the line', () => {
-  it('lets a zero-wait reader join readers who wait for nobody but themselves', async () => {
+describe('the wait queue', () => {
+  it('admits a non-waiting reader when only unblocked readers are queued', async () => {
     const writer = await granted(backend.claim(claimOf()));
     const reader = await busy(backend.claim(claimOf({ mode: 'shared', of: 0 })));
     await backend.release(writer);
@@ -158,7 +158,7 @@ describe('the line', () => {
     await granted(reader.retry());
   });
 
-  it('denies a request for more permits than there are, which would block the line for ever', async () => {
+  it('rejects a request for more permits than exist, which would block it forever', async () => {
     await expect(backend.claim(claimOf({ mode: 'permits', take: 3, of: 2 }))).rejects.toThrow(
       'Cannot acquire 3 of 2 permits of "key"; request at most 2.',
     );
@@ -167,7 +167,7 @@ describe('the line', () => {
 });
 
 describe('one instance for several services', () => {
-  it('excludes them from each other, and doubts for all of them', async () => {
+  it('gives mutual exclusion and triggers revalidation in all of them', async () => {
     const second = new RecordingContext(clock);
     await backend.start(second);
     const { claim } = await granted(backend.claim(claimOf()));
@@ -189,7 +189,7 @@ describe('one instance for several services', () => {
     expect(await backend.nodes()).toEqual([expect.objectContaining({ state: 'down' })]);
   });
 
-  it('keeps what is held when it is started again, as a server would', async () => {
+  it('keeps held locks across a restart', async () => {
     await granted(backend.claim(claimOf()));
     await backend.stop();
     await backend.start(context);
@@ -204,7 +204,7 @@ describe('one instance for several services', () => {
 });
 
 describe('several backends on one server', () => {
-  it('exclude each other, each by its own clock', async () => {
+  it('exclude each other despite separate clocks', async () => {
     const late = new ManualClock(3_600_000);
     const other = memory({ server });
     await other.start(new RecordingContext(late));
@@ -216,7 +216,7 @@ describe('several backends on one server', () => {
 });
 
 describe('misuse', () => {
-  it('is denied before the start, in a sentence', async () => {
+  it('before start() throws a descriptive error', async () => {
     await expect(memory().claim(claimOf())).rejects.toMatchObject({
       name: 'BackendError',
       certainty: 'denied',

@@ -35,7 +35,7 @@ async function portOf(listener: Server): Promise<number> {
 }
 
 describe('a server', () => {
-  it('that is far away is reached', async () => {
+  it('with high latency is reached', async () => {
     await using far = await ZookeeperServer.start('tickTime=2000');
     await using trial = new ZookeeperFixture(far);
     const wire = await trial.proxy();
@@ -44,7 +44,7 @@ describe('a server', () => {
     granted(await backend.claim(trial.claim()));
   });
 
-  it('that accepts a session and hangs up each time is not asked without a pause', async () => {
+  it('that repeatedly accepts and disconnects is retried with backoff', async () => {
     let greetings = 0;
     const moody = createServer((socket) => {
       socket.on('error', () => undefined);
@@ -66,18 +66,18 @@ describe('a server', () => {
     expect(greetings).toBeLessThan(20);
   });
 
-  it('that is silent does not keep a process that stops', async () => {
+  it('that is unresponsive does not block shutdown', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim()));
     await backend.claim(trial.claim({ queue: true }));
     proxy.pause();
     void backend.stop();
-    // by the session alone it would be ten seconds
+    // The session timeout alone would take ten seconds.
     await until(() => proxy.connections === 0, 'the end of the connections', 6_000);
   });
 
-  it('that is silent is left also by a process that is always late', async () => {
+  it('that is unresponsive is detected even if all timers fire late', async () => {
     await using trial = new ZookeeperFixture(server);
     const wire = await trial.proxy();
     const clock: Clock = {
@@ -94,7 +94,7 @@ describe('a server', () => {
     session.disconnect();
   });
 
-  it('that does not know the way to log in is left alone until somebody asks again', async () => {
+  it('that rejects the auth scheme is not retried until the next request', async () => {
     await using strict = await ZookeeperServer.make(await freePort(), [], undefined, [
       'zookeeper.DigestAuthenticationProvider.enabled=false',
     ]);
@@ -105,7 +105,7 @@ describe('a server', () => {
     expect(failure).toMatchObject({ message: expect.stringMatching(/does not accept the credentials/) });
   });
 
-  it('tells the time to each new session', async () => {
+  it('provides its clock offset to each new session', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim({ ttlMs: 600_000 })));
@@ -120,7 +120,7 @@ describe('a server', () => {
   });
 });
 
-describe('by TLS', () => {
+describe('with TLS', () => {
   let certificate: Certificate;
   let port: number;
   let proxy: Server;
@@ -140,7 +140,7 @@ describe('by TLS', () => {
     await certificate.remove();
   });
 
-  it.each(['localhost', '127.0.0.1'])('a server whose certificate is for %s has the locks', async (host) => {
+  it.each(['localhost', '127.0.0.1'])('a server with a certificate for %s grants locks', async (host) => {
     await using trial = new ZookeeperFixture(server);
     const ca = await certificate.read();
     const { backend } = await trial.start(zookeeper(`${host}:${port}`, { tls: { ca } }));
@@ -154,7 +154,7 @@ describe('by TLS', () => {
     ['a certificate that nobody vouches for', () => port, true, /self-signed certificate/],
     ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
     ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
-  ])('%s is refused in a sentence', async (_, portNow, tls, message) => {
+  ])('%s is rejected with a descriptive error', async (_, portNow, tls, message) => {
     await using trial = new ZookeeperFixture(server);
     const failure = await failureOf(trial.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));
     expect(failure).toMatchObject({ message: expect.stringMatching(message) });

@@ -48,7 +48,7 @@ const listen = (place: Place): Promise<void> =>
   });
 
 describe('a connection that breaks', () => {
-  it('behind a create leaves one node, and the next try has the lock by it', async () => {
+  it('after a create leaves one node, with which the retry acquires', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim();
@@ -62,7 +62,7 @@ describe('a connection that breaks', () => {
     expect(await trial.nodes()).toEqual(nodes);
   });
 
-  it('and comes back within the time-out keeps the lock, its fence, and the place in the line', async () => {
+  it('and recovers within the timeout keeps the lock, fencing token and queue position', async () => {
     await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -80,7 +80,7 @@ describe('a connection that breaks', () => {
     await until(() => holder.doubts.length > 0, 'what is held is looked after at once');
   });
 
-  it('and one of a user who logs in come back with all rights', async () => {
+  it('is authenticated again on reconnection', async () => {
     await using trial = new ZookeeperFixture(server);
     const login = { username: 'locks', password: 'secret' };
     const { backend, proxy } = await trial.client(login);
@@ -92,7 +92,7 @@ describe('a connection that breaks', () => {
     granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
   });
 
-  it('during a release is made good, and the process can lock again', async () => {
+  it('during a release recovers, and the process can lock again', async () => {
     await using trial = new ZookeeperFixture(server);
     const wire = await trial.proxy();
     const backend = zookeeper(`127.0.0.1:${wire.port}`);
@@ -108,7 +108,7 @@ describe('a connection that breaks', () => {
     await locks.stop();
   });
 
-  it('silently is told to the holder before the next one has the lock', async () => {
+  it('silently is reported to the holder before the next waiter acquires', async () => {
     await using trial = new ZookeeperFixture(server);
     const wire = await trial.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
@@ -129,7 +129,7 @@ describe('a connection that breaks', () => {
 });
 
 describe('a session that ends', () => {
-  it('while its process stood still takes the old node along: it is nobody’s', async () => {
+  it('during a process pause deletes its node', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const claim = trial.claim({ ttlMs: 400 });
@@ -140,7 +140,7 @@ describe('a session that ends', () => {
     expect(granted(await backend.claim(trial.claim({ ttlMs: 400 }))).fence).toBeGreaterThan(grant.fence);
   });
 
-  it('ends each call, tells of what was held, and is followed by a new one', async () => {
+  it('rejects pending calls, notifies holders and is replaced', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy, doubts } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -159,7 +159,7 @@ describe('a session that ends', () => {
     expect(granted(await place.retry()).fence).toBeGreaterThan(grant.fence);
   });
 
-  it('does not end while the server has much to tell', async () => {
+  it('does not expire under heavy incoming traffic', async () => {
     await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -179,7 +179,7 @@ describe('a session that ends', () => {
 });
 
 describe('a lease that is longer than any session', () => {
-  it('outlives the process that took it, and goes at its time', async () => {
+  it('outlives its process and expires at its TTL', async () => {
     await using trial = new ZookeeperFixture(server);
     const first = await trial.client();
     const second = await trial.client();
@@ -204,8 +204,8 @@ describe('a lease that is longer than any session', () => {
   });
 });
 
-describe('whoever waits', () => {
-  it('and gives up while its node is being made leaves none', async () => {
+describe('a waiter', () => {
+  it('that gives up during the creation of its node leaves none', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim({ queue: true });
@@ -219,7 +219,7 @@ describe('whoever waits', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('does not get in early when the one ahead gives up', async () => {
+  it('does not acquire early when its predecessor gives up', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -236,7 +236,7 @@ describe('whoever waits', () => {
     granted(await last.retry());
   });
 
-  it('asks nothing when the one ahead goes, because it is told of that and of its own end', async () => {
+  it('acquires without a request, by watching its predecessor and its own node', async () => {
     await using trial = new ZookeeperFixture(server);
     const [holder, waiter] = [await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
@@ -248,7 +248,7 @@ describe('whoever waits', () => {
     expect(place.takeOver?.()).toMatchObject({ claim: { key: trial.key } });
   });
 
-  it('holds from when its turn came, and not from when the servers last heard of it', async () => {
+  it('holds from the handoff, not from its last heartbeat', async () => {
     await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     let grant = granted(await holder.backend.claim(trial.claim()));
@@ -267,7 +267,7 @@ describe('whoever waits', () => {
     }
   });
 
-  it('does not get in when the one ahead leaves, and the key busy for a while', async () => {
+  it('does not acquire while its released predecessor lingers', async () => {
     await using trial = new ZookeeperFixture(server);
     const [holder, waiter] = [await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
@@ -281,7 +281,7 @@ describe('whoever waits', () => {
     granted(await place.retry());
   });
 
-  it('has no lock when its node was removed by hand while it was next', async () => {
+  it('does not acquire if its node was deleted manually while it was next', async () => {
     await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     const grant = granted(await holder.backend.claim(trial.claim()));
@@ -299,7 +299,7 @@ describe('whoever waits', () => {
     expect(isGrant(answers[1]!)).toBe(true);
   });
 
-  it('has no lock when its node is removed right behind that of the one ahead', async () => {
+  it('does not acquire if its node is deleted right after its predecessor', async () => {
     await using trial = new ZookeeperFixture(server);
     const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
     granted(await holder.backend.claim(trial.claim()));
@@ -307,7 +307,7 @@ describe('whoever waits', () => {
     const [ahead, own] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
     const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
     const turns = [listen(robbed), listen(heir)];
-    // what the server tells of both arrives in one piece
+    // Both events arrive in one chunk.
     const held = next.proxy.holdReply(([name]) => name === 'sync');
     const look = next.backend.inspect('trial:nobody');
     await held.arrived;
@@ -320,7 +320,7 @@ describe('whoever waits', () => {
     waiting(robbed.takeOver?.() ?? (await robbed.retry()));
   });
 
-  it('and gives up while it looks who is ahead is not told of its own end', async () => {
+  it('that gives up while reading its predecessor gets no event for its own deletion', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     granted(await backend.claim(trial.claim()));
@@ -335,12 +335,12 @@ describe('whoever waits', () => {
     expect((await server.figure('sum_node_deleted_watch_count')) - before).toBe(0);
   });
 
-  it('is granted at once when the one ahead goes before it can be watched', async () => {
+  it('acquires at once if its predecessor leaves before the watch is set', async () => {
     await using trial = new ZookeeperFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
     const grant = granted(await holder.backend.claim(trial.claim()));
-    // the answer says that somebody is ahead, and is old when it comes
+    // The response lists a predecessor but is stale on arrival.
     const held = waiter.proxy.holdReply(([name]) => name === 'children');
     const asked = waiter.backend.claim(trial.claim({ queue: true }));
     await held.arrived;
@@ -349,7 +349,7 @@ describe('whoever waits', () => {
     granted(await asked);
   });
 
-  it('after a try without a wait has a place, and is told of its turn', async () => {
+  it('is queued and notified after an attempt without waiting', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -369,13 +369,13 @@ describe('whoever waits', () => {
     expect(busy.holder).toBe('owner-1');
   });
 
-  it('is one of two hundred, of whom each hand-off wakes one, as the server counts it', async () => {
+  it('is the only one of 200 that a handoff wakes, according to server metrics', async () => {
     await using trial = new ZookeeperFixture(server);
     const clients = [await trial.client(), await trial.client(), await trial.client(), await trial.client()];
     const [first] = clients;
     let grant = granted(await first!.backend.claim(trial.claim()));
     const line: { claim: Claim; place: Place; turn: Promise<void>; backend: LockBackend }[] = [];
-    // as the core does it, and else they are dropped
+    // Sends heartbeats as the core does, or the waiters would be dropped.
     const alive = setInterval(() => {
       for (const { backend } of clients) void backend.stay?.(line.map(({ claim }) => claim));
     }, 300);
@@ -399,7 +399,7 @@ describe('whoever waits', () => {
     await holder.release(grant);
   });
 
-  it('leaves no watch behind ten thousand tries without a wait', async () => {
+  it('leaves no watch after 10,000 attempts without waiting', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -414,8 +414,8 @@ describe('whoever waits', () => {
 });
 
 /**
- * The requests of a claim leave together, but the servers may do those of others in between. Here that happens at each
- * request that is named, which waits for it, with all that its session sends behind it.
+ * The server may interleave other clients' requests with a claim's pipelined ones. This forces that before each named
+ * request, holding it and all later requests of its session.
  */
 function interleave(...steps: [type: number, between: () => Promise<unknown>][]): Disposable {
   const { call } = Session.prototype;
@@ -435,7 +435,7 @@ function interleave(...steps: [type: number, between: () => Promise<unknown>][])
 describe('the simple recipe', () => {
   const [READS_NODE, READS_LINE] = [getData('/').type, getChildren('/').type];
 
-  it('leaves the next holder his `lock` when a claim finds the key taken, and its line empty a moment later', async () => {
+  it('keeps the `lock` node of the next holder when a claim finds the key held and then its queue empty', async () => {
     await using trial = new ZookeeperFixture(server);
     const [late, other] = [
       await trial.client({ recipe: 'simple' }),
@@ -453,7 +453,7 @@ describe('the simple recipe', () => {
     ]);
   });
 
-  it('grants a claim whose `lock` is removed right after its making, with the fence of its own node', async () => {
+  it('grants a claim whose `lock` is deleted right after creation, with the token of its own node', async () => {
     await using trial = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
     const { backend } = await trial.client({ recipe: 'simple' });
@@ -468,7 +468,7 @@ describe('the simple recipe', () => {
     expect(fence).toBe((await visitor.call(getData(own))).stat.czxid);
   });
 
-  it('excludes the usual one, which can take a lock away from it', async () => {
+  it('excludes the sequential recipe, which can evict its holder', async () => {
     await using trial = new ZookeeperFixture(server);
     const usual = await trial.client();
     const simple = await trial.client({ recipe: 'simple' });
@@ -487,7 +487,7 @@ describe('the simple recipe', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('leaves one node, and the lock, when the answer to its making is lost', async () => {
+  it('keeps one node and the lock when the response to its creation is lost', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client({ recipe: 'simple' });
     const claim = trial.claim();
@@ -500,7 +500,7 @@ describe('the simple recipe', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('wakes all who wait by each release, and lets one of them in', async () => {
+  it('wakes all waiters on each release and admits one', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client({ recipe: 'simple' });
     const grant = granted(await backend.claim(trial.claim()));
@@ -515,7 +515,7 @@ describe('the simple recipe', () => {
 });
 
 describe('the nodes of a key', () => {
-  it('may be removed while nobody is there: the next lock has a higher fence', async () => {
+  it('can be deleted while unused, and the fencing token still increases', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend } = await trial.client();
     const first = granted(await backend.claim(trial.claim()));
@@ -534,7 +534,7 @@ describe('the nodes of a key', () => {
     await until(async () => !(await isThere()), 'the server removed it');
   });
 
-  it('may have children that are somebody else’s, which are left alone', async () => {
+  it('may have foreign children, which are ignored', async () => {
     await using trial = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
     const { backend } = await trial.client();
@@ -552,7 +552,7 @@ describe('the nodes of a key', () => {
   });
 });
 
-/** As the core sees it: a renewal that fails says nothing. */
+/** Treats a failed renewal as an unknown outcome, as the core does. */
 async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome | undefined> {
   const [outcome] = await backend.renew([grant]).catch(() => []);
   return outcome;

@@ -17,7 +17,7 @@ async function startFailure(backend: LockBackend): Promise<{ message: string; ce
   return failure as { message: string; certainty: string };
 }
 
-describe('what is given to zookeeper()', () => {
+describe('zookeeper()', () => {
   it.each([
     ['', /received ""/],
     ['zk1:2181,,zk2', /cannot parse the server ""/],
@@ -25,7 +25,7 @@ describe('what is given to zookeeper()', () => {
     ['redis://localhost:6379', /cannot parse the server|cannot parse its address/],
     ['zk1:2181/app//locks', /invalid path "\/app\/\/locks"/],
     ['zk1:2181/app/../locks', /received the invalid path/],
-  ])('%j is refused in a sentence', (address, message) => {
+  ])('rejects the address %j with a descriptive error', (address, message) => {
     expect(() => zookeeper(address)).toThrow(message);
     expect(() => zookeeper(address)).toThrow(LockConfigurationError);
   });
@@ -35,11 +35,11 @@ describe('what is given to zookeeper()', () => {
     [{ timeout: 5 }, /no option "timeout"; valid options: username, password, tls, recipe, create/],
     [{ recipe: 'herd' }, /no recipe "herd"; use sequential or simple/],
     [{ create: 'no' }, /create is "no"; use true/],
-  ])('the options %j are refused in a sentence', (options, message) => {
+  ])('rejects the options %j with a descriptive error', (options, message) => {
     expect(() => zookeeper('localhost', options as ZookeeperOptions)).toThrow(message);
   });
 
-  it('an address that is undefined is not taken for the usual one', () => {
+  it('does not replace an undefined address with a default', () => {
     expect(() => zookeeper(undefined as unknown as string)).toThrow(/received undefined as its address/);
   });
 });
@@ -51,7 +51,7 @@ describe('one server', () => {
   });
   afterAll(() => server.stop());
 
-  it('that is not there is named, and may be there in a moment', async () => {
+  it('that is unreachable is named in a retryable error', async () => {
     const port = await freePort();
     const { message, certainty } = await startFailure(zookeeper(`127.0.0.1:${port}`));
     expect(message).toMatch(
@@ -60,7 +60,7 @@ describe('one server', () => {
     expect(certainty).toBe('unknown');
   });
 
-  it('that allows only short sessions keeps longer leases by its clock', async () => {
+  it('that allows only short sessions uses timed nodes for longer leases', async () => {
     const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(server.url));
     const claim = trial.claim({ ttlMs: 15_000 });
@@ -72,7 +72,7 @@ describe('one server', () => {
     await trial.stopAll();
   });
 
-  it('says how it is', async () => {
+  it('reports its health', async () => {
     const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(server.url));
     const [node] = await backend.nodes();
@@ -89,7 +89,7 @@ describe('one server', () => {
     await trial.stopAll();
   });
 
-  it('that has as many connections as it allows is told from one that is away', async () => {
+  it('at its connection limit is distinguished from an unreachable one', async () => {
     await using full = await ZookeeperServer.start('maxClientCnxns=3');
     const visitors = [];
     for (let n = 0; n < 3; n++) visitors.push(await ZookeeperAdmin.connect(full.port));
@@ -98,7 +98,7 @@ describe('one server', () => {
     for (const visitor of visitors) await visitor[Symbol.asyncDispose]();
   });
 
-  it('keeps the locks of a user who logs in from everybody else, with the remedy', async () => {
+  it('denies other users access to authenticated locks, with a remedy', async () => {
     const trial = new BackendFixture();
     const address = `${server.url}/deep/down/here`;
     const { backend } = await trial.start(zookeeper(`zookeeper://locks:secret@${address}`));
@@ -122,12 +122,12 @@ describe('three servers', () => {
   });
   afterAll(() => ensemble.stop());
 
-  it('keep a lock when the one that its holder is connected to is lost', async () => {
+  it('keep a lock when the server of its holder fails', async () => {
     const trial = new BackendFixture();
     const { backend } = await trial.start(zookeeper(ensemble.url));
     const answer = await backend.claim(trial.claim({ ttlMs: 30_000 }));
     const grant = 'fence' in answer ? answer : undefined;
-    // the question is a connection too
+    // The health check counts as a connection.
     const counts = await Promise.all(ensemble.servers.map((one) => one.figure('num_alive_connections')));
     const lost = ensemble.servers[counts.findIndex((count) => count > 1)]!;
     await lost.kill();
@@ -141,7 +141,7 @@ describe('three servers', () => {
     await trial.stopAll();
   });
 
-  it('give no lock by the word of a leader who has lost the others, and still answers', async () => {
+  it('grant no lock through a partitioned leader that still responds', async () => {
     await using trial = new ZookeeperFixture(await ensemble.leader());
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -161,7 +161,7 @@ describe('three servers', () => {
     await until(async () => 'fence' in (await place.retry().catch(() => place)), 'its turn');
   });
 
-  it('give no lock when only one is left, and the reason', async () => {
+  it('grant no lock without a quorum, and report the cause', async () => {
     const [first, ...others] = ensemble.servers;
     for (const server of others) await server.kill();
     const { message } = await startFailure(zookeeper(ensemble.url));
@@ -171,7 +171,7 @@ describe('three servers', () => {
   });
 });
 
-it('a server that has lost the others, and goes on for readers, gives no lock and is called down', async () => {
+it('a partitioned server in read-only mode grants no lock and is reported as down', async () => {
   await using ensemble = await ZookeeperEnsemble.startWith(['readonlymode.enabled=true']);
   const trial = new BackendFixture();
   const { backend } = await trial.start(zookeeper(ensemble.url));

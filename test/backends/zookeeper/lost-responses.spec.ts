@@ -15,7 +15,7 @@ beforeAll(async () => {
 });
 afterAll(() => server.stop());
 
-/** A transaction that puts one node in the place of another begins like a release. */
+/** A node replacement starts like a release. */
 const isReplacement = isRelease;
 
 function granted(answer: Grant | Place): Grant {
@@ -23,8 +23,8 @@ function granted(answer: Grant | Place): Grant {
   throw new Error(`it has to wait: ${JSON.stringify(answer.busy)}`);
 }
 
-describe('when the answer is lost', () => {
-  it('to the adoption of a handle, the next renewal finds it done', async () => {
+describe('when the response is lost', () => {
+  it('to an adoption, the next renewal succeeds', async () => {
     await using trial = new ZookeeperFixture(server);
     const [first, second] = [await trial.client(), await trial.client()];
     const grant = granted(await first.backend.claim(trial.claim()));
@@ -38,7 +38,7 @@ describe('when the answer is lost', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('to the adoption of a handle, and nobody asks again, the key is free after the ttl', async () => {
+  it('to an adoption that is never retried, the key is free after the TTL', async () => {
     await using trial = new ZookeeperFixture(server);
     const [first, second] = [await trial.client(), await trial.client()];
     const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 700 })));
@@ -48,7 +48,7 @@ describe('when the answer is lost', () => {
     await until(async () => (await trial.nodes()).length === 0, 'the end of the lease');
   });
 
-  it('to a renewal that makes a lease longer than any session, it is held all the same', async () => {
+  it('to a renewal beyond the longest session, the lock stays held', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     const grant = granted(await backend.claim(trial.claim()));
@@ -60,7 +60,7 @@ describe('when the answer is lost', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('to a claim that is longer than any session, its lease counts from the next one', async () => {
+  it('to a claim beyond the longest session, its lease counts from the retry', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim({ ttlMs: 600_000 });
@@ -70,11 +70,11 @@ describe('when the answer is lost', () => {
     const { sentAtMs } = granted(await backend.claim(claim));
     const snapshot = await backend.inspect(trial.key);
     const heldMs = trial.clock.now() - sentAtMs;
-    // the holder goes by its own clock, so the servers may not be earlier
+    // The holder uses its own clock, so the server must not expire the lock earlier.
     expect(snapshot!.holders[0]!.expiresInMs).toBeGreaterThanOrEqual(claim.ttlMs - heldMs);
   });
 
-  it('to a claim that is longer than any session, and the session ends too, it is found again', async () => {
+  it('to a claim beyond the longest session and the session ends, the node is found again', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim({ ttlMs: 600_000, queue: true });
@@ -90,7 +90,7 @@ describe('when the answer is lost', () => {
     expect(await trial.nodes()).toEqual([]);
   });
 
-  it('to the making of the node of a key, the next one still goes when it is empty', async () => {
+  it('to the creation of a key node, later key nodes are still deleted when empty', async () => {
     await using trial = new ZookeeperFixture(server);
     const { backend, proxy } = await trial.client();
     proxy.loseReply(([name]) => name === 'container');
@@ -104,7 +104,7 @@ describe('when the answer is lost', () => {
     expect(asked).toContain('container /interlock/trial:next');
   });
 
-  it('each time that a container is asked for at startup, keys do without, and are removed by whoever leaves last', async () => {
+  it('to every container probe at startup, the last client deletes the key node', async () => {
     await using trial = new ZookeeperFixture(server);
     const wire = await trial.proxy();
     const loseContainer = (): Promise<void> => wire.loseReply(([name]) => name === 'container').arrived;

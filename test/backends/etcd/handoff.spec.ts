@@ -29,7 +29,7 @@ function granted(answer: Grant | Place | undefined): Grant {
   throw new Error(`it has to wait: ${JSON.stringify(answer?.busy)}`);
 }
 
-/** The place of somebody who waits, and when it is told to ask. */
+/** A waiter's queue entry and its wake-up. */
 async function waiting(backend: LockBackend, claim: Claim): Promise<{ place: Place; hint: Promise<void> }> {
   const place = await backend.claim(claim);
   if (isGrant(place)) throw new Error(`it was granted ${place.fence}`);
@@ -42,8 +42,8 @@ function hintOf(place: Place): Promise<void> {
   });
 }
 
-describe('a lock that the next caller of the process waits for', () => {
-  it('is given back and taken in one step', async () => {
+describe('a lock with a local waiter', () => {
+  it('is released and acquired in one transaction', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
@@ -56,7 +56,7 @@ describe('a lock that the next caller of the process waits for', () => {
     expect(await trial.owners()).toEqual([second.claim.owner]);
   });
 
-  it('goes to somebody of another process who came before', async () => {
+  it('goes to an earlier waiter of another process', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const other = await trial.client();
@@ -71,7 +71,7 @@ describe('a lock that the next caller of the process waits for', () => {
     granted(await next.place.retry());
   });
 
-  it('is given back all the same when another process has taken it over', async () => {
+  it('is released even if another process has adopted it', async () => {
     await using trial = new EtcdFixture(server);
     const { backend } = await trial.client();
     const other = await trial.client();
@@ -86,7 +86,7 @@ describe('a lock that the next caller of the process waits for', () => {
     granted(await answer.retry());
   });
 
-  it('is given back by itself when a claim for it may still be carried out, which comes to nothing then', async () => {
+  it('is released separately if a delayed claim may still arrive, which then has no effect', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const claim = trial.claim({ queue: true });
@@ -105,7 +105,7 @@ describe('a lock that the next caller of the process waits for', () => {
     expect(await trial.entries()).toHaveLength(1);
   });
 
-  it('has one holder when the answer to that step is lost, and both are repeated', async () => {
+  it('has one holder when the combined response is lost and both operations are retried', async () => {
     await using trial = new EtcdFixture(server);
     const { backend, proxy } = await trial.client();
     const first = granted(await backend.claim(trial.claim({ queue: true })));
@@ -123,8 +123,8 @@ describe('a lock that the next caller of the process waits for', () => {
   });
 });
 
-describe('whoever waits behind few others', () => {
-  it('has the lock by the end of the last one before it, without a question', async () => {
+describe('a waiter in a short queue', () => {
+  it('acquires without a request when its last predecessor leaves', async () => {
     await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -146,7 +146,7 @@ describe('whoever waits behind few others', () => {
     expect(await waiter.backend.renew([second])).toEqual(['renewed']);
   });
 
-  it('has no lock by the end of those before it when its own place ended with them', async () => {
+  it('does not acquire if its own entry was deleted with its predecessors', async () => {
     await using trial = new EtcdFixture(server);
     const holder = await trial.client();
     const waiter = await trial.client();
@@ -161,7 +161,7 @@ describe('whoever waits behind few others', () => {
   });
 });
 
-it('callers of several processes have a key one after another, with rising fences', async () => {
+it('callers in several processes acquire one at a time, with increasing fencing tokens', async () => {
   const settings = { prefix: 'crowd', wait: '30s' } as const;
   const processes = Array.from({ length: 10 }, () => new Locks(etcd(server.url), settings));
   const fences: bigint[] = [];
