@@ -97,14 +97,20 @@ export class HandlerRunner {
     }
   }
 
-  private call({ call, note, site }: MarkedMethod<Consumer>, message: Message): Promise<string | undefined> {
+  private call(
+    { call, callUntil, note, site }: MarkedMethod<Consumer>,
+    message: Message,
+  ): Promise<string | undefined> {
     const { timeoutMs } = note;
-    const result = call(message);
-    if (timeoutMs === undefined) return result;
+    if (timeoutMs === undefined) return call(message);
+    // Not the message's signal: an Observable cut short by a loss or by shutdown would count as completed.
+    const timeout = new AbortController();
+    const result = callUntil(timeout.signal, message);
     return settledWithin(this.clock, timeoutMs, result).then((hasSettled) => {
       if (hasSettled) return result;
       const error = new HandlerTimeout(`${site} exceeded its timeout of ${timeoutMs} ms.`);
       message.hold.interrupt(error);
+      timeout.abort(error);
       throw error;
     });
   }

@@ -22,6 +22,8 @@ export interface MarkedMethod<T> {
   readonly eligibility: () => readonly Eligibility[];
   /** Runs the method to completion in a request scope. Resolves with the reason if one of its guards skipped it. */
   readonly call: (...args: unknown[]) => Promise<string | undefined>;
+  /** Like {@link call}. Aborting `until` cancels its lock waits and unsubscribes from a returned Observable. */
+  readonly callUntil: (until: AbortSignal | undefined, ...args: unknown[]) => Promise<string | undefined>;
 }
 
 interface Mark<T> {
@@ -70,10 +72,12 @@ export function* markedMethods<T>(feature: symbol, providers: NestProviders): It
       const { property, note } = mark;
       const guards = guardsOf(prototype).filter((guard) => guard.property === property);
       const findService = (token: symbol): unknown => serviceOf(instance, token) ?? providers.get(token);
+      const callUntil = callerOf(provider, mark, methodLabel(level, property));
       yield {
         site: methodLabel(prototype, property),
         note,
-        call: callerOf(provider, mark, methodLabel(level, property)),
+        call: (...args) => callUntil(undefined, ...args),
+        callUntil,
         eligibility: () => guards.flatMap((guard) => guard.eligibility?.(findService) ?? []),
       };
     }
@@ -84,15 +88,23 @@ function callerOf(
   provider: NestProvider,
   { decorator, property }: Mark<unknown>,
   site: string,
-): MarkedMethod<unknown>['call'] {
-  return async (...args) => {
+): MarkedMethod<unknown>['callUntil'] {
+  return async (until, ...args) => {
     let skipped: string | undefined;
-    const scope = new RequestScope();
+    const scope = new RequestScope(undefined, until);
     scope.onSkip = (skippedSite, why) => {
       if (skippedSite === site) skipped = why;
     };
-    const callOn = (self: object): unknown =>
-      invoke({ decorator, site, lazy: 'consume' }, Reflect.get(self, property) as () => unknown, self, args);
+    const callOn = (self: object): unknown => {
+      // instantiating a scoped provider may have outlasted the signal
+      until?.throwIfAborted();
+      return invoke(
+        { decorator, site, lazy: 'consume', until },
+        Reflect.get(self, property) as () => unknown,
+        self,
+        args,
+      );
+    };
     await scope.run(() =>
       provider.isStatic ? callOn(provider.instance as object) : instantiate(provider, args[0]).then(callOn),
     );
