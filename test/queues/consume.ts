@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { QueueService } from '../../lib/queues/queue.service.js';
 
 /** What a consumer did with message `data`; times are of `process.hrtime`, one clock for the whole machine. */
-export interface Told {
+export interface ConsumerEvent {
   readonly what: 'took' | 'acked' | 'refused' | 'unsure' | 'waited';
   readonly data: number;
   readonly atMs: number;
@@ -27,7 +27,7 @@ export async function consume(
   queues: QueueService,
   queue: string,
   { visibilityMs, workMs, signal = new AbortController().signal }: Work,
-  tell: (told: Told) => void,
+  report: (told: ConsumerEvent) => void,
 ): Promise<void> {
   for (;;) {
     if (signal.aborted) return;
@@ -37,15 +37,15 @@ export async function consume(
       .catch(() => undefined);
     const overMs = nowMs() - startMs - WAIT_MS;
     if (!message) {
-      tell({ what: 'waited', data: -1, atMs: nowMs(), overMs });
+      report({ what: 'waited', data: -1, atMs: nowMs(), overMs });
       // without a connection it says so at once
       if (message === undefined) await sleep(20);
       continue;
     }
     const { data } = message;
-    tell({ what: 'took', data, atMs: nowMs() });
+    report({ what: 'took', data, atMs: nowMs() });
     await sleep(workMs);
     const counted = await message.ack().catch(() => undefined);
-    tell({ what: counted === undefined ? 'unsure' : counted ? 'acked' : 'refused', data, atMs: nowMs() });
+    report({ what: counted === undefined ? 'unsure' : counted ? 'acked' : 'refused', data, atMs: nowMs() });
   }
 }

@@ -5,7 +5,7 @@ import { LockService, type LockBackend } from 'nestjs-interlock';
 import { QueueService } from 'nestjs-interlock/queues';
 import { EventLoopMonitor } from '../support/event-loop-monitor.js';
 import { until } from '../support/until.js';
-import { consume, nowMs, type Told } from './consume.js';
+import { consume, nowMs, type ConsumerEvent } from './consume.js';
 
 export const VISIBILITY_MS = 1_000;
 const WORK_MS = 5;
@@ -28,8 +28,8 @@ export class FaultRun {
   readonly queue = 'work';
   readonly prefix = `faults-${process.pid}-${++FaultRun.runs}`;
   private readonly loop = new EventLoopMonitor({ now: nowMs });
-  private readonly told: Told[] = [];
-  private readonly toldByVictims = new Set<Told>();
+  private readonly told: ConsumerEvent[] = [];
+  private readonly toldByVictims = new Set<ConsumerEvent>();
   private readonly confirmed = new Set<number>();
   private readonly services: { readonly locks: LockService; readonly queues: QueueService }[] = [];
   private readonly children: ChildProcess[] = [];
@@ -61,7 +61,7 @@ export class FaultRun {
         if (line === 'ready') return resolve();
         // the log of the application goes there as well
         if (!line.startsWith('{')) return;
-        const told = JSON.parse(line) as Told;
+        const told = JSON.parse(line) as ConsumerEvent;
         this.told.push(told);
         this.toldByVictims.add(told);
         if (told.what === 'took') begin();

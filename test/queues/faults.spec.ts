@@ -30,7 +30,7 @@ interface Server {
 }
 
 /** A server that keeps what it has confirmed, and how it is reached. */
-interface Place {
+interface FaultTarget {
   readonly name: string;
   readonly start: () => Promise<Server>;
   readonly create: (url: string) => LockBackend;
@@ -42,7 +42,7 @@ interface Place {
 }
 
 const isOfQueues: CommandFilter = (names) => names.includes('interlock_queue_');
-const PLACES: readonly Place[] = [
+const TARGETS: readonly FaultTarget[] = [
   {
     name: 'Redis',
     start: () => RedisServer.start(...DURABLE),
@@ -68,7 +68,7 @@ const PLACES: readonly Place[] = [
   },
 ];
 
-async function play(
+async function runScenario(
   create: () => LockBackend,
   trouble: (run: FaultRun) => Promise<readonly string[] | void>,
 ): Promise<void> {
@@ -82,7 +82,7 @@ async function play(
   }
 }
 
-describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, line, steps }) => {
+describe.each(TARGETS)('queues in trouble on $name', ({ start, create, target, line, steps }) => {
   let library: CompiledLibrary;
   let server: Server;
   beforeAll(async () => {
@@ -100,7 +100,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
     create(server.url.replace(`:${server.port}`, `:${wire.port}`));
 
   it.each(runs)('a consumer is killed (%i)', async () => {
-    await play(onServer, async (run) => {
+    await runScenario(onServer, async (run) => {
       const { child, works } = await run.victim(library.pathOf(CHILD), target(server.url));
       run.push();
       await works;
@@ -112,7 +112,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
   });
 
   it.each(runs)('a consumer is frozen past its time, and goes on (%i)', async () => {
-    await play(onServer, async (run) => {
+    await runScenario(onServer, async (run) => {
       const { child, works } = await run.victim(library.pathOf(CHILD), target(server.url), 300);
       run.push();
       await works;
@@ -126,7 +126,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
   });
 
   it.each(runs)('the server is killed, and comes back with its data (%i)', async () => {
-    await play(onServer, async (run) => {
+    await runScenario(onServer, async (run) => {
       run.push();
       await sleep(300 + Math.random() * 200);
       await server.restart();
@@ -135,7 +135,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
 
   it.each(runs)('all connections are cut (%i)', async () => {
     await using wire = await FaultProxy.to(server.port, Math.random, line);
-    await play(through(wire), async (run) => {
+    await runScenario(through(wire), async (run) => {
       run.push();
       for (let time = 0; time < 5; time++) {
         await sleep(50 + Math.random() * 150);
@@ -146,7 +146,7 @@ describe.each(PLACES)('queues in trouble on $name', ({ start, create, target, li
 
   it.each(runs)('replies are lost (%i)', async () => {
     await using wire = await FaultProxy.to(server.port, Math.random, line);
-    await play(through(wire), async (run) => {
+    await runScenario(through(wire), async (run) => {
       run.push();
       for (let time = 0; time < 8; time++) {
         await sleep(50 + Math.random() * 50);
@@ -168,7 +168,7 @@ describe('queues on Redis with two replicas that have to acknowledge', () => {
   it.each(runs)('the primary dies (%i)', async () => {
     const { sentinels, name } = world;
     const create = (): LockBackend => redis({ sentinels, name, replicas: 2, replicaTimeout: 200 });
-    await play(create, async (run) => {
+    await runScenario(create, async (run) => {
       run.push();
       await sleep(300 + Math.random() * 200);
       const before = await world.primary();

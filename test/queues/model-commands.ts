@@ -10,7 +10,7 @@ export type MessageSpec = Omit<NewMessage, 'id' | 'data'> & { readonly size: num
 type SettleCommand = Omit<Settlement, 'id' | 'fence'> & { readonly pick: number; readonly stale: boolean };
 export type Target = 'source' | 'dead';
 
-export interface ServeCommand {
+export interface ReceiveCommand {
   readonly op: 'serve';
   readonly on: Target;
   readonly settle: readonly SettleCommand[];
@@ -29,7 +29,7 @@ export interface PushCommand {
 
 export type Command =
   | PushCommand
-  | ServeCommand
+  | ReceiveCommand
   | { readonly op: 'advance'; readonly ticks: number }
   | { readonly op: 'renew'; readonly on: Target; readonly pick: number; readonly visibilityMs: number }
   | { readonly op: 'pause'; readonly paused: boolean }
@@ -60,7 +60,7 @@ function push(message: fc.Arbitrary<MessageSpec>): fc.Arbitrary<Command> {
 
 function serve(
   action: fc.Arbitrary<Settlement['action']>,
-  fixed: Partial<ServeCommand> = {},
+  fixed: Partial<ReceiveCommand> = {},
 ): fc.Arbitrary<Command> {
   const settlement = record({
     action,

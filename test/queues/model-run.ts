@@ -13,7 +13,7 @@ import {
   type MessageSpec,
   type PushCommand,
   type Scenario,
-  type ServeCommand,
+  type ReceiveCommand,
   type Target,
 } from './model-commands.js';
 import { ReferenceQueue, type ModelMessage } from './reference-queue.js';
@@ -148,7 +148,7 @@ export class ModelRun {
     maxBytes,
     waits,
     resend,
-  }: ServeCommand): Promise<void> {
+  }: ReceiveCommand): Promise<void> {
     const { model, delivered, unsettled } = this.sides[on];
     const settlements = settle.flatMap(({ pick, stale, ...settlement }): Settlement[] => {
       const delivery = stale ? delivered[pick] : unsettled.splice(pick % unsettled.length, 1)[0];

@@ -10,7 +10,7 @@ import { postgres } from '../../lib/backends/postgres/index.js';
 import { redis } from '../../lib/backends/redis/index.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { QueueService } from '../../lib/queues/queue.service.js';
-import { consume, type Told } from './consume.js';
+import { consume, type ConsumerEvent } from './consume.js';
 
 const [target = '', prefix = '', queue = '', visibility = '', workMs = ''] = process.argv.slice(2);
 const given = JSON.parse(target) as {
@@ -25,7 +25,7 @@ const backend =
       ? mysql(given.mysql, { connectionLimit: 2 })
       : redis(given);
 const queues = new QueueService(new LockService(backend, { prefix }));
-const tell = (told: Told): void => void process.stdout.write(`${JSON.stringify(told)}\n`);
+const report = (told: ConsumerEvent): void => void process.stdout.write(`${JSON.stringify(told)}\n`);
 await queues.onModuleInit();
 process.stdout.write('ready\n');
-await consume(queues, queue, { visibilityMs: Number(visibility), workMs: Number(workMs) }, tell);
+await consume(queues, queue, { visibilityMs: Number(visibility), workMs: Number(workMs) }, report);

@@ -7,7 +7,7 @@ import { QueueFullError, QueueService, type QueueSettings } from 'nestjs-interlo
 import { faulty, type FaultyBackend } from 'nestjs-interlock/testing';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
 import { until } from '../support/until.js';
-import type { Told } from './consume.js';
+import type { ConsumerEvent } from './consume.js';
 
 export interface QueuesSuiteOptions {
   open?(): Promise<void>;
@@ -229,12 +229,12 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
 
       it('gives each message to one of several processes', async () => {
         await using library = await CompiledLibrary.make(CHILD);
-        const told: Told[] = [];
+        const told: ConsumerEvent[] = [];
         const children = [1, 2, 3].map(() => {
           const args = [library.pathOf(CHILD), JSON.stringify(target()), 'queues', queue, '30000', '1'];
           const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
           createInterface(child.stdout).on('line', (line) => {
-            if (line.startsWith('{')) told.push(JSON.parse(line) as Told);
+            if (line.startsWith('{')) told.push(JSON.parse(line) as ConsumerEvent);
           });
           return child;
         });

@@ -8,7 +8,7 @@ import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { until } from '../support/until.js';
 
 /** Until the server, which may be another one by now, has heard of all who wait. */
-function attend(signals: SignalService): Promise<void> {
+function subscribed(signals: SignalService): Promise<void> {
   const look = (): Promise<boolean> =>
     signals.tryWait('nothing', { timeout: 0 }).then(
       () => true,
@@ -27,7 +27,7 @@ async function waitThrough(create: () => LockBackend, failOver: () => Promise<un
   const [one, two] = parties.map(({ signals }) => signals) as [SignalService, SignalService];
   try {
     const outcome = Promise.allSettled([one.wait('x', { timeout: '1m' })]);
-    await attend(one);
+    await subscribed(one);
     await failOver();
     const repeat = setInterval(() => void two.broadcast('x', 'after').catch(() => 0), 50);
     const [settled] = await outcome;

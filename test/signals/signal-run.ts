@@ -16,7 +16,7 @@ const SLACK_MS = 2_500;
 const UNTOLD_MS = 1_000;
 
 /** What a wait came to: the signal, word that it may have been missed, or silence. */
-type Ending = 'heard' | 'told' | 'nothing';
+type WaitResult = 'heard' | 'told' | 'nothing';
 
 /** A signal that was sent, and what its sender was told: how many have heard it, or nothing for certain. */
 interface Sent {
@@ -31,7 +31,7 @@ export class SignalRun {
   private readonly services: { readonly locks: LockService; readonly signals: SignalService }[] = [];
   private readonly end = new AbortController();
   /** By name, one of each listener. */
-  private readonly waits = new Map<string, Promise<Ending>[]>();
+  private readonly waits = new Map<string, Promise<WaitResult>[]>();
   private readonly heard = new Map<string, number>();
   private readonly sent = new Map<string, Sent>();
   private readonly faults: string[] = [];
@@ -139,7 +139,7 @@ export class SignalRun {
       tell(`it was for one, ${heard} have heard it, and the sender was told ${reached}`);
   }
 
-  private async hear(signals: SignalService, name: string): Promise<Ending> {
+  private async hear(signals: SignalService, name: string): Promise<WaitResult> {
     const { signal } = this.end;
     try {
       await signals.wait(name, { timeout: '5m', signal });

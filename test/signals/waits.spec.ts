@@ -7,7 +7,7 @@ import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { entriesOf, MemorySignalStore } from '../../lib/signals/stores/memory/memory-signal-store.js';
 
 /** Signals in memory, on a clock that stands still. */
-async function still(settings: LockSettings = {}) {
+async function withManualClock(settings: LockSettings = {}) {
   const clock = new ManualClock(1_000);
   const server = new MemoryServer({ clock });
   const locks = new LockService(faulty(memory({ server })), { clock, ...settings });
@@ -26,7 +26,7 @@ function watch(promise: Promise<unknown>): { outcome: Outcome } {
 
 describe('a wait for a signal', () => {
   it('lasts as long as was said, else as the module says, and leaves neither timer nor listener', async () => {
-    const { clock, locks, signals, entries } = await still({ wait: '2s' });
+    const { clock, locks, signals, entries } = await withManualClock({ wait: '2s' });
     const controller = new AbortController();
     const usual = watch(signals.wait('x', { signal: controller.signal }));
     const long = watch(signals.wait('x', { timeout: '1h' }));
@@ -70,14 +70,14 @@ describe('a wait for a signal', () => {
   });
 
   it('is refused before anything is sent when its signal has aborted', async () => {
-    const { signals, entries } = await still();
+    const { signals, entries } = await withManualClock();
     const reason = new Error('too late');
     await expect(signals.wait('x', { signal: AbortSignal.abort(reason) })).rejects.toBe(reason);
     expect(entries()).toEqual([]);
   });
 
   it('goes on for an hour, though the lease of its listener is short', async () => {
-    const { clock, signals } = await still({ ttl: '1s' });
+    const { clock, signals } = await withManualClock({ ttl: '1s' });
     const waiting = watch(signals.wait('x', { timeout: '2h' }));
     await clock.advance(3_600_000);
     expect(waiting.outcome).toBeUndefined();
@@ -86,7 +86,7 @@ describe('a wait for a signal', () => {
   });
 
   it('is told when the process stood still for so long that the server forgot it', async () => {
-    const { clock, signals } = await still({ ttl: '10s' });
+    const { clock, signals } = await withManualClock({ ttl: '10s' });
     const waiting = watch(signals.wait('x', { timeout: '5 minutes' }));
     await clock.advance(0);
     clock.skip(60_000);
@@ -135,7 +135,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['a\nb', 'it contains control characters'],
     [undefined as unknown as string, 'The name of a signal is undefined'],
   ])('a signal cannot be called %j', async (name, why) => {
-    const { signals } = await still();
+    const { signals } = await withManualClock();
     await expect(signals.broadcast(name)).rejects.toMatchObject({
       name: 'LockKeyError',
       message: expect.stringContaining(why),
@@ -143,7 +143,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
   });
 
   it('a place of @OnSignal in what a call waits for, as nothing would ever come', async () => {
-    const { signals } = await still();
+    const { signals } = await withManualClock();
     await expect(signals.wait('album.<id>.ready')).rejects.toMatchObject({
       name: 'LockKeyError',
       message: expect.stringContaining('"<id>" is only valid in @OnSignal. Use "*" to match any segment'),
@@ -151,7 +151,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
   });
 
   it('a * inside of a part, no name at all, and unknown options', async () => {
-    const { signals } = await still();
+    const { signals } = await withManualClock();
     await expect(signals.wait('ord*')).rejects.toThrow('"*" must be a whole segment');
     await expect(signals.waitAny([])).rejects.toThrow('expected a non-empty array');
     await expect(signals.wait('x', { wait: 5 } as object)).rejects.toThrow(
@@ -176,7 +176,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['a circle', loop, 'circular structure'],
     ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, over the limit of 65536'],
   ])('data cannot be %s', async (_what, data, why) => {
-    const { signals } = await still();
+    const { signals } = await withManualClock();
     await expect(signals.broadcast('x', data)).rejects.toMatchObject({
       name: 'LockConfigurationError',
       message: expect.stringContaining(why),
@@ -184,7 +184,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
   });
 
   it('what JSON is meant to leave out or to write in its own way may be sent', async () => {
-    const { clock, signals } = await still();
+    const { clock, signals } = await withManualClock();
     const waiting = signals.wait('x');
     await clock.advance(0);
     await signals.broadcast('x', { removed: undefined, at: new Date(0) });

@@ -33,7 +33,7 @@ interface Replica {
 }
 
 /** The replicas of one test. */
-class Stage {
+class Fixture {
   readonly prefix = `latches-${randomBytes(6).toString('hex')}`;
   private readonly replicas: Replica[] = [];
 
@@ -83,32 +83,32 @@ class Stage {
 /** What latches, barriers and counters promise, on every server that they are offered on. */
 export function describeLatches(name: string, options: LatchesSuiteOptions): void {
   describe(`on ${name},`, () => {
-    let stage = new Stage(options);
-    const scene: Scene = (title, body) =>
+    let fixture = new Fixture(options);
+    const scenario: Scenario = (title, body) =>
       it(title, async () => {
-        stage = new Stage(options);
-        await body(stage);
+        fixture = new Fixture(options);
+        await body(fixture);
       });
     beforeAll(async () => {
       Logger.overrideLogger(false);
       await options.open?.();
     });
-    afterEach(() => stage.close());
+    afterEach(() => fixture.close());
     afterAll(() => options.close?.());
 
-    latches(scene);
-    barriers(scene);
-    counters(scene);
+    latches(scenario);
+    barriers(scenario);
+    counters(scenario);
     const { processes } = options;
-    if (typeof processes === 'function') acrossProcesses(scene, processes);
+    if (typeof processes === 'function') acrossProcesses(scenario, processes);
   });
 }
 
-type Scene = (title: string, body: (stage: Stage) => Promise<void>) => void;
+type Scenario = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
 
-function latches(scene: Scene): void {
-  scene('the last count lets everybody pass who waits, in one process and in several', async (stage) => {
-    const replicas = await stage.all(3);
+function latches(scenario: Scenario): void {
+  scenario('the last count releases all waiters, in one process and in several', async (fixture) => {
+    const replicas = await fixture.all(3);
     const [{ latches: first }] = replicas as [Replica];
     expect(await first.open('import', { count: 3 })).toBe(true);
     let passed = 0;
@@ -118,7 +118,7 @@ function latches(scene: Scene): void {
         passed++;
       }),
     );
-    await stage.settled();
+    await fixture.settled();
     const left: number[] = [];
     for (const replica of replicas) {
       expect(passed).toBe(0);
@@ -129,33 +129,30 @@ function latches(scene: Scene): void {
     expect(await first.inspect('import')).toEqual({ count: 3, left: 0 });
   });
 
-  scene('who comes late passes at once, until the ttl of the latch is over', async (stage) => {
-    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+  scenario('a late waiter passes immediately until the latch expires', async (fixture) => {
+    const [one, two] = (await fixture.all(2)) as [Replica, Replica];
     await one.latches.open('import', { count: 1, ttl: '1s' });
     await one.latches.countDown('import');
     await two.latches.wait('import', { timeout: 0 });
-    await stage.pass(1_100);
+    await fixture.pass(1_100);
     expect(await two.latches.inspect('import')).toBeNull();
     expect(await one.latches.open('import', { count: 2 })).toBe(true);
     expect(await two.latches.inspect('import')).toEqual({ count: 2, left: 2 });
   });
 
-  scene(
-    'one with nothing to wait for is open from the beginning, also to those who came before',
-    async (stage) => {
-      const { latches: one } = await stage.replica();
-      const early = one.wait('import', { timeout: Infinity });
-      await stage.settled();
-      expect(await one.open('import', { count: 0 })).toBe(true);
-      await one.wait('import', { timeout: 0 });
-      expect(await one.countDown('import')).toBe(0);
-      await stage.pass(1_100);
-      await early;
-    },
-  );
+  scenario('a count of 0 releases waiters, including earlier ones', async (fixture) => {
+    const { latches: one } = await fixture.replica();
+    const early = one.wait('import', { timeout: Infinity });
+    await fixture.settled();
+    expect(await one.open('import', { count: 0 })).toBe(true);
+    await one.wait('import', { timeout: 0 });
+    expect(await one.countDown('import')).toBe(0);
+    await fixture.pass(1_100);
+    await early;
+  });
 
-  scene('one that nobody has opened lets nobody pass, and counts nothing', async (stage) => {
-    const { latches: one } = await stage.replica();
+  scenario('an unopened latch releases no waiter and refuses counts', async (fixture) => {
+    const { latches: one } = await fixture.replica();
     const early = one.wait('import', { timeout: '20s' });
     expect(await failure(one.wait('import', { timeout: 0 }))).toMatchObject({
       name: 'LockTimeoutError',
@@ -169,12 +166,12 @@ function latches(scene: Scene): void {
     await one.open('import', { count: 1 });
     await one.countDown('import');
     // nobody is told that a latch was opened, but it is seen before long
-    await stage.pass(1_100);
+    await fixture.pass(1_100);
     await early;
   });
 
-  scene('several may open it: what was counted stays, and another count is refused', async (stage) => {
-    const replicas = await stage.all(3);
+  scenario('reopening keeps the progress, and a different count is refused', async (fixture) => {
+    const replicas = await fixture.all(3);
     const opened = await Promise.all(replicas.map((replica) => replica.latches.open('import', { count: 2 })));
     expect(opened.filter((isNew) => isNew)).toHaveLength(1);
     const [one, two] = replicas as [Replica, Replica];
@@ -187,8 +184,8 @@ function latches(scene: Scene): void {
     });
   });
 
-  scene('what is done twice counts once, whatever it is called', async (stage) => {
-    const { latches: one } = await stage.replica();
+  scenario('a repeated id counts once, whatever its characters', async (fixture) => {
+    const { latches: one } = await fixture.replica();
     const parts = [...HOSTILE_KEYS.filter((key) => key !== ''), 'page-7'];
     await one.open('import', { count: parts.length });
     for (const id of parts) await one.countDown('import', { id });
@@ -199,8 +196,8 @@ function latches(scene: Scene): void {
     expect(await one.countDown('pages', { id: 'b' })).toBe(1);
   });
 
-  scene('a hundred count at once: each is counted, and what is too much does no harm', async (stage) => {
-    const replicas = await stage.all(4);
+  scenario('a hundred concurrent counts all apply, and surplus counts are ignored', async (fixture) => {
+    const replicas = await fixture.all(4);
     await replicas[0]?.latches.open('import', { count: 90 });
     const counts = replicas.flatMap(({ latches: all }) =>
       Array.from({ length: 25 }, () => all.countDown('import')),
@@ -210,29 +207,29 @@ function latches(scene: Scene): void {
     expect(left.sort((a, b) => a - b)).toEqual(expected.sort((a, b) => a - b));
   });
 
-  scene('a wait lasts as long as its timeout, and says how many are missing', async (stage) => {
-    const { latches: one } = await stage.replica();
+  scenario('a wait times out and reports the remaining count', async (fixture) => {
+    const { latches: one } = await fixture.replica();
     await one.open('import', { count: 3 });
     await one.countDown('import');
     let isOver = false;
     const wait = failure(one.wait('import', { timeout: 500 })).finally(() => (isOver = true));
-    await stage.pass(300);
+    await fixture.pass(300);
     expect(isOver).toBe(false);
-    await stage.pass(300);
+    await fixture.pass(300);
     const error = await wait;
     expect(error).toMatchObject({ name: 'LockTimeoutError', message: expect.stringContaining('2 of 3') });
     expect((error as { waitedMs: number }).waitedMs).toBeGreaterThanOrEqual(499);
   });
 
-  scene('an abort ends a wait at once, with its reason', async (stage) => {
-    const { latches: one, barriers: other } = await stage.replica();
+  scenario('an abort rejects a wait immediately with its reason', async (fixture) => {
+    const { latches: one, barriers: other } = await fixture.replica();
     for (const wait of [
       (signal: AbortSignal) => one.wait('import', { timeout: '20s', signal }),
       (signal: AbortSignal) => other.wait('phase', { parties: 2, timeout: '20s', signal }),
     ]) {
       const controller = new AbortController();
       const waiting = failure(wait(controller.signal));
-      await stage.settled();
+      await fixture.settled();
       const reason = new Error('enough');
       controller.abort(reason);
       expect(await waiting).toBe(reason);
@@ -240,9 +237,9 @@ function latches(scene: Scene): void {
     }
   });
 
-  scene('names are distinct whatever they are made of, and other prefixes have others', async (stage) => {
-    const one = await stage.replica();
-    const stranger = await stage.replica({ prefix: `${stage.prefix}-other` });
+  scenario('distinct names and prefixes never collide', async (fixture) => {
+    const one = await fixture.replica();
+    const stranger = await fixture.replica({ prefix: `${fixture.prefix}-other` });
     const names = HOSTILE_KEYS.filter((key) => key !== '');
     await Promise.all(names.map((name) => one.latches.open(name, { count: 1 })));
     await one.latches.countDown(names[0] ?? '');
@@ -251,13 +248,13 @@ function latches(scene: Scene): void {
     expect(await stranger.latches.inspect(names[0] ?? '')).toBeNull();
   });
 
-  scene('whoever waits is told when the application closes', async (stage) => {
-    const { latches: one, barriers: other } = await stage.replica();
+  scenario('shutdown rejects waiters', async (fixture) => {
+    const { latches: one, barriers: other } = await fixture.replica();
     const waits = [
       failure(one.wait('import', { timeout: '20s' })),
       failure(other.wait('phase', { parties: 2, timeout: '20s' })),
     ];
-    await stage.settled();
+    await fixture.settled();
     one.onApplicationShutdown();
     for (const error of await Promise.all(waits))
       expect(error).toMatchObject({
@@ -266,8 +263,8 @@ function latches(scene: Scene): void {
       });
   });
 
-  scene('what makes no sense is refused, in a sentence', async (stage) => {
-    const { latches: one, barriers: two, counters: three } = await stage.replica();
+  scenario('invalid arguments throw descriptive errors', async (fixture) => {
+    const { latches: one, barriers: two, counters: three } = await fixture.replica();
     const wrong: [() => Promise<unknown>, RegExp][] = [
       [() => one.open('', { count: 1 }), /^The name of a latch is ""/],
       [() => one.open(undefined as never, { count: 1 }), /^The name of a latch is undefined/],
@@ -292,9 +289,9 @@ function latches(scene: Scene): void {
   });
 }
 
-function barriers(scene: Scene): void {
-  scene('nobody passes before all are there, and rounds have numbers', async (stage) => {
-    const replicas = await stage.all(3);
+function barriers(scenario: Scenario): void {
+  scenario('no party passes until all have arrived, and rounds are numbered', async (fixture) => {
+    const replicas = await fixture.all(3);
     let inRound = 0;
     const work = replicas.map(async ({ barriers: barrier }) => {
       const rounds: number[] = [];
@@ -310,86 +307,80 @@ function barriers(scene: Scene): void {
     expect(await Promise.all(work)).toEqual([expected, expected, expected]);
   });
 
-  scene('a fourth comer at a barrier of three is the first of the next round', async (stage) => {
-    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+  scenario('a fourth party at a barrier of three starts the next round', async (fixture) => {
+    const [one, two] = (await fixture.all(2)) as [Replica, Replica];
     const rounds: number[] = [];
     const come = async ({ barriers: barrier }: Replica): Promise<void> => {
       rounds.push((await barrier.wait('phase', { parties: 3, timeout: '20s' })).round);
     };
     const comers = [one, two, one, two].map(come);
-    await stage.pass(1_500);
+    await fixture.pass(1_500);
     expect(rounds).toEqual([1, 1, 1]);
     await Promise.all([...comers, come(one), come(two)]);
     expect(rounds).toEqual([1, 1, 1, 2, 2, 2]);
   });
 
-  scene(
-    'who died is taken off by its lease; nobody passes, and all hear how many are missing',
-    async (stage) => {
-      const [dead, one, two] = (await stage.all(3)) as [Replica, Replica, Replica];
-      const desk = runtimeOf(dead.locks);
-      // it arrives, and is never heard of again
-      const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, endedRound: 0 };
-      await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
-      const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
-      await stage.pass(1_200);
-      const second = failure(two.barriers.wait('phase', { parties: 3, timeout: '20s' }));
-      await stage.pass(1_000);
-      expect(await first).toMatchObject({
-        name: 'LockTimeoutError',
-        message: expect.stringContaining('1 of 3 were missing in round 1'),
-      });
-      expect(await second).toMatchObject({ name: 'BarrierBrokenError', round: 1, missing: 1 });
-    },
-  );
+  scenario('a crashed party expires, and the others learn how many are missing', async (fixture) => {
+    const [dead, one, two] = (await fixture.all(3)) as [Replica, Replica, Replica];
+    const desk = runtimeOf(dead.locks);
+    // it arrives, and is never heard of again
+    const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, endedRound: 0 };
+    await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
+    const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
+    await fixture.pass(1_200);
+    const second = failure(two.barriers.wait('phase', { parties: 3, timeout: '20s' }));
+    await fixture.pass(1_000);
+    expect(await first).toMatchObject({
+      name: 'LockTimeoutError',
+      message: expect.stringContaining('1 of 3 were missing in round 1'),
+    });
+    expect(await second).toMatchObject({ name: 'BarrierBrokenError', round: 1, missing: 1 });
+  });
 
-  scene(
-    'a broken barrier tells those who come later, until it is reset or the time is over',
-    async (stage) => {
-      const [one, two] = (await stage.all(2)) as [Replica, Replica];
-      const late = failure(one.barriers.wait('phase', { parties: 2, timeout: 1_000 }));
-      await stage.pass(1_100);
-      expect(await late).toMatchObject({ name: 'LockTimeoutError' });
-      const broken = { name: 'BarrierBrokenError', round: 1, missing: 1 };
-      expect(await failure(two.barriers.wait('phase', { parties: 2 }))).toMatchObject(broken);
-      expect(await one.barriers.reset('phase', 2)).toBe(false);
-      expect(await one.barriers.reset('phase', 1)).toBe(true);
-      expect(await one.barriers.reset('phase', 1)).toBe(false);
-      const meet = (): Promise<unknown> =>
-        Promise.all([one, two].map(({ barriers: all }) => all.wait('phase', { parties: 2, timeout: '20s' })));
-      expect(await meet()).toEqual([{ round: 2 }, { round: 2 }]);
-      const again = failure(two.barriers.wait('phase', { parties: 2, timeout: 300 }));
-      await stage.pass(400);
-      expect(await again).toMatchObject({ name: 'LockTimeoutError' });
-      await stage.pass(400);
-      expect(await meet()).toEqual([{ round: 4 }, { round: 4 }]);
-    },
-  );
+  scenario('a broken barrier rejects later parties until it is reset or recovers', async (fixture) => {
+    const [one, two] = (await fixture.all(2)) as [Replica, Replica];
+    const late = failure(one.barriers.wait('phase', { parties: 2, timeout: 1_000 }));
+    await fixture.pass(1_100);
+    expect(await late).toMatchObject({ name: 'LockTimeoutError' });
+    const broken = { name: 'BarrierBrokenError', round: 1, missing: 1 };
+    expect(await failure(two.barriers.wait('phase', { parties: 2 }))).toMatchObject(broken);
+    expect(await one.barriers.reset('phase', 2)).toBe(false);
+    expect(await one.barriers.reset('phase', 1)).toBe(true);
+    expect(await one.barriers.reset('phase', 1)).toBe(false);
+    const meet = (): Promise<unknown> =>
+      Promise.all([one, two].map(({ barriers: all }) => all.wait('phase', { parties: 2, timeout: '20s' })));
+    expect(await meet()).toEqual([{ round: 2 }, { round: 2 }]);
+    const again = failure(two.barriers.wait('phase', { parties: 2, timeout: 300 }));
+    await fixture.pass(400);
+    expect(await again).toMatchObject({ name: 'LockTimeoutError' });
+    await fixture.pass(400);
+    expect(await meet()).toEqual([{ round: 4 }, { round: 4 }]);
+  });
 
-  scene('who gives up is taken off at once, and another one may come in its place', async (stage) => {
-    const [one, two, three] = (await stage.all(3)) as [Replica, Replica, Replica];
+  scenario('an aborted party is removed immediately and can be replaced', async (fixture) => {
+    const [one, two, three] = (await fixture.all(3)) as [Replica, Replica, Replica];
     const controller = new AbortController();
     const { signal } = controller;
     const gone = failure(one.barriers.wait('phase', { parties: 2, timeout: '20s', signal }));
-    await stage.settled();
+    await fixture.settled();
     controller.abort(new Error('enough'));
     await gone;
-    await stage.settled();
+    await fixture.settled();
     let passed = 0;
     const wait = async ({ barriers: barrier }: Replica): Promise<void> => {
       await barrier.wait('phase', { parties: 2, timeout: '20s' });
       passed++;
     };
     const second = wait(two);
-    await stage.pass(200);
+    await fixture.pass(200);
     expect(passed).toBe(0);
     await Promise.all([second, wait(three)]);
   });
 
-  scene('who names another number of parties is refused, and the others go on', async (stage) => {
-    const [one, two] = (await stage.all(2)) as [Replica, Replica];
+  scenario('a different number of parties is refused without affecting the others', async (fixture) => {
+    const [one, two] = (await fixture.all(2)) as [Replica, Replica];
     const first = one.barriers.wait('phase', { parties: 2, timeout: '20s' });
-    await stage.settled();
+    await fixture.settled();
     expect(await failure(two.barriers.wait('phase', { parties: 3 }))).toMatchObject({
       name: 'LockConfigurationError',
       message: expect.stringMatching(/^parties is 3, but the callers already waiting .* passed 2/),
@@ -399,9 +390,9 @@ function barriers(scene: Scene): void {
   });
 }
 
-function counters(scene: Scene): void {
-  scene('no id is given twice, one by one or in blocks', async (stage) => {
-    const replicas = await stage.all(3);
+function counters(scenario: Scenario): void {
+  scenario('ids are unique, singly and in blocks', async (fixture) => {
+    const replicas = await fixture.all(3);
     // the first one may have to wait for the time
     await replicas[0]?.counters.next('invoice');
     const taken = replicas.flatMap(({ counters: ids }) => [
@@ -421,8 +412,8 @@ function counters(scene: Scene): void {
     expect(Number.isSafeInteger(Number(next))).toBe(true);
   });
 
-  scene('a counter adds up what all replicas add, and can be removed', async (stage) => {
-    const replicas = await stage.all(3);
+  scenario('a counter sums the additions of all instances, and can be removed', async (fixture) => {
+    const replicas = await fixture.all(3);
     const [{ counters: one }] = replicas as [Replica];
     expect(await one.get('sold')).toBe(0n);
     const sums = await Promise.all(
@@ -437,8 +428,8 @@ function counters(scene: Scene): void {
     expect(await one.get('sold')).toBe(0n);
   });
 
-  scene('whoever has lost its lock adds nothing any more', async (stage) => {
-    const { counters: one, locks } = await stage.replica();
+  scenario('an addition with a stale fencing token is rejected', async (fixture) => {
+    const { counters: one, locks } = await fixture.replica();
     const before = await locks.acquire('shop');
     await before.release();
     const after = await locks.acquire('shop');
@@ -459,16 +450,16 @@ function counters(scene: Scene): void {
   });
 }
 
-function acrossProcesses(scene: Scene, reach: () => readonly [kind: string, target: string]): void {
+function acrossProcesses(scenario: Scenario, reach: () => readonly [kind: string, target: string]): void {
   let library: CompiledLibrary;
   beforeAll(async () => {
     library = await LatchProcesses.compile();
   });
   afterAll(() => library[Symbol.asyncDispose]());
 
-  scene('processes count down one latch, with ids that are all different', async (stage) => {
-    await using processes = new LatchProcesses(library, [...reach(), stage.prefix]);
-    const { latches: one } = await stage.replica();
+  scenario('processes count down one latch and get unique ids', async (fixture) => {
+    await using processes = new LatchProcesses(library, [...reach(), fixture.prefix]);
+    const { latches: one } = await fixture.replica();
     await one.open('work', { count: 20 });
     const workers = Array.from({ length: 4 }, () => processes.start('work', '5'));
     await one.wait('work', { timeout: '60s' });
@@ -480,19 +471,19 @@ function acrossProcesses(scene: Scene, reach: () => readonly [kind: string, targ
     );
   });
 
-  scene('a process that is killed at a barrier counts no longer, and its successor does', async (stage) => {
-    await using processes = new LatchProcesses(library, [...reach(), stage.prefix]);
-    const { barriers: one } = await stage.replica();
+  scenario('a process killed at a barrier is replaced by its successor', async (fixture) => {
+    await using processes = new LatchProcesses(library, [...reach(), fixture.prefix]);
+    const { barriers: one } = await fixture.replica();
     const killed = processes.start('meet', '3');
     await killed.line();
     const others = [one.wait('phase', { parties: 3, timeout: '60s' })];
     await killed.kill();
     // longer than the lease that it has there
-    await stage.pass(1_500);
+    await fixture.pass(1_500);
     let passed = 0;
     for (const other of others) void other.then(() => passed++);
     others.push(one.wait('phase', { parties: 3, timeout: '60s' }));
-    await stage.pass(300);
+    await fixture.pass(300);
     expect(passed).toBe(0);
     const successor = processes.start('meet', '3');
     expect(await Promise.all(others)).toEqual([{ round: 1 }, { round: 1 }]);

@@ -26,7 +26,7 @@ const make = BACKENDS[kind];
 if (!make) throw new Error(`There is no backend ${kind}.`);
 const locks = new LockService(make(target), { prefix, callTimeout: '5s' });
 
-function tell(line: string): void {
+function report(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
@@ -34,7 +34,7 @@ async function work(): Promise<void> {
   const [latches, counters] = [new LatchService(locks), new CounterService(locks)];
   for (let turn = 0; turn < Number(number); turn++) {
     const { first } = await counters.reserve('ids', 1_000);
-    tell(String(first));
+    report(String(first));
     await latches.countDown('work');
   }
 }
@@ -44,9 +44,9 @@ async function meet(): Promise<void> {
   const meeting = barriers.wait('phase', { parties: Number(number), timeout: '60s', ttl: '1s' });
   // it is there when the server has answered once after it
   await barriers.reset('phase', 1);
-  tell('there');
+  report('there');
   const { round } = await meeting;
-  tell(String(round));
+  report(String(round));
 }
 
 await locks.start();

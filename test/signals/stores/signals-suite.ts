@@ -26,9 +26,9 @@ export interface SignalsSuiteOptions {
 const CHILD = 'test/signals/support/signal-child';
 
 /** The services and processes of one test. */
-class Stage {
+class Fixture {
   private static stages = 0;
-  readonly prefix = `signals-${process.pid}-${++Stage.stages}-${Date.now().toString(36)}`;
+  readonly prefix = `signals-${process.pid}-${++Fixture.stages}-${Date.now().toString(36)}`;
   private readonly services: { readonly signals: SignalService; readonly locks: LockService }[] = [];
   private readonly children: ChildProcess[] = [];
 
@@ -92,13 +92,13 @@ async function settled(...services: readonly SignalService[]): Promise<void> {
 export function describeSignals(name: string, options: SignalsSuiteOptions): void {
   describe(`signals on ${name}`, () => {
     let library: CompiledLibrary;
-    const scene = (title: string, body: (stage: Stage) => Promise<void>): void =>
+    const scenario = (title: string, body: (fixture: Fixture) => Promise<void>): void =>
       it(title, async () => {
-        const stage = new Stage(options, library.pathOf(CHILD));
+        const fixture = new Fixture(options, library.pathOf(CHILD));
         try {
-          await body(stage);
+          await body(fixture);
         } finally {
-          await stage.close();
+          await fixture.close();
         }
       });
     beforeAll(async () => {
@@ -111,19 +111,19 @@ export function describeSignals(name: string, options: SignalsSuiteOptions): voi
       await options.close?.();
     });
 
-    reaching(scene);
-    leaving(scene);
-    remembering(scene);
-    choosing(scene);
-    if (typeof options.processes === 'function') processes(scene);
+    broadcasts(scenario);
+    cancellation(scenario);
+    retention(scenario);
+    unicasts(scenario);
+    if (typeof options.processes === 'function') processes(scenario);
   });
 }
 
-type Scene = (title: string, body: (stage: Stage) => Promise<void>) => void;
+type Scenario = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
 
-function reaching(scene: Scene): void {
-  scene('who waits gets the name and the data, and the sender hears that one was reached', async (stage) => {
-    const [one, two] = await stage.several(2);
+function broadcasts(scenario: Scenario): void {
+  scenario('a waiter receives the name and data, and the sender counts it', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     expect(await two.broadcast('order.12', { paid: true })).toBe(0);
     const waiting = one.wait('order.12');
     await settled(one);
@@ -132,8 +132,8 @@ function reaching(scene: Scene): void {
     expect(await two.broadcast('order.12')).toBe(0);
   });
 
-  scene('a hundred who wait in four services are all reached, and all are counted', async (stage) => {
-    const services = await stage.several(4);
+  scenario('a broadcast reaches and counts a hundred waiters in four services', async (fixture) => {
+    const services = await fixture.several(4);
     const waits = Array.from({ length: 100 }, (_, n) => services[n % 4]!.wait('start'));
     await settled(...services);
     expect(await services[0].broadcast('start', [1, 'é', null])).toBe(100);
@@ -141,8 +141,8 @@ function reaching(scene: Scene): void {
       expect(signal).toEqual({ name: 'start', data: [1, 'é', null] });
   });
 
-  scene('a * stands for one part of a name, wherever it is, and for no more', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('a wildcard matches exactly one segment, in any position', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const patterns = ['order.*', 'order.*.paid', '*.12.*', '*', 'order.12.paid', 'order.13.*'];
     const heard: Record<string, string> = {};
     const end = new AbortController();
@@ -167,8 +167,8 @@ function reaching(scene: Scene): void {
     });
   });
 
-  scene('a wait whose names overlap is one that waits: a signal reaches it once', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('a wait with overlapping patterns receives a signal once', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const any = one.waitAny(['order.*', 'order.12']);
     const all = one.waitAll(['*.12', 'order.*']);
     await settled(one);
@@ -178,8 +178,8 @@ function reaching(scene: Scene): void {
     expect(await all).toEqual([signal, signal]);
   });
 
-  scene('names of any script, with any sign, are the names that they are', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('names preserve Unicode and special characters', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const names = ['Größe', 'große', 'a b', '=x', '#channel', '{x}', '"\\', '名.前', '__proto__', '%s'];
     const waits = names.map((name) => one.wait(name));
     await settled(one);
@@ -187,8 +187,8 @@ function reaching(scene: Scene): void {
     expect(await Promise.all(waits)).toEqual(names.map((name) => ({ name, data: { name } })));
   });
 
-  scene('each who waits has data of its own', async (stage) => {
-    const signals = await stage.service();
+  scenario('each waiter gets its own copy of the data', async (fixture) => {
+    const signals = await fixture.service();
     const waits = [signals.wait<number[]>('list'), signals.wait<number[]>('list')] as const;
     await settled(signals);
     await signals.broadcast('list', [1]);
@@ -197,17 +197,17 @@ function reaching(scene: Scene): void {
     expect(second.data).toEqual([1]);
   });
 
-  scene('the prefix isolates', async (stage) => {
-    const signals = await stage.service();
-    const others = await stage.service({ prefix: `${stage.prefix}/other` });
+  scenario('prefixes are isolated', async (fixture) => {
+    const signals = await fixture.service();
+    const others = await fixture.service({ prefix: `${fixture.prefix}/other` });
     const waiting = signals.tryWait('x', { timeout: 300 });
     await settled(signals);
     expect(await others.broadcast('x', null, { remember: '1s' })).toBe(0);
     expect(await waiting).toBeNull();
   });
 
-  scene('data of 64 KiB arrives as it is', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('a payload of 64 KiB arrives unchanged', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const data = 'x'.repeat(65_534);
     const waiting = one.wait('large');
     await settled(one);
@@ -215,8 +215,8 @@ function reaching(scene: Scene): void {
     expect((await waiting).data).toBe(data);
   });
 
-  scene('the first of several names ends a wait, or all of them do, in their order', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('waitAny returns the first signal, and waitAll returns all in order', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const any = one.waitAny(['paid', 'cancelled.*']);
     const all = one.waitAll(['a', 'b.*', 'c']);
     await settled(one);
@@ -231,40 +231,43 @@ function reaching(scene: Scene): void {
   });
 }
 
-function leaving(scene: Scene): void {
-  scene('who gives up or is aborted is not counted, and leaves nothing on the server', async (stage) => {
-    const [one, two] = await stage.several(2);
-    const timedOut = one.wait('x.*', { timeout: 150 });
-    const reason = new Error('gone home');
-    const controller = new AbortController();
-    const aborted = one.wait('x.1', { signal: controller.signal });
-    const outcomes = Promise.allSettled([timedOut, aborted]);
-    await settled(one);
-    expect(await stage.entries()).not.toEqual([]);
-    controller.abort(reason);
-    const [first, second] = await outcomes;
-    expect(first).toMatchObject({ reason: { name: 'LockTimeoutError', key: 'x.*' } });
-    expect((first as PromiseRejectedResult).reason).toBeInstanceOf(LockTimeoutError);
-    expect(second).toEqual({ status: 'rejected', reason });
-    expect(await two.broadcast('x.1')).toBe(0);
-    await until(async () => (await stage.entries()).length === 0, 'an empty server');
-  });
+function cancellation(scenario: Scenario): void {
+  scenario(
+    'a timed-out or aborted waiter is not counted and leaves nothing on the server',
+    async (fixture) => {
+      const [one, two] = await fixture.several(2);
+      const timedOut = one.wait('x.*', { timeout: 150 });
+      const reason = new Error('gone home');
+      const controller = new AbortController();
+      const aborted = one.wait('x.1', { signal: controller.signal });
+      const outcomes = Promise.allSettled([timedOut, aborted]);
+      await settled(one);
+      expect(await fixture.entries()).not.toEqual([]);
+      controller.abort(reason);
+      const [first, second] = await outcomes;
+      expect(first).toMatchObject({ reason: { name: 'LockTimeoutError', key: 'x.*' } });
+      expect((first as PromiseRejectedResult).reason).toBeInstanceOf(LockTimeoutError);
+      expect(second).toEqual({ status: 'rejected', reason });
+      expect(await two.broadcast('x.1')).toBe(0);
+      await until(async () => (await fixture.entries()).length === 0, 'an empty server');
+    },
+  );
 
-  scene('a hundred who wait for one name cost the server as much as one does', async (stage) => {
-    const signals = await stage.service();
+  scenario('a hundred waiters for one name share one subscription', async (fixture) => {
+    const signals = await fixture.service();
     const waits = [signals.wait('x')];
     await settled(signals);
-    const alone = (await stage.entries()).length;
+    const alone = (await fixture.entries()).length;
     for (let n = 1; n < 100; n++) waits.push(signals.wait('x'));
     await settled(signals);
-    await until(async () => (await stage.entries()).length === alone, 'no more than for one');
+    await until(async () => (await fixture.entries()).length === alone, 'no more than for one');
     expect(await signals.broadcast('x')).toBe(100);
     await Promise.all(waits);
-    await until(async () => (await stage.entries()).length === 0, 'an empty server');
+    await until(async () => (await fixture.entries()).length === 0, 'an empty server');
   });
 
-  scene('a stop ends all waits, and leaves nothing on the server', async (stage) => {
-    const [one, two] = await stage.several(2);
+  scenario('stop() ends all waits and leaves nothing on the server', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     const outcome = Promise.allSettled([one.wait('x')]);
     await settled(one);
     await one.stop();
@@ -275,13 +278,13 @@ function leaving(scene: Scene): void {
     const beginning = Promise.allSettled([two.wait('y')]);
     await two.stop();
     await beginning;
-    expect(await stage.entries()).toEqual([]);
+    expect(await fixture.entries()).toEqual([]);
   });
 }
 
-function remembering(scene: Scene): void {
-  scene('what is remembered reaches those who come late, for as long as it was said', async (stage) => {
-    const [one, two] = await stage.several(2);
+function retention(scenario: Scenario): void {
+  scenario('a retained signal reaches late waiters until it expires', async (fixture) => {
+    const [one, two] = await fixture.several(2);
     await one.broadcast('import.7.done', { rows: 1 }, { remember: '4s' });
     await one.broadcast('import.7.done', { rows: 2 }, { remember: '2s' });
     const late = { name: 'import.7.done', data: { rows: 2 } };
@@ -290,32 +293,29 @@ function remembering(scene: Scene): void {
     await sleep(2_100);
     for (const name of ['import.7.done', 'import.*.done'])
       expect(await two.tryWait(name, { timeout: 0 })).toBeNull();
-    await until(async () => (await stage.entries()).length === 0, 'an empty server');
+    await until(async () => (await fixture.entries()).length === 0, 'an empty server');
   });
 
-  scene(
-    '[22] a signal that is sent while somebody begins to wait is heard once, never missed',
-    async (stage) => {
-      const [one, two] = await stage.several(2);
-      const endMs = performance.now() + 5_000;
-      // where everybody has to ask, a round takes long
-      for (let round = 0; round < 60 && (round < 6 || performance.now() < endMs); round++) {
-        const name = `race.${round}`;
-        const lateMs = (round % 6) / 5;
-        const [heard, reached] = await Promise.all([
-          one.wait(name),
-          sleep(lateMs).then(() => two.broadcast(name, round, { remember: '5s' })),
-        ]);
-        expect(heard).toEqual({ name, data: round });
-        expect([0, 1]).toContain(reached);
-      }
-    },
-  );
+  scenario('[22] a signal sent while a wait begins is received exactly once', async (fixture) => {
+    const [one, two] = await fixture.several(2);
+    const endMs = performance.now() + 5_000;
+    // where everybody has to ask, a round takes long
+    for (let round = 0; round < 60 && (round < 6 || performance.now() < endMs); round++) {
+      const name = `race.${round}`;
+      const lateMs = (round % 6) / 5;
+      const [heard, reached] = await Promise.all([
+        one.wait(name),
+        sleep(lateMs).then(() => two.broadcast(name, round, { remember: '5s' })),
+      ]);
+      expect(heard).toEqual({ name, data: round });
+      expect([0, 1]).toContain(reached);
+    }
+  });
 }
 
-function choosing(scene: Scene): void {
-  scene('a signal for one reaches exactly one of all who wait', async (stage) => {
-    const services = await stage.several(4);
+function unicasts(scenario: Scenario): void {
+  scenario('a unicast reaches exactly one waiter', async (fixture) => {
+    const services = await fixture.several(4);
     expect(await services[0].unicast('job')).toBe(false);
     const heard: unknown[] = [];
     const waits = Array.from({ length: 12 }, async (_, n) => {
@@ -332,8 +332,8 @@ function choosing(scene: Scene): void {
     expect(await services[0].unicast('job')).toBe(false);
   });
 
-  scene('a hundred signals for one at once reach a hundred, one each', async (stage) => {
-    const services = await stage.several(4);
+  scenario('a hundred concurrent unicasts reach a hundred waiters, one each', async (fixture) => {
+    const services = await fixture.several(4);
     const waits = Array.from({ length: 100 }, (_, n) => services[n % 4]!.wait<number>('job'));
     await settled(...services);
     const sent = await Promise.all(waits.map((_, n) => services[n % 3]!.unicast('job', n)));
@@ -343,10 +343,10 @@ function choosing(scene: Scene): void {
   });
 }
 
-function processes(scene: Scene): void {
-  scene('those who wait in other processes are reached and counted', async (stage) => {
-    const signals = await stage.service();
-    const others = await Promise.all([1, 2].map(() => stage.waiterElsewhere('order.*', 5)));
+function processes(scenario: Scenario): void {
+  scenario('waiters in other processes are reached and counted', async (fixture) => {
+    const signals = await fixture.service();
+    const others = await Promise.all([1, 2].map(() => fixture.waiterElsewhere('order.*', 5)));
     const here = signals.wait('order.12');
     await settled(signals);
     expect(await signals.broadcast('order.12', { paid: true })).toBe(11);
@@ -355,28 +355,25 @@ function processes(scene: Scene): void {
     expect(others[0]?.heard[4]).toEqual({ name: 'order.12', data: { paid: true } });
   });
 
-  scene('a process that was killed is not counted, and its lease ends what it left', async (stage) => {
-    const signals = await stage.service();
-    const { child } = await stage.waiterElsewhere('x', 3);
-    expect(await stage.entries()).not.toEqual([]);
+  scenario('a killed process is not counted, and its entries expire', async (fixture) => {
+    const signals = await fixture.service();
+    const { child } = await fixture.waiterElsewhere('x', 3);
+    expect(await fixture.entries()).not.toEqual([]);
     child.kill('SIGKILL');
     expect(await signals.broadcast('x')).toBe(0);
-    await until(async () => (await stage.entries()).length === 0, 'an empty server');
+    await until(async () => (await fixture.entries()).length === 0, 'an empty server');
   });
 
-  scene(
-    'a signal for one goes to another when the one who waited first was killed or frozen',
-    async (stage) => {
-      const signals = await stage.service();
-      for (const fate of ['SIGKILL', 'SIGSTOP'] as const) {
-        const { child } = await stage.waiterElsewhere('x', 1);
-        const waiting = signals.wait('x');
-        await settled(signals);
-        child.kill(fate);
-        expect(await signals.unicast('x', fate)).toBe(true);
-        expect((await waiting).data).toBe(fate);
-        child.kill('SIGKILL');
-      }
-    },
-  );
+  scenario('a unicast goes to another waiter if the first was killed or paused', async (fixture) => {
+    const signals = await fixture.service();
+    for (const fate of ['SIGKILL', 'SIGSTOP'] as const) {
+      const { child } = await fixture.waiterElsewhere('x', 1);
+      const waiting = signals.wait('x');
+      await settled(signals);
+      child.kill(fate);
+      expect(await signals.unicast('x', fate)).toBe(true);
+      expect((await waiting).data).toBe(fate);
+      child.kill('SIGKILL');
+    }
+  });
 }

@@ -30,16 +30,16 @@ function backend({ url, ...options }: RedisOptions & { url?: string }): LockBack
   return url === undefined ? redis(options) : redis(url, options);
 }
 
-function tell(line: object): void {
+function report(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
 const waits = Array.from({ length: Number(count) }, () => signals.wait(name, { timeout: '1m' }));
 // whoever comes behind the others is there when they are
 await signals.tryWait('nothing', { timeout: 0 });
-tell({ waiting: waits.length });
+report({ waiting: waits.length });
 await Promise.all(
-  waits.map((wait) => wait.then(tell, (error: unknown) => tell({ name: '', data: String(error) }))),
+  waits.map((wait) => wait.then(report, (error: unknown) => report({ name: '', data: String(error) }))),
 );
 await signals.stop();
 await locks.stop();
