@@ -5,7 +5,7 @@ import { LatchService } from 'nestjs-interlock/latches';
 import { redis } from 'nestjs-interlock/redis';
 import { RedisServer } from '../support/servers/redis-server.js';
 
-it('ten thousand who wait at a latch cost the server as much as one', async () => {
+it('ten thousand waiters on a latch share one poller', async () => {
   await using server = await RedisServer.start();
   const locks = new LockService(redis(server.url));
   await locks.start();
@@ -16,7 +16,7 @@ it('ten thousand who wait at a latch cost the server as much as one', async () =
   await sleep(3_000);
   const stats = await server.info('commandstats');
   const calls = Number(/calls=(\d+)/.exec(stats.get('cmdstat_evalsha') ?? '')?.[1]);
-  // two at the beginning, and one a second
+  // two initial requests, then one per second
   expect(calls).toBeGreaterThanOrEqual(2);
   expect(calls).toBeLessThan(12);
   await latches.countDown('import');

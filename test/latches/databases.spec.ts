@@ -15,7 +15,7 @@ import { MysqlProxyConnection, PostgresProxyConnection } from '../support/networ
 import { until } from '../support/until.js';
 import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
 
-// what goes wrong here goes wrong on purpose
+// the logged failures are intentional
 Logger.overrideLogger(false);
 
 interface Database {
@@ -61,7 +61,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
 
   const through = (wire: FaultProxy): string => server.url.replace(`:${server.port}/`, `:${wire.port}/`);
 
-  it('have their table made by the first of many who start at the same time', async () => {
+  it('create their table when many instances start concurrently', async () => {
     const replicas = await Promise.all(Array.from({ length: 8 }, () => replica(backend(server.url))));
     const opened = await Promise.all(replicas.map(({ latches }) => latches.open('start', { count: 1 })));
     expect(opened.filter((isNew) => isNew)).toHaveLength(1);
@@ -72,7 +72,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     });
   });
 
-  it('say what to run when their table is missing and is not to be made', async () => {
+  it('print the DDL if the table is missing and may not be created', async () => {
     await replica(backend(server.url, { name: 'migrated' }));
     await server.query('DROP TABLE migrated_cell_v1');
     const { message } = (await failure(
@@ -84,12 +84,12 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     expect(await latches.open('import', { count: 1 })).toBe(true);
   });
 
-  it('count once what is repeated because its answer was lost, whichever it was', async () => {
+  it('count a retry once, whichever response was lost', async () => {
     await using wire = await FaultProxy.to(server.port, Math.random, line);
     const { latches } = await replica(backend(through(wire)));
     await latches.open('lost', { count: 4 });
     for (const [turn, left] of [3, 2, 1].entries()) {
-      // it is read, and then written
+      // one read and one write
       const { arrived } = wire.loseReply(nth(1 + (turn % 2), (names) => names.includes('interlock_cell_')));
       expect(await latches.countDown('lost')).toBe(left);
       await arrived;
@@ -147,7 +147,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     expect(await latches.inspect('similar')).toEqual({ count: 100, left: 100 - ids.length });
   });
 
-  it('tell those who add that it is unknown when the answer was lost, and add once', async () => {
+  it('add once and report an unknown outcome if the response is lost', async () => {
     await using wire = await FaultProxy.to(server.port, Math.random, line);
     const { counters } = await replica(backend(through(wire)));
     await counters.add('sold');
@@ -160,7 +160,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     expect(await counters.get('sold')).toBe(2n);
   });
 
-  it('give no id twice though their rows are deleted by hand', async () => {
+  it('keep ids unique when their rows are deleted manually', async () => {
     const { counters } = await replica(backend(server.url));
     let last = 0n;
     for (let turn = 0; turn < 20; turn++) {
@@ -171,7 +171,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     }
   });
 
-  it('are deleted when they are over, and only then', async () => {
+  it('are deleted only after they expire', async () => {
     const { latches } = await replica(backend(server.url, { name: 'swept' }));
     await latches.open('open', { count: 1 });
     await server.query(`INSERT INTO swept_cell_v1 SELECT 'over', version, state, 5 FROM swept_cell_v1`);
@@ -179,7 +179,7 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
     expect(await server.query('SELECT name FROM swept_cell_v1')).toEqual([{ name: 'latch:interlock:open' }]);
   });
 
-  it('are there after a restart of the server', async () => {
+  it('survive a server restart', async () => {
     const { latches, counters } = await replica(backend(server.url));
     await latches.open('durable', { count: 2 });
     await latches.countDown('durable');
@@ -191,10 +191,10 @@ describe.each(DATABASES)('latches on $name', ({ line, start, backend }) => {
   });
 });
 
-it('a latch on PostgreSQL tells those who can listen, whoever counts and waits behind a pooler', async () => {
+it('a latch on PostgreSQL notifies listening waiters while other clients use a pooler', async () => {
   await using server = await PostgresServer.start();
   await using bouncer = await Pgbouncer.start(server);
-  // for this one no time goes by, so it never asks by itself
+  // its clock is stopped, so it never polls
   const { latches: listening } = await replica(postgres(server.url), { clock: new ManualClock() });
   const { latches: pooled } = await replica(postgres(bouncer.url));
   await pooled.open('import', { count: 1 });

@@ -11,7 +11,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { FaultProxy, type CommandFilter } from '../support/network/fault-proxy.js';
 
-/** What comes at once comes within this on a busy machine, and far sooner than any timeout here. */
+/** Generous for a loaded machine, yet far below every timeout here. */
 const SOON_MS = 10_000;
 
 let prefixes = 0;
@@ -30,20 +30,20 @@ async function replica(target: string | RedisOptions | Redis, settings: LockSett
   };
 }
 
-/** Steps on keys of that kind. */
+/** Matches commands on keys of that kind. */
 const stepsOn =
   (kind: string): CommandFilter =>
   (words) =>
     /^eval/i.test(words[0] ?? '') && words.some((word) => word.endsWith(`}:${kind}:1`));
 
-// what goes wrong here goes wrong on purpose
+// the logged failures are intentional
 Logger.overrideLogger(false);
 afterEach(async () => {
   prefixes++;
   await Promise.all(open.splice(0).map((locks) => locks.stop()));
 });
 
-describe('on a Redis server in trouble,', () => {
+describe('under Redis faults,', () => {
   let server: RedisServer;
   let wire: FaultProxy;
   beforeAll(async () => {
@@ -55,7 +55,7 @@ describe('on a Redis server in trouble,', () => {
     await server.stop();
   });
 
-  it('a count whose answer is lost counts once, and the caller hears nothing of it', async () => {
+  it('a count whose response is lost succeeds and counts once', async () => {
     const one = await replica(wire.url);
     await one.latches.open('import', { count: 3 });
     for (const left of [2, 1, 0]) {
@@ -65,7 +65,7 @@ describe('on a Redis server in trouble,', () => {
     }
   });
 
-  it('a count that is repeated when its latch is over does not touch the next one', async () => {
+  it('a count retried after its latch expired does not affect the next latch', async () => {
     const one = await replica(wire.url);
     await one.latches.open('import', { count: 1, ttl: '1s' });
     const { arrived } = wire.loseReply(stepsOn('latch'));
@@ -78,9 +78,9 @@ describe('on a Redis server in trouble,', () => {
     expect(await other.latches.inspect('import')).toEqual({ count: 1, left: 1 });
   });
 
-  it('an addition whose answer is lost is unknown to the caller, and was sent once', async () => {
+  it('an addition whose response is lost is reported as unknown and not resent', async () => {
     const one = await replica(wire.url);
-    // a server that does not know a script does nothing the first time
+    // loads the script, because the first call would otherwise have no effect
     await one.counters.add('sold', 0);
     const { arrived } = wire.loseReply(stepsOn('count'));
     const error = await failure(one.counters.add('sold'));
@@ -90,7 +90,7 @@ describe('on a Redis server in trouble,', () => {
     expect(await other.counters.get('sold')).toBe(1n);
   });
 
-  it('an addition counts once though a client that was handed in sends it again', async () => {
+  it('an addition counts once even if a user-supplied client resends it', async () => {
     const client = new Redis(wire.port, '127.0.0.1');
     client.on('error', () => undefined);
     const one = await replica(client);
@@ -103,7 +103,7 @@ describe('on a Redis server in trouble,', () => {
     client.disconnect();
   });
 
-  it('those who wait at a latch pass after a connection was cut, and though messages are lost', async () => {
+  it('latch waiters pass after a disconnection and despite lost notifications', async () => {
     const [deaf, counting] = [await replica(wire.url), await replica(server.url)];
     for (const trouble of [() => wire.cut(), () => (wire.dropsNotifications = true)]) {
       const name = `import-${trouble.toString()}`;
@@ -119,7 +119,7 @@ describe('on a Redis server in trouble,', () => {
     wire.dropsNotifications = false;
   });
 
-  it('the last arrival at a barrier passes though its answer is lost, and is not in the next round', async () => {
+  it('the last party passes despite a lost response, without joining the next round', async () => {
     const [one, two] = [await replica(wire.url), await replica(server.url)];
     const first = two.barriers.wait('phase', { parties: 2, timeout: '60s' });
     await until(
@@ -135,7 +135,7 @@ describe('on a Redis server in trouble,', () => {
     expect(await early).toMatchObject({ message: expect.stringContaining('1 of 2 were missing in round 2') });
   });
 
-  it('who was cut off from a barrier for longer than its ttl does not pass with the others', async () => {
+  it('a party partitioned for longer than its ttl does not pass', async () => {
     const [lost, ...others] = [await replica(wire.url), await replica(server.url), await replica(server.url)];
     const options = { parties: 2, timeout: '60s' } as const;
     const wait = failure(lost.barriers.wait('phase', { ...options, ttl: '1s' }));
@@ -155,14 +155,14 @@ describe('on a Redis server in trouble,', () => {
     });
   });
 
-  it('who died at a barrier is taken off by its ttl, though the clock of the server was set back', async () => {
+  it('a crashed party expires even if the server clock was set back', async () => {
     const [one, two] = [await replica(server.url), await replica(server.url)];
     const options = { parties: 3, timeout: '60s', ttl: '1s' } as const;
     const over = new AbortController();
     const first = failure(one.barriers.wait('phase', { ...options, signal: over.signal }));
     const here = `{faults-${prefixes}:phase}:barrier:1:here`;
     await until(async () => (await server.call('EXISTS', here)) === 1, 'one');
-    // as it was written by a clock that was an hour ahead
+    // as if written while the clock was an hour ahead
     await server.call('ZADD', here, String(Date.now() + 3_600_000), 'dead');
     await server.call('PERSIST', here);
     await sleep(2_500);
@@ -172,7 +172,7 @@ describe('on a Redis server in trouble,', () => {
     await first;
   });
 
-  it('nobody waits for longer than was asked for while the server is silent', async () => {
+  it('timeouts hold while the server is unresponsive', async () => {
     const one = await replica(server.url, { callTimeout: 300 });
     await one.latches.open('import', { count: 2 });
     server.freeze();
@@ -187,12 +187,12 @@ describe('on a Redis server in trouble,', () => {
       expect(error).toMatchObject({ name: 'LockUnavailableError' });
     expect(performance.now() - startedMs).toBeLessThan(SOON_MS);
     server.thaw();
-    // carried out after all, at most once
+    // executed late, at most once
     await until(async () => (await one.latches.inspect('import').catch(() => null)) !== null, 'an answer');
     expect((await one.latches.inspect('import'))?.left).toBeGreaterThanOrEqual(1);
   });
 
-  it('a restart with its data changes nothing, and those who wait go on', async () => {
+  it('state and waiters survive a restart with persistence', async () => {
     const [one, two] = [await replica(server.url), await replica(server.url)];
     await one.latches.open('import', { count: 2 });
     await one.latches.countDown('import');
@@ -207,7 +207,7 @@ describe('on a Redis server in trouble,', () => {
     expect((await one.counters.reserve('invoice', 1_000)).first).toBeGreaterThan(before.last);
   });
 
-  it('no id is given twice when its key is deleted again and again', async () => {
+  it('ids stay unique when their key is deleted repeatedly', async () => {
     const [one, two] = [await replica(server.url), await replica(server.url)];
     const blocks: { first: bigint; last: bigint }[] = [];
     const over = new AbortController();
@@ -225,7 +225,7 @@ describe('on a Redis server in trouble,', () => {
   });
 });
 
-describe('when another Redis server takes over,', () => {
+describe('after a Redis failover,', () => {
   let world: RedisSentinelTopology;
   beforeAll(async () => {
     world = await RedisSentinelTopology.start();
@@ -233,7 +233,7 @@ describe('when another Redis server takes over,', () => {
   afterAll(() => world.stop());
   const target = () => ({ sentinels: world.sentinels, name: world.name });
 
-  it('counts go on, and so do those who wait', async () => {
+  it('counts and waits continue', async () => {
     const [one, two] = [await replica(target()), await replica(target())];
     await one.latches.open('import', { count: 20 });
     const wait = two.latches.wait('import', { timeout: '60s' });
@@ -244,14 +244,14 @@ describe('when another Redis server takes over,', () => {
       await sleep(50);
     }
     await failOver;
-    // what the old server was told last may be forgotten
+    // the latest writes may be lost
     for (let turn = 0; turn < 20; turn++) await one.latches.countDown('import', { id: String(turn) });
     await wait;
     expect(await two.barriers.wait('phase', { parties: 2, timeout: '60s' })).toEqual(await meeting);
     await world.heal();
   });
 
-  it('nobody passes a barrier for those who have passed it already, though that is forgotten', async () => {
+  it('parties that have passed a barrier do not count again if that write is lost', async () => {
     const [one, two] = [await replica(target()), await replica(target())];
     const options = { parties: 2, timeout: '60s' } as const;
     const here = `{faults-${prefixes}:phase}:barrier:1:here`;
@@ -262,7 +262,7 @@ describe('when another Redis server takes over,', () => {
       expect(await two.barriers.wait('phase', options)).toEqual({ round: 1 });
       await first;
     });
-    // there the first one still waits
+    // on that server, the first party still waits
     expect(await successor.call('ZCARD', here)).toBe(1);
     let isAlone = true;
     const second = two.barriers.wait('phase', options).then((passed) => [passed, isAlone]);
@@ -276,7 +276,7 @@ describe('when another Redis server takes over,', () => {
     await world.heal();
   });
 
-  it('no id is given twice, though the last ones are forgotten', async () => {
+  it('ids stay unique even if the latest are lost', async () => {
     const one = await replica(target(), { callTimeout: '5s' });
     const blocks = [await one.counters.reserve('invoice', 1_000)];
     await world.losingFailOver(async () => {

@@ -8,7 +8,7 @@ const PARTS = 24;
 const EVERY_MS = 40;
 const LIMIT_MS = 30_000;
 const SHORT_MS = 1_000;
-/** What answers of the server may take, and a machine with two busy cores may add. */
+/** Allows for server latency and a loaded machine. */
 const SLACK_MS = 3_000;
 
 interface Replica {
@@ -16,12 +16,12 @@ interface Replica {
   readonly latches: LatchService;
   readonly barriers: BarrierService;
   readonly counters: CounterService;
-  /** How often it came to the barrier, and passed it. */
+  /** Its barrier arrivals and passes. */
   came: number;
   passed: number;
 }
 
-/** One run: replicas count, meet and take ids while something goes wrong, and what came of it is judged. */
+/** Runs latches, barriers and ids on several instances during a fault, and checks their invariants. */
 export class LatchRun {
   private static runs = 0;
   readonly prefix = `trial-${process.pid}-${++LatchRun.runs}`;
@@ -57,9 +57,9 @@ export class LatchRun {
   }
 
   /**
-   * What has gone wrong, in sentences, when all of it has come to its end.
+   * Waits for the run to end and returns the violations.
    *
-   * @param mayForget whether the server may have lost what it was told last
+   * @param mayForget whether the server may have lost its latest writes
    */
   async judge(mayForget = false): Promise<readonly string[]> {
     const [first] = this.replicas as [Replica];
@@ -94,14 +94,14 @@ export class LatchRun {
 
   private async countAll({ latches }: Replica): Promise<void> {
     for (let part = 0; part < PARTS; part++) {
-      // before it is sent: the server may have counted it though the answer is lost
+      // recorded before sending, because the count may apply even if its response is lost
       this.counted++;
       await latches.countDown('import', { id: String(part) });
       await sleep(EVERY_MS);
     }
   }
 
-  /** As the manual says for a fail-over: it does no harm. */
+  /** Idempotent, and the documented recovery after a failover. */
   private async countAgain({ latches }: Replica): Promise<void> {
     await until(() => this.counted === PARTS, 'all parts are counted', LIMIT_MS);
     await latches.open('import', { count: PARTS });
@@ -120,7 +120,7 @@ export class LatchRun {
     }
   }
 
-  /** Round after round, whatever becomes of one. */
+  /** Continues with the next round after any result. */
   private async meet(me: Replica): Promise<void> {
     const { signal } = this.end;
     while (!signal.aborted) {

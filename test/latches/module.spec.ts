@@ -34,7 +34,7 @@ class Import {
 }
 
 describe('LatchModule', () => {
-  it('gives its services to every module, on the server of the locks', async () => {
+  it('provides its services globally, on the lock server', async () => {
     const backend = memory();
     const imports = [LockModule.forRoot({ backend }), LatchModule.forRoot()];
     const [one, two] = [
@@ -49,7 +49,7 @@ describe('LatchModule', () => {
     expect(await counters.next('invoice')).toBeLessThan(await two.get(CounterService).next('invoice'));
   });
 
-  it('belongs to the lock service that is named', async () => {
+  it('uses the named lock service', async () => {
     @Injectable()
     class Far {
       constructor(@Inject(latchServiceToken('far')) readonly latches: LatchService) {}
@@ -67,13 +67,13 @@ describe('LatchModule', () => {
     expect(await app.get(Import).latches.inspect('import')).toBeNull();
   });
 
-  it('works with the locks of tests', async () => {
+  it('works with the testing module', async () => {
     const app = await boot({ imports: [LockTestingModule.passThrough(), LatchModule.forRoot()] });
     await app.get(LatchService).open('import', { count: 1 });
     expect(await app.get(LatchService).countDown('import')).toBe(0);
   });
 
-  it('refuses to start on a server that keeps no latches, in a sentence', async () => {
+  it('fails startup on a backend without latches', async () => {
     Logger.overrideLogger(false);
     const backend: LockBackend = Object.assign(Object.create(memory()) as LockBackend, { link: undefined });
     const app = await Test.createTestingModule({
@@ -88,11 +88,11 @@ describe('LatchModule', () => {
     await app.close();
   });
 
-  it('refuses what it does not know', () => {
+  it('rejects unknown options', () => {
     expect(() => LatchModule.forRoot({ name: 'far' } as never)).toThrow(/^There is no option "name" of/);
   });
 
-  it('leaves no timer behind, whoever waited', async () => {
+  it('leaves no timers after waits', async () => {
     const clock = new ManualClock();
     const app = await boot({
       imports: [LockModule.forRoot({ clock }), LatchModule.forRoot()],

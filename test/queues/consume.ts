@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { QueueService } from '../../lib/queues/queue.service.js';
 
-/** What a consumer did with message `data`; times are of `process.hrtime`, one clock for the whole machine. */
+/** An action of a consumer on message `data`. Times use `process.hrtime`, which all processes share. */
 export interface ConsumerEvent {
   readonly what: 'took' | 'acked' | 'refused' | 'unsure' | 'waited';
   readonly data: number;
   readonly atMs: number;
-  /** Of a wait: by how much it was too long. */
+  /** How far a wait overran its timeout. */
   readonly overMs?: number;
 }
 
@@ -22,7 +22,7 @@ export function nowMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** Takes and acknowledges one message after another, and tells of it. */
+/** Receives and acknowledges messages in a loop, and reports each action. */
 export async function consume(
   queues: QueueService,
   queue: string,
@@ -38,7 +38,7 @@ export async function consume(
     const overMs = nowMs() - startMs - WAIT_MS;
     if (!message) {
       report({ what: 'waited', data: -1, atMs: nowMs(), overMs });
-      // without a connection it says so at once
+      // fails immediately while disconnected
       if (message === undefined) await sleep(20);
       continue;
     }

@@ -29,7 +29,7 @@ class Mails {
 const imports = [QueueModule.forRoot({ queues: { mail: { maxDeliveries: 2 } } })];
 
 describe('@Consumes', () => {
-  it('works on as many messages at a time as it says, and is done with each that returns', async () => {
+  it('respects concurrency and acknowledges a message when its handler returns', async () => {
     const { app, clock } = await guardedApp({ imports, providers: [Mails] });
     const [queues, mails] = [app.get(QueueService), app.get(Mails)];
     const gate = new Gate();
@@ -47,7 +47,7 @@ describe('@Consumes', () => {
     expect(await queues.inspect('mail')).toMatchObject({ waiting: 0, inFlight: 0 });
   });
 
-  it('tries what throws again after a pause, and then it is a dead letter', async () => {
+  it('retries a failed message after a delay, then dead-letters it', async () => {
     const { app, clock } = await guardedApp({ imports, providers: [Mails] });
     const [queues, mails] = [app.get(QueueService), app.get(Mails)];
     await queues.push('mail', 'bad');
@@ -60,7 +60,7 @@ describe('@Consumes', () => {
     expect(await queues.inspect('mail')).toMatchObject({ waiting: 0, delayed: 0, inFlight: 0, dead: 1 });
   });
 
-  it('takes nothing more when the application closes, and lets what runs come to its end', async () => {
+  it('stops receiving at shutdown and lets running handlers finish', async () => {
     const { app, clock } = await guardedApp({ imports, providers: [Mails] });
     const [queues, mails] = [app.get(QueueService), app.get(Mails)];
     const gate = new Gate();
@@ -82,7 +82,7 @@ describe('@Consumes', () => {
     );
   });
 
-  /** One message whose way from the server ends when the gate opens. */
+  /** Delays one delivery until the gate opens. */
   async function withLateMessage() {
     const gate = new Gate();
     const take = QueueService.prototype.take;
@@ -102,7 +102,7 @@ describe('@Consumes', () => {
     return { ...started, gate, message: late[0]!, mails: started.app.get(Mails) };
   }
 
-  it('does not begin with a message that stopped being its own on the way [8]', async () => {
+  it('does not handle a message that was lost in transit [8]', async () => {
     const { app, clock, gate, message, mails } = await withLateMessage();
     clock.skip(60_000);
     await clock.advance(5_000);
@@ -113,7 +113,7 @@ describe('@Consumes', () => {
     await app.close();
   });
 
-  it('hands back what comes when the application closes, and does not begin with it [7]', async () => {
+  it('returns a message that arrives during shutdown without handling it [7]', async () => {
     const { app, clock, gate, message, mails } = await withLateMessage();
     const requeue = jest.spyOn(message, 'requeue');
     await app.get(LockService).onModuleDestroy();
@@ -123,7 +123,7 @@ describe('@Consumes', () => {
     expect(await app.get(QueueService).take('mail', { wait: 0 })).toMatchObject({ data: '1', deliveries: 1 });
   });
 
-  it('is refused on what is no method, and with options that there are not', () => {
+  it('rejects invalid targets and options', () => {
     const on = (decorate: () => MethodDecorator) => () => {
       class Wrong {
         send(): void {}
@@ -140,7 +140,7 @@ describe('@Consumes', () => {
 });
 
 describe('QueueModule', () => {
-  it('refuses wrong settings at once', () => {
+  it('rejects invalid settings synchronously', () => {
     expect(() => QueueModule.forRoot({ visibility: 0 })).toThrow('visibility is 0');
     expect(() => QueueModule.forRoot({ queues: { mail: { order: 'up' as 'fifo' } } })).toThrow(
       'order is "up"',
@@ -150,7 +150,7 @@ describe('QueueModule', () => {
     );
   });
 
-  it('refuses a backend without queues at the start, in a sentence', async () => {
+  it('fails startup on a backend without queues', async () => {
     const backend: LockBackend = Object.assign(memory(), { link: undefined });
     const module = Test.createTestingModule({
       imports: [LockModule.forRoot({ backend }), QueueModule.forRoot()],

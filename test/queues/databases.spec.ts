@@ -11,7 +11,7 @@ import { AS_MYSQL } from '../support/servers/mysql-by-url.js';
 import { ASKING, PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
-// what goes wrong here goes wrong on purpose
+// the logged failures are intentional
 Logger.overrideLogger(false);
 
 interface Database {
@@ -49,13 +49,13 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
   });
   afterAll(() => server.stop());
 
-  it('have their tables and routines made by the first of many who start at the same time', async () => {
+  it('create their tables and routines when many instances start concurrently', async () => {
     const replicas = await Promise.all(Array.from({ length: 6 }, () => replica(backend(server.url))));
     await Promise.all(replicas.map((queues, data) => queues.push('start', data)));
     expect(await replicas[0]?.inspect('start')).toMatchObject({ waiting: 6 });
   });
 
-  it('say all that is to run when their tables are missing and are not to be made', async () => {
+  it('print the DDL if their tables are missing and may not be created', async () => {
     const locks = new LockService(backend(server.url, { name: 'migrated' }));
     await locks.start();
     await locks.stop();
@@ -63,7 +63,7 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
       replica(backend(server.url, { name: 'migrated', create: false })),
     )) as Error;
     const [, script = ''] = /If a table or routine is missing, run this: (.*)$/s.exec(message) ?? [];
-    // as the command line clients take it
+    // in the syntax of the command-line clients
     const statements = script.includes('DELIMITER')
       ? script.replace(/DELIMITER \S+/g, '').split('//')
       : [script];
@@ -73,7 +73,7 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
     expect((await queues.take('mail'))?.data).toBe(1);
   });
 
-  it('go on when somebody has removed their rows by hand', async () => {
+  it('keep working after their rows are deleted manually', async () => {
     const queues = await replica(backend(server.url));
     await queues.pushAll(
       'wiped',
@@ -86,7 +86,7 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
     expect((await queues.take('wiped', { wait: '5s' }))?.data).toBe(4);
   });
 
-  it('forget what nobody can mean any more', async () => {
+  it('delete expired metadata', async () => {
     const queues = await replica(backend(server.url));
     await queues.push('swept', 1, { dedupe: { id: 'x' } });
     await server.query(`UPDATE interlock_queue_note_v1 SET until = 5 WHERE name LIKE '%:swept o%'`);
@@ -96,7 +96,7 @@ describe.each(DATABASES)('queues on $name', ({ start, backend }) => {
     ).toEqual([]);
   });
 
-  it('are there after a restart of the server, and so is who has what', async () => {
+  it('keep messages and deliveries across a server restart', async () => {
     const queues = await replica(backend(server.url));
     await queues.pushAll('durable', [{ data: 1 }, { data: 2 }]);
     const message = await queues.take('durable');
@@ -115,7 +115,7 @@ describe('a long queue on PostgreSQL', () => {
   });
   afterAll(() => server.stop());
 
-  /** How many entries of indexes were read until now: a connection tells of it at its end. */
+  /** The number of index entries read so far. A connection flushes its statistics when it closes. */
   const entriesRead = async (): Promise<number> => {
     await closeAll();
     const others = `SELECT FROM pg_stat_activity WHERE application_name <> '${ASKING}' AND application_name <> 'report' AND backend_type = 'client backend'`;
@@ -126,7 +126,7 @@ describe('a long queue on PostgreSQL', () => {
     return Number(row?.['entries']);
   };
 
-  it('is read from its head, though a report keeps all that has left', async () => {
+  it('is read from its head while a long transaction retains dead rows', async () => {
     const queues = await replica(postgres(server.url));
     const report = new pg.Client({ connectionString: server.url, application_name: 'report' });
     await report.connect();
@@ -147,7 +147,7 @@ describe('a long queue on PostgreSQL', () => {
       const others = await replica(postgres(server.url));
       for (let time = 0; time < 20; time++) expect(await (await others.take('long'))?.ack()).toBe(true);
       const each = ((await entriesRead()) - before) / 20;
-      // from the first on it were 4,000 for each that is taken
+      // scanning from the start would read 4,000 entries per message
       expect(each).toBeGreaterThan(1);
       expect(each).toBeLessThan(200);
     } finally {

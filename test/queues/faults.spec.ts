@@ -12,10 +12,12 @@ import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { MysqlProxyConnection, PostgresProxyConnection } from '../support/network/sql-protocol.js';
 import { FaultProxy, type CommandFilter, type ProxyProtocol } from '../support/network/fault-proxy.js';
-import { FaultRun, nowMs, VISIBILITY_MS } from './fault-rig.js';
+import { FaultRun, nowMs, VISIBILITY_MS } from './fault-run.js';
 import { IS_SAMPLED } from '../support/variants.js';
 
-/** How often each fault is tried; `QUEUE_FAULT_RUNS=25 node scripts/test.mjs test/queues/faults.spec.ts` for a verdict. */
+/**
+ * Repetitions per fault. For a thorough run: `QUEUE_FAULT_RUNS=25 node scripts/test.mjs test/queues/faults.spec.ts`.
+ */
 const RUNS = Number(process.env['QUEUE_FAULT_RUNS'] ?? (IS_SAMPLED ? 1 : 2));
 const CHILD = 'test/queues/queue-child';
 const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
@@ -29,15 +31,15 @@ interface Server {
   stop(): Promise<void>;
 }
 
-/** A server that keeps what it has confirmed, and how it is reached. */
+/** A durable server and its clients. */
 interface FaultTarget {
   readonly name: string;
   readonly start: () => Promise<Server>;
   readonly create: (url: string) => LockBackend;
-  /** For a process of its own. */
+  /** For a child process. */
   readonly target: (url: string) => object;
   readonly line?: ProxyProtocol;
-  /** The calls that are steps on queues. */
+  /** Matches queue operations. */
   readonly steps: CommandFilter;
 }
 
@@ -82,7 +84,7 @@ async function runScenario(
   }
 }
 
-describe.each(TARGETS)('queues in trouble on $name', ({ start, create, target, line, steps }) => {
+describe.each(TARGETS)('queues under faults on $name', ({ start, create, target, line, steps }) => {
   let library: CompiledLibrary;
   let server: Server;
   beforeAll(async () => {
@@ -111,7 +113,7 @@ describe.each(TARGETS)('queues in trouble on $name', ({ start, create, target, l
     });
   });
 
-  it.each(runs)('a consumer is frozen past its time, and goes on (%i)', async () => {
+  it.each(runs)('a consumer is paused beyond its visibility timeout, then resumes (%i)', async () => {
     await runScenario(onServer, async (run) => {
       const { child, works } = await run.victim(library.pathOf(CHILD), target(server.url), 300);
       run.push();
@@ -125,7 +127,7 @@ describe.each(TARGETS)('queues in trouble on $name', ({ start, create, target, l
     });
   });
 
-  it.each(runs)('the server is killed, and comes back with its data (%i)', async () => {
+  it.each(runs)('the server is killed and restarts with its data (%i)', async () => {
     await runScenario(onServer, async (run) => {
       run.push();
       await sleep(300 + Math.random() * 200);

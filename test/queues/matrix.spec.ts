@@ -4,13 +4,13 @@ import { expect, it } from '@jest/globals';
 import { KINDS } from '../../lib/queues/queue-runtime.js';
 import { REDIS_WORLDS } from './worlds.js';
 
-it.each(KINDS)('the contract of queues is run on %s, and what callers see as well', (kind) => {
+it.each(KINDS)('the store and service suites run on %s', (kind) => {
   const code = readFileSync(join(import.meta.dirname, `${kind}.spec.ts`), 'utf8');
   expect(code).toMatch(/^ *describeQueueStore\(/m);
   expect(code).toMatch(/^ *describeQueues\(/m);
 });
 
-it('the contract of queues is run on all kinds of Redis', () => {
+it('the suites run on every Redis topology', () => {
   expect(REDIS_WORLDS.map(({ where }) => where)).toEqual([
     'a Redis server',
     'the primary that Sentinels name',
@@ -21,7 +21,7 @@ it('the contract of queues is run on all kinds of Redis', () => {
   expect(code).toMatch(/^describe\.each\(variants\(REDIS_WORLDS\)\)\('/m);
 });
 
-it('the contract of queues is run on MariaDB, and on MySQL where there is one', () => {
+it('the suites run on MariaDB, and on MySQL if available', () => {
   const code = readFileSync(join(import.meta.dirname, 'mysql.spec.ts'), 'utf8');
   expect(code).toMatch(/^describe\.each\(MYSQL_WORLDS\)\('/m);
 });

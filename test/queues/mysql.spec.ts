@@ -10,7 +10,7 @@ import { describeQueueStore } from './store-suite.js';
 
 const wait = (ms: number): Promise<void> => sleep(ms);
 
-describe.each(MYSQL_FLAVORS)('a server of $name', ({ name, start }) => {
+describe.each(MYSQL_FLAVORS)('a $name server', ({ name, start }) => {
   let trial: MysqlFixture;
   let client: Client;
   beforeAll(async () => {

@@ -14,14 +14,14 @@ export interface QueuesSuiteOptions {
   close?(): Promise<void>;
   /** Another client of the same server. */
   create(): LockBackend;
-  /** How a process of its own reaches the server: the argument of its `redis()`. */
+  /** The argument of `redis()` in a child process. */
   readonly target?: () => object;
-  /** Where time is moved by hand. */
+  /** Set if the test controls time. */
   readonly clock?: Clock;
   wait(ms: number): Promise<void>;
 }
 
-/** What a busy machine may add. */
+/** Slack for a loaded machine. */
 const SLACK_MS = 400;
 const SHORT_MS = 600;
 const CHILD = 'test/queues/queue-child';
@@ -30,7 +30,7 @@ interface Mail {
   readonly to: string;
 }
 
-/** What callers see of queues, the same on every backend. */
+/** The contract of `QueueService` on every backend. */
 export function describeQueues(name: string, options: QueuesSuiteOptions): void {
   describe(`QueueService on ${name}`, () => {
     const services: { readonly locks: LockService; readonly queues: QueueService }[] = [];
@@ -49,7 +49,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       await queues.onModuleInit();
       return queues;
     };
-    /** What it comes to, though its end needs time to pass. */
+    /** Awaits a result that needs the clock to advance. */
     const during = async <T>(work: Promise<T>, stepMs = 20): Promise<T> => {
       const over = work.then(
         () => true,
@@ -75,7 +75,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       }
     });
 
-    it('hands a message from one process to another, and is done with it at its ack', async () => {
+    it('delivers a message between processes and deletes it on ack', async () => {
       const pushed = await a.push(queue, { to: 'anna' }, { key: 'anna ä|{}' });
       expect(pushed).toEqual({ id: expect.any(String), duplicate: false });
       const message = await b.take<Mail>(queue);
@@ -90,7 +90,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await a.inspect(queue)).toEqual({ waiting: 0, delayed: 0, inFlight: 0, dead: 0, paused: false });
     });
 
-    it('takes any JSON value, and says what is wrong with any other', async () => {
+    it('accepts any JSON value and rejects others with a descriptive error', async () => {
       const values = [null, 0, '', false, [1, { ä: '\u2028' }], 'x'.repeat(100_000)];
       await a.pushAll(
         queue,
@@ -119,7 +119,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       );
     });
 
-    it('wakes who waits for a message, and gives it to one alone', async () => {
+    it('wakes a waiter and delivers the message only once', async () => {
       const waiting = [a, b, b].map((queues) => queues.take(queue, { wait: '5s' }));
       await options.wait(50);
       await a.push(queue, 1);
@@ -130,7 +130,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(new Set(all.map((message) => message?.data))).toEqual(new Set([1, 2, 3]));
     });
 
-    it('waits side by side for those who want a message for different times', async () => {
+    it('serves concurrent waits with different visibility timeouts', async () => {
       const waiting = (['10s', '20s', '30s'] as const).map((visibility) =>
         a.take(queue, { wait: '5s', visibility }),
       );
@@ -140,7 +140,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(new Set(messages.map((message) => message?.data))).toEqual(new Set([1, 2, 3]));
     });
 
-    it('keeps the wait, and leaves nothing behind of those who give up', async () => {
+    it('respects the wait and cleans up after cancelled waiters', async () => {
       const startMs = now();
       expect(await during(a.take(queue, { wait: 300 }))).toBeNull();
       expect(now() - startMs).toBeGreaterThanOrEqual(299);
@@ -152,14 +152,14 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       controller.abort(new Error('enough'));
       await expect(aborted).rejects.toThrow('enough');
       await expect(a.take(queue, { signal: controller.signal })).rejects.toThrow('enough');
-      // the hint to who has gone does not end there
+      // a notification to a departed waiter is forwarded
       const other = b.take(queue, { wait: '4s' });
       await options.wait(30);
       await a.push(queue, 1);
       expect((await during(other))?.deliveries).toBe(1);
     });
 
-    it('keeps a message from others for as long as somebody works on it', async () => {
+    it('keeps a message hidden while it is being processed', async () => {
       await a.push(queue, 1);
       const message = await a.take(queue, { visibility: SHORT_MS });
       await options.wait(3 * SHORT_MS);
@@ -169,7 +169,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await message?.ack()).toBe(true);
     });
 
-    it('tells a consumer whose time is over, and gives the message to somebody who waits', async () => {
+    it('aborts an expired delivery and redelivers the message to a waiter', async () => {
       await a.push(queue, 1);
       const late = await a.take(queue, { visibility: SHORT_MS, renew: false });
       const startMs = now();
@@ -187,7 +187,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await next?.ack()).toBe(true);
     });
 
-    it('gives back what a scope leaves without a word', async () => {
+    it('returns an unsettled message on disposal', async () => {
       await a.push(queue, 1);
       await (async () => {
         await using message = await a.take(queue);
@@ -196,7 +196,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await b.take(queue)).toMatchObject({ deliveries: 2 });
     });
 
-    it('tries again later, and buries what is rejected', async () => {
+    it('redelivers after a nack delay and dead-letters a rejected message', async () => {
       await a.push(queue, 1);
       await (await a.take(queue))?.nack({ delay: 300 });
       expect(await b.take(queue)).toBeNull();
@@ -205,7 +205,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await a.take(`${queue}:dead`)).toMatchObject({ data: 1, death: { reason: 'no such address' } });
     });
 
-    it('removes a message before it is worked on, for who asks for that', async () => {
+    it('pop() deletes the message on delivery (at most once)', async () => {
       await a.push(queue, null, { key: 'k' });
       expect(await b.pop(queue)).toEqual({ id: expect.any(String), data: null, key: 'k' });
       expect(await a.pop(queue)).toBeNull();
@@ -214,7 +214,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
 
     const { target } = options;
     if (target) {
-      it('gives nobody a delayed message early whose clock is ahead [20]', async () => {
+      it('does not deliver a delayed message early to a client whose clock is ahead [20]', async () => {
         const ahead: Clock = {
           now: () => systemClock.now() + 300_000,
           setTimer: (callback, delayMs, background) => systemClock.setTimer(callback, delayMs, background),
@@ -227,7 +227,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
         expect(now() - startMs).toBeGreaterThan(SHORT_MS - 20);
       });
 
-      it('gives each message to one of several processes', async () => {
+      it('delivers each message to one of several processes', async () => {
         await using library = await CompiledLibrary.make(CHILD);
         const told: ConsumerEvent[] = [];
         const children = [1, 2, 3].map(() => {
@@ -251,18 +251,18 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
         expect(told.filter(({ what }) => what === 'took')).toHaveLength(300);
       });
     } else {
-      it('has no other processes: its server is inside this one', async () => {
+      it('runs its server in this process', async () => {
         expect(options.create().traits.remote).toBe(false);
       });
     }
 
-    it('names the first of two with the same id', async () => {
+    it('returns the original id for a duplicate', async () => {
       const dedupe = { id: 'welcome anna', ttl: '5m' } as const;
       const first = await a.push(queue, 1, { dedupe });
       expect(await b.push(queue, 2, { dedupe })).toEqual({ id: first.id, duplicate: true });
     });
 
-    it('refuses what has no room in a sentence, and nothing of a batch is added', async () => {
+    it('rejects a whole batch that exceeds maxLength', async () => {
       const small = await open({ queues: { [queue]: { maxLength: 2 } } });
       const full = await small
         .pushAll(
@@ -275,7 +275,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect(await a.inspect(queue)).toMatchObject({ waiting: 0 });
     });
 
-    it('gives out nothing while it is paused, also to who waited before, and goes on after it', async () => {
+    it('delivers nothing while paused, even to earlier waiters, and then resumes', async () => {
       const waiting = b.take(queue, { wait: '10s' });
       await options.wait(30);
       await a.pause(queue);
@@ -286,7 +286,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       expect((await during(waiting))?.data).toBe(1);
     });
 
-    it('empties a queue, and puts dead letters back, in parts', async () => {
+    it('purges and redrives in batches', async () => {
       const many = Array.from({ length: 450 }, (_, data) => ({ data }));
       expect(await a.pushAll(queue, many)).toHaveLength(450);
       for (const message of await b.takeMany(queue, { max: 3 })) await message.reject();
@@ -302,7 +302,7 @@ export function describeQueues(name: string, options: QueuesSuiteOptions): void 
       );
     });
 
-    it('keeps the order of many pushes and takes side by side, and gives out each message once', async () => {
+    it('delivers each message once and in order under concurrent pushes and takes', async () => {
       const taken: number[] = [];
       const push = Array.from({ length: 300 }, (_, data) => a.push(queue, data));
       const take = async (queues: QueueService): Promise<void> => {

@@ -28,7 +28,7 @@ describe.each(variants(REDIS_WORLDS))('$where', ({ where, start }) => {
       return createQueueStore(link, 'suite', ear);
     },
     wait,
-    // nor is it in a cluster, whose nodes would pass each message on to each other
+    // no direct delivery in a cluster, which would broadcast each message to all nodes
     hands: where !== 'a Redis cluster',
   });
 

@@ -19,17 +19,17 @@ export interface StoreSuiteOptions {
   create(ear: QueueListener): Promise<QueueStore>;
   /** Lets time pass. */
   wait(ms: number): Promise<void>;
-  /** The server tells nobody, so those who wait are told to ask again soon. */
+  /** The server sends no notifications, so waiters poll frequently. */
   readonly polls?: boolean;
-  /** A message may come with the hint. */
+  /** The store supports direct delivery. */
   readonly hands?: boolean;
 }
 
-/** What a message is kept for in these tests; a busy machine may be late by a part of that. */
+/** The visibility timeout in these tests; a loaded machine may use up part of it. */
 const SHORT_MS = 300;
 const LONG_MS = 60_000;
 
-/** A process: its store, its steps, and what it was told. */
+/** Simulates a process: its store, request numbers and received notifications. */
 export class Peer {
   private static made = 0;
   readonly woken: string[] = [];
@@ -99,7 +99,7 @@ export class Peer {
   }
 }
 
-/** The contract of a `QueueStore`, as its documentation has it. */
+/** The documented contract of `QueueStore`. */
 export function describeQueueStore(name: string, options: StoreSuiteOptions): void {
   describe(`queues on ${name}`, () => {
     let queue = '';
@@ -123,19 +123,19 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       [a, b] = [await peer(), await peer()];
     });
 
-    it('gives out what was pushed, once, first in first out', async () => {
+    it('delivers each message once, in FIFO order', async () => {
       for (const data of ['1', '2', '3']) await a.push(data);
       expect(await b.data(2)).toBe('12');
       expect(await a.data()).toBe('3');
       expect(await a.data()).toBe('');
     });
 
-    it('gives out the newest first, when that is its rule', async () => {
+    it('delivers the newest first in a LIFO queue', async () => {
       for (const data of ['1', '2', '3']) await a.push(data, {}, { newestFirst: true });
       expect(await b.data()).toBe('321');
     });
 
-    it('gives out what is urgent first, also when it comes back [19]', async () => {
+    it('delivers by priority, also on redelivery [19]', async () => {
       await a.push('1');
       await a.push('2', { priority: 1 });
       await a.push('3', { priority: -1 });
@@ -145,7 +145,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('312');
     });
 
-    it('gives a frozen consumer’s message to another, and refuses all that comes of the late one [1]', async () => {
+    it('redelivers the message of a paused consumer and refuses its stale operations [1]', async () => {
       await a.push('1');
       const late = await a.take(SHORT_MS);
       await options.wait(SHORT_MS + 50);
@@ -156,18 +156,18 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
         expect(await a.end(late, action)).toBe(false);
       expect(await a.keep(late!, LONG_MS)).toBe('gone');
       expect(await a.take()).toBeUndefined();
-      // the late one has not changed its time either
+      // the stale renewal has not changed the timeout either
       await options.wait(2 * SHORT_MS + 50);
       expect(await a.take()).toMatchObject({ id: late?.id, deliveries: 3 });
       expect(await b.end(next)).toBe(false);
     });
 
-    it('accepts a late ack, and a late extension, when nobody else has begun [2]', async () => {
+    it('accepts a late ack or renewal until the message is redelivered [2]', async () => {
       await a.push('1');
       await a.push('2');
       const [first, second] = [await a.take(SHORT_MS), await a.take(SHORT_MS)];
       await options.wait(SHORT_MS + 50);
-      // whoever takes another one puts them back
+      // receiving another message requeues them
       await a.push('0', { priority: -1 });
       const urgent = await b.take();
       expect(urgent?.data).toBe('0');
@@ -179,7 +179,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0 });
     });
 
-    it('accepts the late ack of a last delivery, when nobody has asked for a message since', async () => {
+    it('accepts a late ack of the last delivery if nothing was received since', async () => {
       await a.push('1');
       const last = await a.take(SHORT_MS, { maxDeliveries: 1 });
       await options.wait(SHORT_MS + 50);
@@ -188,7 +188,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0, dead: 0 });
     });
 
-    it('answers a step that comes again as it did, and refuses one that comes too late [3, 4]', async () => {
+    it('replays the response to a repeated request and refuses an older one [3, 4]', async () => {
       const pushed = a.mark();
       const batch = [a.arrival('1'), a.arrival('2', { dedupe: { id: 'x', ttlMs: LONG_MS } })];
       const push = () => a.store.push(pushed, a.rules(), [batch]);
@@ -212,7 +212,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('2');
     });
 
-    it('sets the time of a delivery from now on, also to less [5]', async () => {
+    it('restarts the visibility timeout on renewal, and can shorten it [5]', async () => {
       await a.push('1');
       const delivery = await a.take(LONG_MS);
       expect(await a.keep(delivery!, SHORT_MS)).toBe('renewed');
@@ -221,7 +221,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.take()).toMatchObject({ data: '1' });
     });
 
-    it('buries what fails in its last delivery, also when its consumer dies, and frees its key [6, 11]', async () => {
+    it('dead-letters a failed or expired last delivery and unblocks its key [6, 11]', async () => {
       await a.push('1', { key: 'k' });
       await a.push('2', { key: 'k' });
       const rules = { maxDeliveries: 2 };
@@ -242,7 +242,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(dead?.death?.agoMs).toBeLessThan(LONG_MS);
     });
 
-    it('buries what its consumer rejects, with the reason', async () => {
+    it('dead-letters a rejected message with its reason', async () => {
       await a.push('1');
       expect(await b.end(await b.take(), 'bury', { reason: 'no such, address | é' })).toBe(true);
       expect(await b.take()).toBeUndefined();
@@ -250,7 +250,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(dead?.death).toMatchObject({ reason: 'no such, address | é', deliveries: 1 });
     });
 
-    it('counts no delivery that nobody began with, and puts it where it was [7]', async () => {
+    it('restores the position of a returned message without counting the delivery [7]', async () => {
       for (const data of ['1', '2', '3']) await a.push(data);
       const first = await b.take();
       expect(await b.end(first, 'return')).toBe(true);
@@ -259,7 +259,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(taken.map(({ data, deliveries }) => `${data}:${deliveries}`)).toEqual(['1:1', '2:1', '3:1']);
     });
 
-    it('ends each of a batch by itself [8]', async () => {
+    it('settles the messages of a batch individually [8]', async () => {
       for (const data of ['1', '2', '3']) await a.push(data);
       const { taken } = await b.serve({ take: 3 });
       const settlements = taken.map(({ id, fence, data }): Settlement => {
@@ -270,7 +270,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(served.taken).toMatchObject([{ data: '2', deliveries: 2 }]);
     });
 
-    it('holds back the others of a key while one of them is tried again later, and no other key [9]', async () => {
+    it('blocks only its own key during a delayed retry [9]', async () => {
       for (const data of ['A', 'B']) await a.push(data, { key: 'k' });
       await a.push('x', { key: 'other' });
       await a.push('y');
@@ -284,7 +284,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('B');
     });
 
-    it('lets a delayed message take its place when it is due, and be in nobody’s way until then [10]', async () => {
+    it('enqueues a delayed message when it is due, and blocks nothing until then [10]', async () => {
       await a.push('1', { key: 'k', delayMs: SHORT_MS });
       await a.push('2', { key: 'k' });
       const second = await b.take();
@@ -299,7 +299,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('3');
     });
 
-    it('keeps a dead letter where it is when there is no room for more, out of sight [12]', async () => {
+    it('keeps a message hidden while the dead-letter queue is full [12]', async () => {
       const rules = { maxDeliveries: 1, maxDead: 1 };
       for (const data of ['1', '2']) await a.push(data);
       for (let time = 0; time < 2; time++) await b.take(SHORT_MS, rules);
@@ -308,7 +308,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 1, dead: 1 });
     });
 
-    it('redrives a dead letter with a fresh count, whatever its marks say [13]', async () => {
+    it('redrives a dead letter with a fresh count, regardless of its push options [13]', async () => {
       const dedupe = { id: 'once', ttlMs: LONG_MS };
       await a.push('1', { dedupe, key: 'k' });
       await a.push('2', { key: 'k' });
@@ -321,7 +321,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ dead: 0 });
     });
 
-    it('names the first of two with the same id, whatever has become of that one [14]', async () => {
+    it('returns the original id for a duplicate, even after the original is consumed [14]', async () => {
       const dedupe = { id: 'x', ttlMs: 4 * SHORT_MS };
       const again = async () => (await a.store.push(a.mark(), a.rules(), [[a.arrival('2', { dedupe })]]))[0];
       const first = await a.push('1', { dedupe });
@@ -336,7 +336,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await again()).toMatchObject([{ duplicate: false }]);
     });
 
-    it('names the first of two with the same id while that one is delayed, or dead [14]', async () => {
+    it('returns the original id for a duplicate of a delayed or dead message [14]', async () => {
       for (const given of [{ delayMs: LONG_MS }, {}]) {
         const dedupe = { id: JSON.stringify(given), ttlMs: LONG_MS };
         const first = await a.push('1', { dedupe, ...given });
@@ -346,7 +346,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await a.store.count(queue)).toMatchObject({ waiting: 0, delayed: 1, dead: 1 });
     });
 
-    it('keeps a dead letter for its time from when it died, however old it was [13]', async () => {
+    it('counts retention from the time of dead-lettering [13]', async () => {
       const rules = { keepDeadMs: 4 * SHORT_MS };
       const buryOne = async (): Promise<void> => {
         const { id, fence } = (await b.take(LONG_MS, rules))!;
@@ -360,7 +360,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('2');
     });
 
-    it('refuses what has no room, as a whole, and never what comes back [16, 17]', async () => {
+    it('applies maxLength to whole batches and never to redeliveries [16, 17]', async () => {
       const rules = { maxLength: 2 };
       const batch = ['1', '2', '3'].map((data) => a.arrival(data));
       const few = batch.slice(0, 2);
@@ -375,7 +375,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('12');
     });
 
-    it('gives out nothing while it is paused, and lets what is in flight end [18]', async () => {
+    it('delivers nothing while paused, but accepts settlements [18]', async () => {
       for (const data of ['1', '2']) await a.push(data);
       const first = await b.take();
       await a.store.pause(queue, true);
@@ -393,7 +393,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect(await b.data()).toBe('2');
     });
 
-    it('buries what nobody began with in time, and lets go on what somebody did [21]', async () => {
+    it('dead-letters a message at its TTL only if it was never delivered [21]', async () => {
       for (const data of ['1', '2']) await a.push(data, { ttlMs: SHORT_MS });
       const begun = await b.take();
       await options.wait(SHORT_MS + 50);
@@ -403,20 +403,20 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
     });
 
     if (options.polls) {
-      it('has those who wait ask again soon, and then more and more seldom', async () => {
+      it('makes waiters poll with backoff', async () => {
         const times: number[] = [];
         for (let time = 0; time < 20; time++) times.push((await b.serve({ take: 1, waits: true })).nextMs);
         expect(times[0]).toBeLessThanOrEqual(20);
         expect(times).toEqual(times.toSorted((one, other) => one - other));
         expect(times.at(-1)).toBeGreaterThan(100);
         expect(times.at(-1)).toBeLessThanOrEqual(250);
-        // at least those of the same process hear of it at once
+        // waiters in the same process are still notified immediately
         await b.push('1');
         expect(b.woken).toEqual([queue]);
         expect((await b.serve({ take: 2, waits: true })).nextMs).toBeLessThanOrEqual(20);
       });
     } else {
-      it('wakes one who waits for each push, and the next when something is left', async () => {
+      it('wakes one waiter per push, and the next if messages remain', async () => {
         const c = await peer();
         for (const each of [b, c])
           expect(await each.serve({ take: 1, waits: true })).toMatchObject({ taken: [] });
@@ -428,7 +428,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
         expect([b.woken, c.woken]).toEqual([[queue], [queue]]);
       });
 
-      it('tells who waits when the next message may come, and reminds who would look too late', async () => {
+      it('reports when the next message is due, and wakes a waiter that would poll too late', async () => {
         expect(await b.serve({ take: 1, waits: true })).toMatchObject({ nextMs: Infinity });
         await a.push('1', { delayMs: SHORT_MS });
         await options.wait(20);
@@ -442,7 +442,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       });
     }
 
-    // the push of somebody whom the server knows goes a shorter way
+    // covers pushes from a sender that the server already knows
     for (const isKnown of options.hands ? [false, true] : [])
       describe(isKnown ? 'after other pushes' : 'at the first push', () => {
         beforeEach(async () => {
@@ -457,7 +457,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           return handed[0]!;
         };
 
-        it('hands a message to who waits, as if he had taken it', async () => {
+        it('delivers a message directly to a waiter', async () => {
           await b.serve(WAITS);
           const id = await a.push('1', { metadata: 'trace' });
           const delivery = await handedTo(b);
@@ -470,7 +470,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect(await a.store.count(queue)).toMatchObject({ waiting: 0, inFlight: 0 });
         });
 
-        it('brings what was handed over and has not arrived with the next answer, for its whole time', async () => {
+        it('repeats a lost direct delivery in the next response, with a full timeout', async () => {
           const { lastFence } = await b.serve({ ...WAITS, visibilityMs: 2 * SHORT_MS });
           await a.push('1');
           const lost = await handedTo(b);
@@ -486,7 +486,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect((await b.serve({ take: 1, seenFence: lastFence! })).taken).toEqual([]);
         });
 
-        it('brings what was handed over behind an answer that was lost with that answer', async () => {
+        it('includes a later direct delivery when replaying a lost response', async () => {
           const step = b.mark();
           await b.serve(WAITS, {}, step);
           await a.push('1');
@@ -494,7 +494,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect((await b.serve(WAITS, {}, step)).taken).toEqual([lost]);
         });
 
-        it('hands nothing over that something else stands before, and tells who waits to ask', async () => {
+        it('sends only a wake-up if another message is ahead', async () => {
           await b.serve(WAITS);
           await a.store.push(a.mark(), a.rules(), [['1', '2'].map((data) => a.arrival(data))]);
           await until(() => b.woken.length === 1, 'they were told');
@@ -512,7 +512,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect(b.handed).toEqual([]);
         });
 
-        it('hands a message over once, however often its push is sent, and has it back after a nack', async () => {
+        it('delivers a resent push directly once, and requeues it after a nack', async () => {
           const [step, arrival, c] = [a.mark(), a.arrival('1'), await peer()];
           await b.serve(WAITS);
           await options.wait(20);
@@ -528,7 +528,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect(await a.take()).toMatchObject({ data: '1', deliveries: 2 });
         });
 
-        it('lets no message overtake those for which somebody has been woken', async () => {
+        it('lets no message overtake those for which a waiter was woken', async () => {
           const c = await peer();
           await b.serve(WAITS);
           await options.wait(20);
@@ -539,7 +539,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           expect(await c.data()).toBe('123');
         });
 
-        it('tells others who wait of a message that may come back before they look', async () => {
+        it('wakes other waiters if a delivery may expire before their next poll', async () => {
           const c = await peer();
           await b.serve({ ...WAITS, visibilityMs: SHORT_MS });
           await options.wait(20);
@@ -549,7 +549,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
           await until(() => c.woken.length === 1, 'the other one was told');
         });
 
-        it('passes over who has gone', async () => {
+        it('skips departed waiters', async () => {
           const c = await peer();
           await b.serve(WAITS);
           await options.wait(20);
@@ -561,7 +561,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
         });
       });
 
-    it('names the queues that there are, and none of dead letters', async () => {
+    it('lists queues without their dead-letter queues', async () => {
       await a.push('1');
       await b.end(await b.take(), 'bury');
       await a.push('2', {}, { name: `${queue}-more` });
@@ -571,7 +571,7 @@ export function describeQueueStore(name: string, options: StoreSuiteOptions): vo
       expect([...names].filter((name) => name.endsWith(':dead'))).toEqual([]);
     });
 
-    it('removes all that is not in flight, in parts, and leaves no key closed', async () => {
+    it('purges everything not in flight in batches, and leaves no key blocked', async () => {
       for (let n = 0; n < 5; n++) await a.push('1', { key: n % 2 ? 'k' : '' });
       await a.push('2', { delayMs: LONG_MS, key: 'k' });
       const first = await b.take();

@@ -5,15 +5,15 @@ import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
-/** Servers on which queues are offered, and how a client reaches them. */
+/** A server deployment for queue tests, and how to connect to it. */
 export interface World {
   create(): LockBackend;
-  /** The argument of `redis()` for a process of its own. */
+  /** The argument of `redis()` in a child process. */
   readonly target: object;
   stop(): Promise<void>;
 }
 
-/** All Redis worlds; `matrix.spec.ts` holds the suites to them. */
+/** All Redis topologies; `matrix.spec.ts` checks that the suites cover them. */
 export const REDIS_WORLDS: readonly { readonly where: string; start(): Promise<World> }[] = [
   {
     where: 'a Redis server',

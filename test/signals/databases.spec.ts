@@ -13,7 +13,7 @@ import { MysqlProxyConnection, PostgresProxyConnection } from '../support/networ
 import { until } from '../support/until.js';
 import { nth, FaultProxy, type ProxyProtocol } from '../support/network/fault-proxy.js';
 
-// what goes wrong here goes wrong on purpose
+// the logged failures are intentional
 Logger.overrideLogger(false);
 
 interface Database {
@@ -66,7 +66,7 @@ async function replica(by: LockBackend, prefix: string): Promise<SignalService> 
   return signals;
 }
 
-/** Until all who began to wait before are registered. */
+/** Resolves when all earlier waits are registered. */
 async function settled(...services: readonly SignalService[]): Promise<void> {
   for (const signals of services) await signals.tryWait('nothing', { timeout: 0 });
 }
@@ -90,7 +90,7 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
     return Promise.all(Array.from({ length: count }, wired));
   };
 
-  it('have their tables made by the first of many who start at the same time', async () => {
+  it('create their tables when many instances start concurrently', async () => {
     const all = await Promise.all(
       Array.from({ length: 6 }, () => replica(backend(server.url, { name: 'many' }), 'many')),
     );
@@ -100,7 +100,7 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
     expect(await Promise.all(heard)).toHaveLength(6);
   });
 
-  it('say what to run when a table is missing and is not to be made', async () => {
+  it('print the DDL if a table is missing and may not be created', async () => {
     await replica(backend(server.url, { name: 'migrated' }), 'migrated');
     await server.query('DROP TABLE migrated_signal_wait_v1');
     const begin = (): Promise<SignalService> =>
@@ -111,14 +111,14 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
     expect(await (await begin()).broadcast('x')).toBe(0);
   });
 
-  it('are heard once, whichever reply is lost, and the sender knows', async () => {
+  it('are delivered once and confirmed, whichever response is lost', async () => {
     const scenario = async (victim: 0 | 1, n: number): Promise<void> => {
       const replicas = await several(2);
       const [one, two] = replicas.map(({ signals }) => signals) as [SignalService, SignalService];
       const heard: unknown[] = [];
       const waits = ['all', 'one'].map(async (name) => {
         heard.push((await one.wait(name, { timeout: '20s' })).data);
-        // nobody may know, when that was the lost reply
+        // the outcome may be unknown if this was the lost response
         const more = await one.tryWait(name, { timeout: '1s' }).catch(() => null);
         if (more) heard.push(more);
       });
@@ -132,7 +132,7 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
       await Promise.all(waits);
       expect(heard).toHaveLength(2);
       expect(heard).toEqual(expect.arrayContaining(['to all', 'to one']));
-      // an answer that comes late is not counted
+      // a late acknowledgement is not counted
       if (victim === 1) expect([reached, isTaken]).toEqual([1, true]);
       if (n <= 2) await arrived;
     };
@@ -142,7 +142,7 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
     }
   });
 
-  it('[22] are heard by a waiter who was cut off when they were sent', async () => {
+  it('[22] reach a waiter that was partitioned when they were sent', async () => {
     const [one, two] = await several(2);
     const waiting = one!.signals.wait('x.*', { timeout: '20s' });
     await settled(one!.signals);
@@ -152,13 +152,13 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
     expect(await waiting).toEqual({ name: 'x.1', data: 'meanwhile' });
   });
 
-  it('outlive a restart of the server: who waits, and what is remembered', async () => {
+  it('keep subscriptions and retained signals across a server restart', async () => {
     const [one, two] = await several(2);
     await two!.signals.broadcast('done', 7, { remember: '1h' });
     const waiting = one!.signals.wait('x', { timeout: '50s' });
     await settled(one!.signals);
     await server.restart();
-    // the answer to the first may be lost, and then nobody waits any more
+    // the first attempt may end the wait although its response is lost
     const repeat = setInterval(() => void two!.signals.broadcast('x', 'after').catch(() => 0), 500);
     closers.push(async () => clearInterval(repeat));
     expect((await waiting).data).toBe('after');
@@ -169,22 +169,25 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
   it.each([
     ['its letter is being written', 'INSERT', 'mail', ['send', 'leave']],
     ['a letter is written before it has left', 'DELETE', 'ear', ['leave', 'send']],
-  ] as const)('leave no rows of one who leaves while %s', async (_, change, table, [first, second]) => {
-    const name = `slow_${table}`;
-    const listener = await replica(backend(server.url, { name }), name);
-    const sender = await replica(backend(server.url, { name }), name);
-    const waiting = failure(listener.wait('x', { timeout: '1m' }));
-    await settled(listener);
-    await server.query(slowDown(change, `${name}_signal_${table}_v1`));
-    const steps = { send: () => sender.broadcast('x'), leave: () => listener.stop() };
-    const slow = steps[first]();
-    await until(async () => (await server.query(sleepers)).length > 0, 'the middle of the statement');
-    await Promise.all([slow, steps[second](), waiting]);
-    for (const part of ['ear', 'wait', 'mail'])
-      expect(await server.query(`SELECT * FROM ${name}_signal_${part}_v1`)).toEqual([]);
-  });
+  ] as const)(
+    'leave no rows of a listener that unsubscribes while %s',
+    async (_, change, table, [first, second]) => {
+      const name = `slow_${table}`;
+      const listener = await replica(backend(server.url, { name }), name);
+      const sender = await replica(backend(server.url, { name }), name);
+      const waiting = failure(listener.wait('x', { timeout: '1m' }));
+      await settled(listener);
+      await server.query(slowDown(change, `${name}_signal_${table}_v1`));
+      const steps = { send: () => sender.broadcast('x'), leave: () => listener.stop() };
+      const slow = steps[first]();
+      await until(async () => (await server.query(sleepers)).length > 0, 'the middle of the statement');
+      await Promise.all([slow, steps[second](), waiting]);
+      for (const part of ['ear', 'wait', 'mail'])
+        expect(await server.query(`SELECT * FROM ${name}_signal_${part}_v1`)).toEqual([]);
+    },
+  );
 
-  it('leave no rows of a process that was killed, nor of what was remembered, for long', async () => {
+  it('delete the rows of killed processes and expired retained signals', async () => {
     const name = 'swept';
     const signals = await replica(backend(server.url, { name }), 'swept');
     await signals.broadcast('a', 1, { remember: '1h' });
@@ -201,14 +204,14 @@ describe.each(DATABASES)('signals on $name', ({ line, start, backend, slowDown, 
   });
 });
 
-describe('signals on PostgreSQL where not everybody can listen', () => {
+describe('signals on PostgreSQL when some clients cannot LISTEN', () => {
   let server: PostgresServer;
   beforeAll(async () => {
     server = await PostgresServer.start();
   });
   afterAll(() => server.stop());
 
-  it('go from those who listen to those behind a pooler, and back', async () => {
+  it('pass in both directions between direct and pooled clients', async () => {
     await using bouncer = await Pgbouncer.start(server);
     const listening = await replica(postgres(server.url), 'mixed');
     const asking = await replica(postgres(bouncer.url), 'mixed');
@@ -228,7 +231,7 @@ describe('signals on PostgreSQL where not everybody can listen', () => {
     for (const close of closers.splice(0).reverse()) await close();
   });
 
-  it('are found by a listener whose connection for messages is away, and no longer late after the first', async () => {
+  it('are polled while the notification connection is down, and faster after the first', async () => {
     await using wire = await FaultProxy.to(server.port, Math.random, PostgresProxyConnection);
     await wire.refuse();
     const listen = server.url.replace(`:${server.port}/`, `:${wire.port}/`);

@@ -7,7 +7,7 @@ import { RedisClusterTopology } from '../support/servers/redis-cluster.js';
 import { RedisSentinelTopology } from '../support/servers/redis-sentinel.js';
 import { until } from '../support/until.js';
 
-/** Until the server, which may be another one by now, has heard of all who wait. */
+/** Resolves when the current primary has registered all waiters. */
 function subscribed(signals: SignalService): Promise<void> {
   const look = (): Promise<boolean> =>
     signals.tryWait('nothing', { timeout: 0 }).then(
@@ -17,7 +17,7 @@ function subscribed(signals: SignalService): Promise<void> {
   return until(look, 'a look at the server');
 }
 
-/** Who waits while another server takes over hears the next signal, or is told that some may have been missed. */
+/** Checks that a waiter receives the next signal after a failover, or learns that it may have missed some. */
 async function waitThrough(create: () => LockBackend, failOver: () => Promise<unknown>): Promise<void> {
   Logger.overrideLogger(false);
   const parties = [create(), create()].map((backend) => {
@@ -34,7 +34,7 @@ async function waitThrough(create: () => LockBackend, failOver: () => Promise<un
     clearInterval(repeat);
     if (settled.status === 'fulfilled') expect(settled.value).toEqual({ name: 'x', data: 'after' });
     else expect(settled.reason).toMatchObject({ message: expect.stringContaining('may have been missed') });
-    // as long as the old server is looked for, whoever comes may be turned away
+    // requests may fail until the new primary is found
     const hearAgain = (): Promise<unknown> => one.wait('y', { timeout: '30s' }).catch(hearAgain);
     const again = hearAgain();
     await until(async () => (await two.broadcast('y').catch(() => 0)) === 1, 'somebody who hears it');
@@ -47,13 +47,13 @@ async function waitThrough(create: () => LockBackend, failOver: () => Promise<un
   }
 }
 
-it('a fail-over by Sentinels leaves nobody waiting for what has been', async () => {
+it('a Sentinel failover loses no signal silently', async () => {
   await using world = await RedisSentinelTopology.start();
   const create = (): LockBackend => redis({ sentinels: world.sentinels, name: world.name });
   await waitThrough(create, () => world.failOver());
 });
 
-it('a fail-over that loses who waits has them told', async () => {
+it('a failover that loses subscriptions rejects their waiters', async () => {
   await using world = await RedisClusterTopology.start();
   const create = (): LockBackend => redis({ cluster: world.nodes });
   await waitThrough(create, async () => world.losingFailOver(await world.primaryOf('{failover}')));

@@ -8,7 +8,7 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 import { nth, FaultProxy } from '../support/network/fault-proxy.js';
 
-/** A service whose way to the server can be disturbed. */
+/** A service behind a fault proxy. */
 interface Party {
   readonly signals: SignalService;
   readonly wire: FaultProxy;
@@ -80,8 +80,8 @@ describe('signals on Redis with different TTLs', () => {
   });
 });
 
-describe('signals on a Redis server in trouble', () => {
-  it('[22] a signal that is sent while a waiter is cut off is heard when it is back', async () => {
+describe('signals under Redis faults', () => {
+  it('[22] a partitioned waiter receives the signal after reconnecting', async () => {
     const [one, two] = await several(2);
     const all = one.signals.wait('x.*', { timeout: '10s' });
     await one.signals.tryWait('nothing', { timeout: 0 });
@@ -92,7 +92,7 @@ describe('signals on a Redis server in trouble', () => {
     expect(await all).toEqual({ name: 'x.1', data: 'meanwhile' });
   });
 
-  it('a signal for one is heard once by whoever waits, also when the first of them is cut off', async () => {
+  it('a unicast is delivered once even if the first waiter is partitioned', async () => {
     const [one, two, three] = (await several(3)) as [Party, Party, Party];
     const cutOff = one.signals.tryWait('x', { timeout: 1_500 });
     const there = two.signals.wait('x');
@@ -104,7 +104,7 @@ describe('signals on a Redis server in trouble', () => {
     expect(await cutOff).toBeNull();
   });
 
-  it('whichever reply is lost, each signal is heard once, and the sender knows', async () => {
+  it('each signal is delivered once and confirmed, whichever response is lost', async () => {
     const scenario = async (victim: 0 | 1, n: number): Promise<void> => {
       const [one, two] = await several(2);
       const heard: unknown[] = [];
@@ -119,16 +119,16 @@ describe('signals on a Redis server in trouble', () => {
       const isTaken = await two.signals.unicast('one', 'to one');
       await Promise.all(waits);
       expect(heard).toEqual(['to all', 'to one']);
-      // an answer that comes late is not counted
+      // a late acknowledgement is not counted
       if (victim === 1) expect([reached, isTaken]).toEqual([1, true]);
-      // few steps may have been enough
+      // the exchange may have needed fewer requests
       if (n <= 2) await arrived;
     };
     const numbers = [1, 2, 3, 4, 5, 6];
     await Promise.all(numbers.flatMap((n) => [scenario(0, n), scenario(1, n)]));
   });
 
-  it('a server that comes back without its data has those who waited told, and they can wait again', async () => {
+  it('a restart without data rejects waiters, which can then wait again', async () => {
     const own = await RedisServer.start();
     closers.push(() => own.stop());
     const locks = new LockService(redis(own.url), { prefix: 'restart' });
@@ -153,7 +153,7 @@ describe('signals on a Redis server in trouble', () => {
     expect((await again).data).toBe(2);
   });
 
-  it('a wait that begins while the server is away hears what is sent when it is back', async () => {
+  it('a wait that begins during an outage receives a signal sent after it', async () => {
     const [one, two] = await several(2);
     await one.wire.refuse();
     await sleep(1_500);
@@ -165,7 +165,7 @@ describe('signals on a Redis server in trouble', () => {
     expect((await waiting).data).toBe('back');
   });
 
-  it('who waits for less time than a silent server is given is not told that nothing came', async () => {
+  it('a wait shorter than callTimeout reports an unresponsive server as unavailable', async () => {
     const [one] = await several(2);
     await one.signals.tryWait('nothing', { timeout: 0 });
     one.wire.pause();
@@ -178,7 +178,7 @@ describe('signals on a Redis server in trouble', () => {
     one.wire.resume();
   });
 
-  it('a silent server keeps nobody longer than was said, and nobody is told that nothing came', async () => {
+  it('an unresponsive server ends waits on time, as unavailable', async () => {
     const [one, two] = await several(2);
     const outcome = Promise.allSettled([one.signals.wait('x', { timeout: '3s' })]);
     await one.signals.tryWait('nothing', { timeout: 0 });

@@ -10,27 +10,27 @@ const SIGNALS = 24;
 const EVERY_MS = 40;
 const LIMIT_MS = 10_000;
 const SHORT_MS = 1_000;
-/** What an answer of the server may take, and a machine with two busy cores may add. */
+/** Allows for server latency and a loaded machine. */
 const SLACK_MS = 2_500;
-/** Whoever is killed may have taken what was sent so long before, and not have told us. */
+/** A killed process may have claimed signals this recent without reporting them. */
 const UNTOLD_MS = 1_000;
 
-/** What a wait came to: the signal, word that it may have been missed, or silence. */
+/** The signal arrived, was reported as possibly missed, or never came. */
 type WaitResult = 'heard' | 'told' | 'nothing';
 
-/** A signal that was sent, and what its sender was told: how many have heard it, or nothing for certain. */
+/** A sent signal and the number of subscribers it reached, if known. */
 interface Sent {
   readonly atMs: number;
   readonly reached: number | undefined;
 }
 
-/** One run: everybody waits for every signal, all are sent while something goes wrong, and what came of it is judged. */
+/** Sends signals to several listeners during a fault, and checks the results. */
 export class SignalRun {
   private static runs = 0;
   readonly prefix = `trial-${process.pid}-${++SignalRun.runs}`;
   private readonly services: { readonly locks: LockService; readonly signals: SignalService }[] = [];
   private readonly end = new AbortController();
-  /** By name, one of each listener. */
+  /** Per signal name, one result for each listener. */
   private readonly waits = new Map<string, Promise<WaitResult>[]>();
   private readonly heard = new Map<string, number>();
   private readonly sent = new Map<string, Sent>();
@@ -52,7 +52,7 @@ export class SignalRun {
   }
 
   /**
-   * Another process, which waits for signals that are for one.
+   * Starts a child process that waits for unicasts.
    *
    * @param program compiled `signal-child`
    */
@@ -70,12 +70,12 @@ export class SignalRun {
     return child;
   }
 
-  /** It was killed or frozen just now. */
+  /** Records that the child was killed or paused. */
   isGone(): void {
     this.goneAtMs = performance.now();
   }
 
-  /** Sends them, over about a second; and some wait for what nobody sends. */
+  /** Sends the signals over about a second, and starts some waits that must time out. */
   async send(): Promise<void> {
     const signals = await this.service();
     const sendAll = async (): Promise<void> => {
@@ -92,9 +92,9 @@ export class SignalRun {
   }
 
   /**
-   * What has gone wrong, in sentences.
+   * Returns the violations.
    *
-   * @param mayForget whether the server may have lost who waits, so that they are told
+   * @param mayForget whether the server may have lost subscriptions
    */
   async judge(mayForget = false): Promise<readonly string[]> {
     await this.sending;
@@ -103,7 +103,7 @@ export class SignalRun {
     const isDone = (): boolean =>
       [...this.sent].every(([name, { reached }]) => name.startsWith('one') || !reached || settled.has(name));
     await until(isDone, 'everybody has heard', LIMIT_MS).catch(() => undefined);
-    // what comes late, and should not, would be there by then
+    // leaves time for wrong late deliveries
     await sleep(500);
     this.end.abort();
     for (const name of names()) await this.judgeOne(name, mayForget);

@@ -6,7 +6,6 @@ import { faulty, ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 import { entriesOf, MemorySignalStore } from '../../lib/signals/stores/memory/memory-signal-store.js';
 
-/** Signals in memory, on a clock that stands still. */
 async function withManualClock(settings: LockSettings = {}) {
   const clock = new ManualClock(1_000);
   const server = new MemoryServer({ clock });
@@ -25,7 +24,7 @@ function watch(promise: Promise<unknown>): { outcome: Outcome } {
 }
 
 describe('a wait for a signal', () => {
-  it('lasts as long as was said, else as the module says, and leaves neither timer nor listener', async () => {
+  it('uses its own timeout or the module default, and leaves no timer or listener', async () => {
     const { clock, locks, signals, entries } = await withManualClock({ wait: '2s' });
     const controller = new AbortController();
     const usual = watch(signals.wait('x', { signal: controller.signal }));
@@ -56,7 +55,7 @@ describe('a wait for a signal', () => {
     expect(clock.pendingTimers).toBe(0);
   });
 
-  it('leaves nothing with a server that others use on, also when something is sent after the end', async () => {
+  it('leaves nothing on a shared server, even if a signal is sent after shutdown', async () => {
     const server = new MemoryServer();
     const signals = new SignalService(new LockService(memory({ server })));
     const waiting = signals.wait('x');
@@ -69,14 +68,14 @@ describe('a wait for a signal', () => {
     expect(mail.size).toBe(0);
   });
 
-  it('is refused before anything is sent when its signal has aborted', async () => {
+  it('rejects without a request if already aborted', async () => {
     const { signals, entries } = await withManualClock();
     const reason = new Error('too late');
     await expect(signals.wait('x', { signal: AbortSignal.abort(reason) })).rejects.toBe(reason);
     expect(entries()).toEqual([]);
   });
 
-  it('goes on for an hour, though the lease of its listener is short', async () => {
+  it('outlasts the lease of its listener', async () => {
     const { clock, signals } = await withManualClock({ ttl: '1s' });
     const waiting = watch(signals.wait('x', { timeout: '2h' }));
     await clock.advance(3_600_000);
@@ -85,7 +84,7 @@ describe('a wait for a signal', () => {
     expect(waiting.outcome).toMatchObject({ value: { data: 'at last' } });
   });
 
-  it('is told when the process stood still for so long that the server forgot it', async () => {
+  it('rejects if its lease expired while the process was paused', async () => {
     const { clock, signals } = await withManualClock({ ttl: '10s' });
     const waiting = watch(signals.wait('x', { timeout: '5 minutes' }));
     await clock.advance(0);
@@ -97,8 +96,8 @@ describe('a wait for a signal', () => {
   });
 });
 
-describe('a signal for one', () => {
-  it('goes to another when the first gives up at whatever instant, though a third one is frozen', async () => {
+describe('a unicast', () => {
+  it('reaches another waiter whenever the first cancels, even if a third is paused', async () => {
     for (let instant = 0; instant < 60; instant++) {
       const server = new MemoryServer();
       const services = [1, 2, 3].map(() => new SignalService(new LockService(memory({ server }))));
@@ -125,7 +124,7 @@ describe('a signal for one', () => {
   });
 });
 
-describe('a call that is wrong is refused, in a sentence', () => {
+describe('validation', () => {
   it.each([
     ['order.', 'it has an empty segment'],
     ['', 'it has an empty segment'],
@@ -134,7 +133,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['x'.repeat(201), 'it is longer than 200 characters'],
     ['a\nb', 'it contains control characters'],
     [undefined as unknown as string, 'The name of a signal is undefined'],
-  ])('a signal cannot be called %j', async (name, why) => {
+  ])('rejects the name %j', async (name, why) => {
     const { signals } = await withManualClock();
     await expect(signals.broadcast(name)).rejects.toMatchObject({
       name: 'LockKeyError',
@@ -142,7 +141,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     });
   });
 
-  it('a place of @OnSignal in what a call waits for, as nothing would ever come', async () => {
+  it('rejects an @OnSignal placeholder in a wait', async () => {
     const { signals } = await withManualClock();
     await expect(signals.wait('album.<id>.ready')).rejects.toMatchObject({
       name: 'LockKeyError',
@@ -150,7 +149,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     });
   });
 
-  it('a * inside of a part, no name at all, and unknown options', async () => {
+  it('rejects a partial wildcard, a missing name and unknown options', async () => {
     const { signals } = await withManualClock();
     await expect(signals.wait('ord*')).rejects.toThrow('"*" must be a whole segment');
     await expect(signals.waitAny([])).rejects.toThrow('expected a non-empty array');
@@ -175,7 +174,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     ['a date that is none', [new Date(NaN)], '"0" is an invalid Date'],
     ['a circle', loop, 'circular structure'],
     ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, over the limit of 65536'],
-  ])('data cannot be %s', async (_what, data, why) => {
+  ])('rejects %s as data', async (_what, data, why) => {
     const { signals } = await withManualClock();
     await expect(signals.broadcast('x', data)).rejects.toMatchObject({
       name: 'LockConfigurationError',
@@ -183,7 +182,7 @@ describe('a call that is wrong is refused, in a sentence', () => {
     });
   });
 
-  it('what JSON is meant to leave out or to write in its own way may be sent', async () => {
+  it('accepts values that JSON omits or converts by design', async () => {
     const { clock, signals } = await withManualClock();
     const waiting = signals.wait('x');
     await clock.advance(0);

@@ -12,19 +12,17 @@ import { HOSTILE_KEYS } from '../../support/backends/hostile-keys.js';
 import { LatchProcesses } from '../support/latch-processes.js';
 
 export interface LatchesSuiteOptions {
-  /** Once, before all. */
   open?(): Promise<void>;
-  /** Once, after all. */
   close?(): Promise<void>;
   /** Another client of the same server. */
   create(): LockBackend;
-  /** Where the server's time is this one, so that nobody has to wait for it. */
+  /** The server's clock, if the test controls it. */
   readonly clock?: ManualClock;
-  /** How a process of its own reaches the server, by the first arguments of `latch-child.ts`; or why none can. */
+  /** The first arguments of `latch-child.ts`, or the reason why child processes cannot connect. */
   readonly processes: (() => readonly [kind: string, target: string]) | { readonly absent: string };
 }
 
-/** One replica of an application. */
+/** One application instance. */
 interface Replica {
   readonly locks: LockService;
   readonly latches: LatchService;
@@ -32,7 +30,7 @@ interface Replica {
   readonly counters: CounterService;
 }
 
-/** The replicas of one test. */
+/** The instances of one test. */
 class Fixture {
   readonly prefix = `latches-${randomBytes(6).toString('hex')}`;
   private readonly replicas: Replica[] = [];
@@ -64,12 +62,12 @@ class Fixture {
     return Promise.all(Array.from({ length: count }, () => this.replica()));
   }
 
-  /** Lets time go by on the server, and everybody act. */
+  /** Advances server time and runs pending work. */
   async pass(ms: number): Promise<void> {
     await (this.options.clock?.advance(ms) ?? sleep(ms));
   }
 
-  /** Everybody has begun to wait by then. */
+  /** Resolves when pending waits have started. */
   settled(): Promise<void> {
     return this.pass(50);
   }
@@ -80,7 +78,7 @@ class Fixture {
   }
 }
 
-/** What latches, barriers and counters promise, on every server that they are offered on. */
+/** The contract of latches, barriers and counters on every supported server. */
 export function describeLatches(name: string, options: LatchesSuiteOptions): void {
   describe(`on ${name},`, () => {
     let fixture = new Fixture(options);
@@ -165,7 +163,7 @@ function latches(scenario: Scenario): void {
     });
     await one.open('import', { count: 1 });
     await one.countDown('import');
-    // nobody is told that a latch was opened, but it is seen before long
+    // opening sends no notification, so the waiter finds it by polling
     await fixture.pass(1_100);
     await early;
   });
@@ -323,7 +321,7 @@ function barriers(scenario: Scenario): void {
   scenario('a crashed party expires, and the others learn how many are missing', async (fixture) => {
     const [dead, one, two] = (await fixture.all(3)) as [Replica, Replica, Replica];
     const desk = runtimeOf(dead.locks);
-    // it arrives, and is never heard of again
+    // arrives and sends no heartbeat
     const arrival = { id: desk.nextId(), parties: 3, ttlMs: 1_000, round: 0, endedRound: 0 };
     await desk.request('arrive', (steps) => steps.arrive(desk.keyOf('barrier', 'phase'), arrival, ''));
     const first = failure(one.barriers.wait('phase', { parties: 3, timeout: '2s' }));
@@ -393,7 +391,7 @@ function barriers(scenario: Scenario): void {
 function counters(scenario: Scenario): void {
   scenario('ids are unique, singly and in blocks', async (fixture) => {
     const replicas = await fixture.all(3);
-    // the first one may have to wait for the time
+    // the first reservation may wait for the clock
     await replicas[0]?.counters.next('invoice');
     const taken = replicas.flatMap(({ counters: ids }) => [
       ...Array.from({ length: 10 }, async () => ids.reserve('invoice', 1_000)),
@@ -440,7 +438,7 @@ function counters(scenario: Scenario): void {
       fence: before.fence,
       newestFence: after.fence,
     });
-    // whoever holds no lock is none of those who have lost it
+    // an addition without a token is not fenced
     expect(await one.add('sold')).toBe(3n);
     expect(await one.add('sold', 1, { fence: 2n ** 62n })).toBe(4n);
     expect(await failure(one.add('sold', 1, { fence: after.fence }))).toMatchObject({
@@ -478,7 +476,7 @@ function acrossProcesses(scenario: Scenario, reach: () => readonly [kind: string
     await killed.line();
     const others = [one.wait('phase', { parties: 3, timeout: '60s' })];
     await killed.kill();
-    // longer than the lease that it has there
+    // longer than its lease at the barrier
     await fixture.pass(1_500);
     let passed = 0;
     for (const other of others) void other.then(() => passed++);

@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { KINDS } from '../../../lib/latches/latch-runtime.js';
 
-/** What a suite is called, and the world that it has to start. */
 type Suite = readonly [file: string, title: string, world: string];
 
 const SUITES = {
@@ -19,11 +18,11 @@ const SUITES = {
   mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
 } satisfies Record<(typeof KINDS)[number], readonly Suite[]>;
 
-it('every server that keeps latches has its suites', () => {
+it('every latch store has a suite', () => {
   expect(Object.keys(SUITES).sort()).toEqual([...KINDS].sort());
 });
 
-it.each<Suite>(Object.values(SUITES).flat())('%s.spec.ts plays the suite on %s', (file, title, world) => {
+it.each<Suite>(Object.values(SUITES).flat())('%s.spec.ts runs the suite on %s', (file, title, world) => {
   const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
   expect(code).toMatch(new RegExp(`^ *describeLatches\\(${title}, {$`, 'm'));
   expect(code).toContain(world);

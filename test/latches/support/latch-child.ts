@@ -42,7 +42,7 @@ async function work(): Promise<void> {
 async function meet(): Promise<void> {
   const barriers = new BarrierService(locks);
   const meeting = barriers.wait('phase', { parties: Number(number), timeout: '60s', ttl: '1s' });
-  // it is there when the server has answered once after it
+  // a later response proves that the arrival was registered
   await barriers.reset('phase', 1);
   report('there');
   const { round } = await meeting;

@@ -5,7 +5,7 @@ import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 
 const CHILD = 'test/latches/support/latch-child';
 
-/** Processes that run `latch-child.ts`; none of them outlives this. */
+/** Starts `latch-child.ts` processes and ends them on disposal. */
 export class LatchProcesses implements AsyncDisposable {
   private readonly all: LatchProcess[] = [];
 
@@ -45,19 +45,19 @@ export class LatchProcess {
     lines.on('line', (line) => this.lines.push(line));
   }
 
-  /** Until it has said something. */
+  /** Waits for its first output. */
   async line(): Promise<void> {
     await this.first;
   }
 
-  /** What it has told, when it has come to its end. */
+  /** Waits for it to exit and returns its output. */
   async end(): Promise<readonly string[]> {
     await this.exit;
     if (this.child.exitCode !== 0) throw new Error(`It ended with ${this.child.exitCode}.`);
     return this.lines;
   }
 
-  /** It does nothing until it is thawed. */
+  /** Pauses the process. */
   freeze(): void {
     this.child.kill('SIGSTOP');
   }

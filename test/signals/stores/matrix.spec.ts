@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { KINDS } from '../../../lib/signals/signal-runtime.js';
 
-/** The file and the title of a suite, and how its server begins. */
 type Combination = readonly [file: string, title: string, server: string];
 
 const COMBINATIONS: Readonly<Record<(typeof KINDS)[number], readonly Combination[]>> = {
@@ -22,11 +21,11 @@ const COMBINATIONS: Readonly<Record<(typeof KINDS)[number], readonly Combination
   mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
 };
 
-it('signals are tried on every kind of server that has them', () => {
+it('every signal store has a suite', () => {
   expect(Object.keys(COMBINATIONS).sort()).toEqual([...KINDS].sort());
 });
 
-it.each(Object.values(COMBINATIONS).flat())('signals-%s.spec.ts tries them on %s', (file, title, server) => {
+it.each(Object.values(COMBINATIONS).flat())('%s.spec.ts runs the suite on %s', (file, title, server) => {
   const code = readFileSync(join(import.meta.dirname, `${file}.spec.ts`), 'utf8');
   expect(code).toMatch(new RegExp(`^ *describeSignals\\(${title}, {$`, 'm'));
   expect(code).toContain(server);

@@ -3,7 +3,7 @@ import { MYSQL_FLAVORS, type MysqlFlavor } from '../../support/servers/mysql-by-
 import { sqlEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
-/** On a busy machine a hundred statements at once take their time. */
+/** A hundred concurrent statements are slow on a loaded machine. */
 const settings = { ttl: '15s', callTimeout: '5s' } as const;
 
 for (const world of MYSQL_FLAVORS) {

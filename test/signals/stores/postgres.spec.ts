@@ -4,7 +4,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { sqlEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
-/** On a busy machine a hundred statements at once take their time. */
+/** A hundred concurrent statements are slow on a loaded machine. */
 const settings = { ttl: '15s', callTimeout: '5s' } as const;
 
 let server: PostgresServer;
@@ -23,7 +23,7 @@ describeSignals('PostgreSQL', {
   processes: () => ({ url: server.url }),
 });
 
-// nobody can listen there, so all of them ask
+// LISTEN is unavailable there, so all clients poll
 describeSignals('PostgreSQL behind a pooler of transactions', {
   open: async () => {
     server = await PostgresServer.start();

@@ -9,17 +9,15 @@ import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { until } from '../../support/until.js';
 
 export interface SignalsSuiteOptions {
-  /** Once, before all. */
   open?(): Promise<void>;
-  /** Once, after all. */
   close?(): Promise<void>;
   /** Another client of the same server; each service gets one of its own. */
   create(): LockBackend;
-  /** Everything that signals keep on the server under that prefix: a line for each thing. */
+  /** Lists the signal entries stored under a prefix. */
   entries(prefix: string): Promise<readonly string[]>;
   /** For all services. */
   readonly settings?: LockSettings;
-  /** How a process of its own reaches the server, or why none can. */
+  /** How a child process connects, or the reason why it cannot. */
   readonly processes: (() => object) | { readonly absent: string };
 }
 
@@ -56,7 +54,7 @@ class Fixture {
     return services as [SignalService, SignalService, ...SignalService[]];
   }
 
-  /** A process of its own that waits; resolves when it does. */
+  /** Starts a child process, and resolves when it is waiting. */
   async waiterElsewhere(name: string, count: number): Promise<{ child: ChildProcess; heard: Signal[] }> {
     const { processes } = this.options;
     if (typeof processes !== 'function') throw new Error(processes.absent);
@@ -83,12 +81,12 @@ class Fixture {
   }
 }
 
-/** Resolves when all who began to wait before are registered. */
+/** Resolves when all earlier waits are registered. */
 async function settled(...services: readonly SignalService[]): Promise<void> {
   for (const signals of services) await signals.tryWait('nothing', { timeout: 0 });
 }
 
-/** What every server does for signals, in real time. */
+/** The contract of signals on every server, in real time. */
 export function describeSignals(name: string, options: SignalsSuiteOptions): void {
   describe(`signals on ${name}`, () => {
     let library: CompiledLibrary;
@@ -274,7 +272,7 @@ function cancellation(scenario: Scenario): void {
     expect(await outcome).toMatchObject([{ reason: { name: 'LockUnavailableError' } }]);
     await expect(one.wait('x')).rejects.toMatchObject({ name: 'LockUnavailableError' });
     expect(await two.broadcast('x')).toBe(0);
-    // also for one that is only beginning
+    // includes a wait that has only just begun
     const beginning = Promise.allSettled([two.wait('y')]);
     await two.stop();
     await beginning;
@@ -299,7 +297,7 @@ function retention(scenario: Scenario): void {
   scenario('[22] a signal sent while a wait begins is received exactly once', async (fixture) => {
     const [one, two] = await fixture.several(2);
     const endMs = performance.now() + 5_000;
-    // where everybody has to ask, a round takes long
+    // a round is slow on stores that poll
     for (let round = 0; round < 60 && (round < 6 || performance.now() < endMs); round++) {
       const name = `race.${round}`;
       const lateMs = (round % 6) / 5;

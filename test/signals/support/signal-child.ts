@@ -14,7 +14,7 @@ import { LockService } from '../../../lib/locks/lock.service.js';
 import type { LockBackend } from '../../../lib/spi/lock-backend.js';
 import { SignalService } from '../../../lib/signals/signal.service.js';
 
-// lines that are no JSON
+// log lines are not JSON
 Logger.overrideLogger(false);
 
 const [target = '', prefix = '', name = '', count = '1'] = process.argv.slice(2);
@@ -35,7 +35,7 @@ function report(line: object): void {
 }
 
 const waits = Array.from({ length: Number(count) }, () => signals.wait(name, { timeout: '1m' }));
-// whoever comes behind the others is there when they are
+// once this wait is registered, so are the earlier ones
 await signals.tryWait('nothing', { timeout: 0 });
 report({ waiting: waits.length });
 await Promise.all(

@@ -1,7 +1,7 @@
 import type { Rows } from '../../support/servers/mysql-database.js';
 import type { RedisServer } from '../../support/servers/redis-server.js';
 
-/** What signals keep on these servers under a prefix: a line for each key, and for each field and member in it. */
+/** Lists the Redis keys, fields and members that signals store under a prefix. */
 export async function redisEntries(servers: readonly RedisServer[], prefix: string): Promise<string[]> {
   const perServer = servers.map(async (server) => {
     const keys = (await server.call('KEYS', `{${prefix}}:signals:*`)) as string[];
@@ -20,7 +20,7 @@ export async function redisEntries(servers: readonly RedisServer[], prefix: stri
   return (await Promise.all(perServer)).flat();
 }
 
-/** What signals keep in the tables of a database under a prefix, a line for each row that counts still. */
+/** Lists the unexpired rows that signals store under a prefix. */
 export async function sqlEntries(
   query: (text: string) => Promise<Rows>,
   prefix: string,

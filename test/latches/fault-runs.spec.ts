@@ -47,7 +47,7 @@ describe('latches, barriers and counters while', () => {
       { fate: 'killed', run },
       { fate: 'frozen past its time', run },
     ]),
-  )('one who waits is $fate ($run)', async ({ fate, run }) => {
+  )('a waiter is $fate ($run)', async ({ fate, run }) => {
     const prefix = `gone-${run}-${fate.length}`;
     await using processes = new LatchProcesses(library, ['redis', server.url, prefix]);
     const locks = new LockService(redis(server.url), { prefix });
@@ -62,7 +62,7 @@ describe('latches, barriers and counters while', () => {
     const all = [come()];
     if (fate === 'killed') await gone.kill();
     else gone.freeze();
-    // its lease is of a second
+    // its lease lasts one second
     await sleep(1_300);
     all.push(come());
     await sleep(300);
@@ -71,13 +71,13 @@ describe('latches, barriers and counters while', () => {
     await Promise.all(all);
     if (fate !== 'killed') {
       gone.thaw();
-      // the round went on without it, and it says so
+      // it reports that the round ended without it
       await expect(gone.end()).rejects.toThrow('It ended with 1');
     }
     await locks.stop();
   });
 
-  it.each(runs)('the server is killed, and comes back with its data (%i)', async () => {
+  it.each(runs)('the server is killed and restarts with its data (%i)', async () => {
     await play(
       () => redis(server.url),
       async () => {
@@ -87,7 +87,7 @@ describe('latches, barriers and counters while', () => {
     );
   });
 
-  it.each(runs)('all connections are cut, again and again (%i)', async () => {
+  it.each(runs)('all connections are dropped repeatedly (%i)', async () => {
     await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
@@ -114,14 +114,14 @@ describe('latches, barriers and counters while', () => {
     );
   });
 
-  describe('another server has to take over,', () => {
+  describe('a failover occurs', () => {
     let world: RedisSentinelTopology;
     beforeAll(async () => {
       world = await RedisSentinelTopology.start();
     });
     afterAll(() => world.stop());
 
-    it.each(runs)('as the primary dies (%i)', async () => {
+    it.each(runs)('because the primary crashes (%i)', async () => {
       const { sentinels, name } = world;
       const failOver = async (): Promise<void> => {
         await sleep(200 + Math.random() * 400);

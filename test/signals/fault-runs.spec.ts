@@ -42,7 +42,7 @@ describe('signals that are sent while', () => {
   };
   const onServer = (): LockBackend => redis(server.url);
 
-  it.each(runs)('one who waits is killed (%i)', async () => {
+  it.each(runs)('a waiter is killed (%i)', async () => {
     await play(onServer, async (run) => {
       const child = await run.victim(library.pathOf(CHILD), { url: server.url });
       await run.send();
@@ -52,7 +52,7 @@ describe('signals that are sent while', () => {
     });
   });
 
-  it.each(runs)('one who waits is frozen past its time, and goes on (%i)', async () => {
+  it.each(runs)('a waiter is paused beyond its lease, then resumes (%i)', async () => {
     await play(onServer, async (run) => {
       const child = await run.victim(library.pathOf(CHILD), { url: server.url });
       await run.send();
@@ -64,7 +64,7 @@ describe('signals that are sent while', () => {
     });
   });
 
-  it.each(runs)('the server is killed, and comes back with its data (%i)', async () => {
+  it.each(runs)('the server is killed and restarts with its data (%i)', async () => {
     await play(onServer, async (run) => {
       await run.send();
       await sleep(200 + Math.random() * 300);
@@ -72,7 +72,7 @@ describe('signals that are sent while', () => {
     });
   });
 
-  it.each(runs)('all connections are cut, again and again (%i)', async () => {
+  it.each(runs)('all connections are dropped repeatedly (%i)', async () => {
     await using wire = await FaultProxy.to(server.port);
     await play(
       () => redis(wire.url),
@@ -101,14 +101,14 @@ describe('signals that are sent while', () => {
     );
   });
 
-  describe('another server has to take over,', () => {
+  describe('a failover occurs', () => {
     let world: RedisSentinelTopology;
     beforeAll(async () => {
       world = await RedisSentinelTopology.start();
     });
     afterAll(() => world.stop());
 
-    it.each(runs)('as the primary dies (%i)', async () => {
+    it.each(runs)('because the primary crashes (%i)', async () => {
       const { sentinels, name } = world;
       const failOver = async (run: SignalRun): Promise<void> => {
         await run.send();

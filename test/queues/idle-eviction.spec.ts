@@ -4,7 +4,7 @@ import { QueueService } from 'nestjs-interlock/queues';
 import { ManualClock } from 'nestjs-interlock/testing';
 import { memory, MemoryServer } from '../../lib/backends/memory/index.js';
 
-it('queues at which nothing happens are forgotten by a process, and are there when they are used again', async () => {
+it('evicts the handles of idle queues and recreates them on use', async () => {
   const clock = new ManualClock(1_000);
   const locks = new LockService(memory({ server: new MemoryServer({ clock }) }), { clock });
   const queues = new QueueService(locks);

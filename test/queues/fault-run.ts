@@ -10,19 +10,19 @@ import { consume, nowMs, type ConsumerEvent } from './consume.js';
 export const VISIBILITY_MS = 1_000;
 const WORK_MS = 5;
 const MESSAGES = 60;
-/** What the issue allows, and what a machine with two busy cores may add. */
+/** The allowed delay, including slack for a loaded machine. */
 const GRACE_MS = 1_000;
 const SLACK_MS = 500;
 const LIMIT_MS = 30_000;
 
-/** A consumer of its own process. */
+/** A consumer in a child process. */
 export interface Victim {
   readonly child: ChildProcess;
-  /** Resolves when it works on a message. */
+  /** Resolves when it is handling a message. */
   readonly works: Promise<void>;
 }
 
-/** One run: messages are pushed and consumed while something goes wrong, and all that was told is judged. */
+/** Pushes and consumes messages during a fault, and checks the recorded events. */
 export class FaultRun {
   private static runs = 0;
   readonly queue = 'work';
@@ -59,7 +59,7 @@ export class FaultRun {
     const ready = new Promise<void>((resolve) => {
       lines.on('line', (line) => {
         if (line === 'ready') return resolve();
-        // the log of the application goes there as well
+        // the application logs to the same stream
         if (!line.startsWith('{')) return;
         const told = JSON.parse(line) as ConsumerEvent;
         this.told.push(told);
@@ -79,7 +79,7 @@ export class FaultRun {
     }
   }
 
-  /** Pushes all messages, over about a second; one that was not confirmed may or may not be there. */
+  /** Pushes all messages over about a second. An unconfirmed push may or may not have been stored. */
   push(): void {
     this.loops.push(this.pushAll());
   }
@@ -99,21 +99,21 @@ export class FaultRun {
     this.isPushed = true;
   }
 
-  /** Until everything that was confirmed is done; then what has gone wrong, in sentences. */
+  /** Waits until all confirmed messages are handled, and returns the violations. */
   async judge(): Promise<readonly string[]> {
-    // who is unsure of its ack has done the work all the same: the answer was lost, and a message that is gone is not missed
+    // an unconfirmed ack counts as handled: the work was done, and the message may be deleted
     const isDone = (data: number): boolean =>
       this.told.some(({ what, data: of }) => of === data && (what === 'acked' || what === 'unsure'));
     const lost = (): number[] => [...this.confirmed].filter((data) => !isDone(data));
     await until(() => this.isPushed && lost().length === 0, 'everything is done', LIMIT_MS).catch(
       () => undefined,
     );
-    // whatever was acknowledged and comes back would do so by then
+    // leaves time for a wrong redelivery of an acknowledged message
     await sleep(VISIBILITY_MS + 200);
     const faults = lost().map((data) => `the push of ${data} was confirmed, and nobody has done it`);
     if (this.confirmed.size < MESSAGES / 10) faults.push(`only ${this.confirmed.size} pushes were confirmed`);
     for (const { what, data, atMs, overMs = 0 } of this.told) {
-      // while this process has no turn, no timer fires
+      // no timer fires while this process is stalled
       const stolenMs = overMs > SLACK_MS ? this.loop.stalledMs(atMs - overMs, atMs) : 0;
       if (what === 'waited' && overMs - stolenMs > SLACK_MS)
         faults.push(
@@ -127,7 +127,7 @@ export class FaultRun {
     return faults;
   }
 
-  /** What a victim had in hand when it was gone, at that time, came back soon enough. */
+  /** Checks that the messages a victim held when it failed were redelivered in time. */
   lateReturns(deadSinceMs: number): readonly string[] {
     const theirs = [...this.toldByVictims];
     const ended = new Set(theirs.filter(({ what }) => what !== 'took').map(({ data }) => data));
