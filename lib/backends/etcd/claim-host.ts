@@ -1,4 +1,4 @@
-import type { ClaimTracker } from '../shared/claim-registry.js';
+import type { ClaimTracker } from '../shared/tracked-claim.js';
 import type { Busy } from '../../spi/lock-backend.js';
 import type { Entry } from './entry.js';
 import type { ProcessEpochKey } from './process-epoch-key.js';

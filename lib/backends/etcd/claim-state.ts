@@ -1,10 +1,9 @@
 /** The state machine of one claim on etcd. */
-import { MAX_READS, WAITER_TIMEOUT_MS, type TrackedClaim } from '../shared/claim-registry.js';
+import { MAX_READS, WAITER_TIMEOUT_MS, TrackedClaim } from '../shared/tracked-claim.js';
 import { asError } from '../../common/errors.js';
-import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
+import type { Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
 import { holdersOf } from '../shared/queue-order.js';
-import { Waker } from '../shared/waker.js';
 import { EtcdFailure, isRejection, ServerError } from './client/etcd-failure.js';
 import type { Entry } from './entry.js';
 import { QueueEntryWriter } from './queue-entry-writer.js';
@@ -14,13 +13,8 @@ import { PredecessorWatcher } from './predecessor-watcher.js';
 import type { PiggybackedRelease } from './piggybacked-release.js';
 import type { ClaimHost } from './claim-host.js';
 
-/**
- * States: `waiting` → `holding` → `ended`; a waiter can also end directly. etcd keeps the entry as long as the
- * process's shared lease, so this process must delete it when its own TTL expires.
- */
-export class ClaimState implements TrackedClaim {
-  private state: 'waiting' | 'holding' | 'ended' = 'waiting';
-  private readonly waker: Waker;
+/** Attempts may overlap; `QueueEntryWriter` keeps their writes safe. */
+export class ClaimState extends TrackedClaim<ClaimHost> {
   readonly writer: QueueEntryWriter;
   lease: Lease | undefined;
   /** ID of the dedicated lease that the lock had in the process it was adopted from; revoked at the end. */
@@ -31,8 +25,6 @@ export class ClaimState implements TrackedClaim {
   private attempts = 0;
   /** A claim that does not wait joins a non-empty queue only after a read showed room for it. */
   private isAdmitted = false;
-  /** A grant that resulted from a watch event and has not been collected. */
-  private offered: Grant | undefined;
   /** The waiter should retry: the lock may be available, or its entry lost. */
   private isNotified = false;
   /** An event has arrived since the latest background read began. */
@@ -42,16 +34,12 @@ export class ClaimState implements TrackedClaim {
   private readonly watcher: PredecessorWatcher;
   private piggyback: PiggybackedRelease | undefined;
   private ending: Promise<boolean> | undefined;
-  expiresAtMs = Infinity;
 
-  constructor(
-    public claim: Claim,
-    private readonly registry: ClaimHost,
-  ) {
-    this.writer = new QueueEntryWriter(claim.key, registry);
-    this.waker = new Waker((error) => registry.report(error));
+  constructor(claim: Claim, host: ClaimHost) {
+    super(claim, host);
+    this.writer = new QueueEntryWriter(claim.key, host);
     const onChange = (): void => void this.refresh();
-    this.watcher = new PredecessorWatcher(registry.watches, {
+    this.watcher = new PredecessorWatcher(host.watches, {
       onChange,
       onUnblocked: () => this.onUnblocked(),
     });
@@ -64,10 +52,6 @@ export class ClaimState implements TrackedClaim {
   /** The entry, while the lock is held. */
   get held(): Entry | undefined {
     return this.state === 'holding' ? this.own : undefined;
-  }
-
-  get hasEnded(): boolean {
-    return this.state === 'ended';
   }
 
   /** A removal is in flight. */
@@ -128,7 +112,6 @@ export class ClaimState implements TrackedClaim {
     return response;
   }
 
-  /** Deletes the entry and returns whether there was one. Must be retried on failure. */
   end(): Promise<boolean> {
     this.state = 'ended';
     this.waker.close();
@@ -155,18 +138,18 @@ export class ClaimState implements TrackedClaim {
   }
 
   private dispose(): void {
-    const { registry, lease, inheritedLease } = this;
-    registry.forget(this);
-    registry.leases.discard(lease);
-    if (inheritedLease !== undefined) registry.leases.revoke(inheritedLease);
+    const { host, lease, inheritedLease } = this;
+    host.forget(this);
+    host.leases.discard(lease);
+    if (inheritedLease !== undefined) host.leases.revoke(inheritedLease);
   }
 
   /** Offers the lock without a read, because the watch has proved that the entry is first. */
   private onUnblocked(): void {
-    const { claim, own, lease, registry } = this;
+    const { claim, own, lease, host } = this;
     const sentAtMs = lease?.coveredFrom(claim.ttlMs);
     if (this.shouldRetry || !own || sentAtMs === undefined) return;
-    this.offered = { claim, fence: own.created, sentAtMs, cameAtMs: registry.clock.now() };
+    this.offered = { claim, fence: own.created, sentAtMs, cameAtMs: host.clock.now() };
     this.notify();
   }
 
@@ -193,23 +176,18 @@ export class ClaimState implements TrackedClaim {
       this.offered = response;
     } catch (error) {
       // The waiter's retry surfaces server errors.
-      if (!(error instanceof EtcdFailure) && !this.hasEnded) this.registry.report(asError(error));
+      if (!(error instanceof EtcdFailure) && !this.hasEnded) this.host.report(asError(error));
     }
     this.notify();
   }
 
   private readonly isOwn = ({ owner }: Entry): boolean => owner === this.claim.owner;
 
-  private expireIn(ms: number): void {
-    this.expiresAtMs = this.registry.clock.now() + ms;
-    this.registry.scheduleExpiry(this.expiresAtMs);
-  }
-
-  private takeOver(): Grant | undefined {
+  protected takeOver(): Grant | undefined {
     const { offered, claim } = this;
     this.offered = undefined;
     if (!offered || !this.own || this.state !== 'waiting') return undefined;
-    const isFresh = this.registry.clock.now() < offered.sentAtMs + claim.ttlMs / 2;
+    const isFresh = this.host.clock.now() < offered.sentAtMs + claim.ttlMs / 2;
     if (claim.firm || !isFresh) return undefined;
     this.hold(this.own, claim.ttlMs);
     return offered;
@@ -222,7 +200,7 @@ export class ClaimState implements TrackedClaim {
         if (!this.own || this.state !== 'waiting') return undefined;
         this.isStale = false;
       }
-      const sentAtMs = this.registry.clock.now();
+      const sentAtMs = this.host.clock.now();
       const view = await this.read();
       if (this.state === 'ended') throw abandoned(this.claim);
       const response = view && (await this.evaluate(view, sentAtMs, isBackground));
@@ -233,17 +211,17 @@ export class ClaimState implements TrackedClaim {
 
   /** Returns undefined if the caller must retry. */
   private async read(): Promise<QueueView | undefined> {
-    const { claim, registry, own } = this;
+    const { claim, host, own } = this;
     if (!this.lease) {
-      const granted = await registry.leases.for(claim.ttlMs);
+      const granted = await host.leases.for(claim.ttlMs);
       this.lease ??= granted;
-      if (this.hasEnded || this.lease !== granted) registry.leases.discard(granted);
+      if (this.hasEnded || this.lease !== granted) host.leases.discard(granted);
     }
     if (this.state === 'ended') throw abandoned(claim);
     const { lease } = this;
     const alive = lease.cover(claim.ttlMs);
     try {
-      const reading = own ? registry.queues.readUpTo(claim, own) : this.join(lease);
+      const reading = own ? host.queues.readUpTo(claim, own) : this.join(lease);
       return alive ? (await Promise.all([reading, alive]))[0] : await reading;
     } catch (error) {
       if (!lease.hasEnded && !isRejection(error, ServerError.noLease)) throw error;
@@ -257,7 +235,7 @@ export class ClaimState implements TrackedClaim {
 
   private join(lease: Lease): Promise<QueueView | undefined> {
     const { claim, piggyback } = this;
-    const { epochKey } = this.registry;
+    const { epochKey } = this.host;
     if (!epochKey.isOpen) return epochKey.open().then(() => undefined);
     this.piggyback = undefined;
     return this.writer.join(claim, lease, !claim.queue && !this.isAdmitted, piggyback);
@@ -269,7 +247,7 @@ export class ClaimState implements TrackedClaim {
     sentAtMs: number,
     isBackground: boolean,
   ): Promise<Grant | Place | undefined> {
-    const { claim, registry } = this;
+    const { claim, host } = this;
     const { waitQueue } = view;
     const at = waitQueue.findIndex(this.isOwn);
     this.writer.entry = waitQueue[at];
@@ -277,7 +255,7 @@ export class ClaimState implements TrackedClaim {
       this.isAdmitted = holdersOf([...waitQueue, claim]).length > waitQueue.length;
       if (claim.queue || this.isAdmitted) return undefined;
       this.writer.recycleName();
-      const busy = await registry.describeBlocker(waitQueue, waitQueue.length);
+      const busy = await host.describeBlocker(waitQueue, waitQueue.length);
       return busy && this.place(busy);
     }
     if (at < holdersOf(waitQueue).length) {
@@ -286,7 +264,7 @@ export class ClaimState implements TrackedClaim {
       return { claim, fence: this.own.created, sentAtMs };
     }
     this.hasWaited = true;
-    const busy = await registry.describeBlocker(waitQueue, at, view.count);
+    const busy = await host.describeBlocker(waitQueue, at, view.count);
     if (!busy) return undefined;
     if (claim.queue) this.waitFor(view, at);
     return this.place(busy);
@@ -298,22 +276,13 @@ export class ClaimState implements TrackedClaim {
     this.watcher.watch(this.claim, view, at);
   }
 
-  private place(busy: Busy): Place {
-    return {
-      busy,
-      onHint: (wake) => this.waker.listen(wake),
-      retry: () => this.registry.acquire(this.claim),
-      takeOver: () => this.takeOver(),
-    };
-  }
-
   /** A semaphore waiter watches its predecessor, whose grant would otherwise cause no event. */
   private notifySuccessor(waitQueue: readonly Entry[], at: number): void {
-    const { claim, registry } = this;
+    const { claim, host } = this;
     if (claim.mode !== 'permits' || !this.hasWaited || at === waitQueue.length - 1) return;
     this.hasWaited = false;
     // Polling covers a failure.
-    registry.queues.touch(waitQueue[at]!).then(
+    host.queues.touch(waitQueue[at]!).then(
       (modified) => {
         if (this.own && modified) this.writer.entry = { ...this.own, modified };
       },

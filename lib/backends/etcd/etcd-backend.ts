@@ -52,8 +52,8 @@ export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBa
   async abandon(claim: Claim): Promise<void> {
     tombstones.markAbandoned(claim, systemClock.now());
     await this.execute(`abandon ${quote(claim.key)}`, async ({ registry, grantManager }) => {
-      const claimState = registry.find(claim) ?? registry.findEnding(claim);
-      if (!(await claimState?.end())) await grantManager.remove(claim);
+      const state = registry.find(claim) ?? registry.findEnding(claim);
+      if (!(await state?.end())) await grantManager.remove(claim);
     });
   }
 
@@ -93,17 +93,17 @@ export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBa
         .findEnding(claim)
         ?.end()
         .catch((error: unknown) => {
-          throw toBackendError(this.where, what, error, true);
+          throw this.errorOf(what, error, true);
         });
       if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
-      const claimState = registry.getOrCreate(claim);
+      const state = registry.getOrCreate(claim);
       try {
-        return await claimState.acquire(piggyback);
+        return await state.acquire(piggyback);
       } catch (error) {
-        const failure = toBackendError(this.where, what, error, claimState.writer.mayExist);
-        if (!isRejection(error, ServerError.noSpace) || claimState.writer.entry) throw failure;
+        const failure = this.errorOf(what, error, state.writer.mayExist);
+        if (!isRejection(error, ServerError.noSpace) || state.writer.entry) throw failure;
         // etcd applies the write that exceeds its quota, so the claim is denied only once it is removed.
-        const isRemoved = await claimState.end().then(
+        const isRemoved = await state.end().then(
           () => true,
           () => false,
         );
@@ -122,15 +122,15 @@ export class EtcdBackend extends ConsensusBackend<EtcdRuntime> implements LockBa
     return runtime.admin;
   }
 
-  protected errorOf(what: string, cause: unknown): BackendError {
-    return toBackendError(this.where, what, cause);
+  protected errorOf(what: string, cause: unknown, mayBeApplied = false): BackendError {
+    return toBackendError(this.where, what, cause, mayBeApplied);
   }
 
   protected async connect(context: BackendContext): Promise<EtcdRuntime> {
     try {
       return await EtcdRuntime.open(this.settings, context, (claim) => this.claim(claim));
     } catch (error) {
-      const { message, cause, certainty } = toBackendError(this.where, 'accept the connection', error);
+      const { message, cause, certainty } = this.errorOf('accept the connection', error);
       // Other failures may resolve while startup retries.
       const isFinal = error instanceof BackendError ? certainty === 'denied' : isConfigurationError(error);
       const isUntrusted = this.settings.addresses.length === 1 && isCertificateError(message);

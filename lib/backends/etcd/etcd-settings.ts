@@ -1,4 +1,5 @@
 /** Parses and validates the address and options of `etcd()`. */
+import { credentialsOf } from '../shared/lock-settings.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
@@ -94,21 +95,9 @@ function tlsOf(tls: boolean | EtcdCertificates): EtcdCertificates | undefined {
 }
 
 function loginOf(credentials: string | undefined, options: EtcdOptions): Login | undefined {
-  const [name = '', ...rest] = (credentials ?? '').split(':');
-  const username = options.username ?? decoded(name);
-  const password = options.password ?? decoded(rest.join(':'));
+  const { username, password } = credentialsOf('etcd', credentials, options);
   if (username === '' && password === '') return undefined;
   if (username === '' || password === '')
     throw new LockConfigurationError('etcd() needs username and password together.');
   return { name: username, password };
-}
-
-function decoded(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw new LockConfigurationError(
-      'etcd() cannot parse the credentials in its URL; escape characters such as # / ? @ % with encodeURIComponent().',
-    );
-  }
 }

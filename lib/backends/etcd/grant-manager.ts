@@ -15,7 +15,7 @@ const MAX_ATTEMPTS = 10;
 interface Held {
   readonly index: number;
   readonly grant: Grant;
-  readonly claimState: ClaimState;
+  readonly state: ClaimState;
   readonly entry: Entry;
 }
 
@@ -32,10 +32,10 @@ export class GrantManager {
     const held: Held[] = [];
     const others: Promise<void>[] = [];
     for (const [index, grant] of grants.entries()) {
-      const claimState = this.registry.find(grant.claim);
-      const entry = claimState?.held;
-      if (claimState && entry?.ttlMs === grant.claim.ttlMs && !claimState.lease?.hasEnded)
-        held.push({ index, grant, claimState, entry });
+      const state = this.registry.find(grant.claim);
+      const entry = state?.held;
+      if (state && entry?.ttlMs === grant.claim.ttlMs && !state.lease?.hasEnded)
+        held.push({ index, grant, state, entry });
       else others.push(this.adopt(grant).then((outcome) => void (outcomes[index] = outcome)));
     }
     const confirmed = this.extendLeases(held).then((alive) =>
@@ -50,12 +50,12 @@ export class GrantManager {
 
   /** Returns whether the lock was held. */
   async release({ claim }: Grant, lingerMs: number): Promise<boolean> {
-    const claimState = this.registry.find(claim);
-    if (claimState?.held && lingerMs === 0 && (await claimState.end())) return true;
+    const state = this.registry.find(claim);
+    if (state?.held && lingerMs === 0 && (await state.end())) return true;
     const entry = await this.remove(claim, lingerMs);
-    if (claimState?.held) claimState.detach();
+    if (state?.held) state.detach();
     const lease = entry && dedicatedLeaseOf(entry);
-    if (lease !== undefined && lease !== claimState?.lease?.id) this.registry.leases.revoke(lease);
+    if (lease !== undefined && lease !== state?.lease?.id) this.registry.leases.revoke(lease);
     return entry !== undefined;
   }
 
@@ -101,8 +101,8 @@ export class GrantManager {
   /** Returns the leases that are confirmed to outlast their locks' TTLs. */
   private async extendLeases(held: readonly Held[]): Promise<ReadonlySet<unknown>> {
     const longest = new Map<ClaimState['lease'], number>();
-    for (const { claimState, grant } of held)
-      longest.set(claimState.lease, Math.max(longest.get(claimState.lease) ?? 0, grant.claim.ttlMs));
+    for (const { state, grant } of held)
+      longest.set(state.lease, Math.max(longest.get(state.lease) ?? 0, grant.claim.ttlMs));
     const alive = new Set<unknown>();
     const calls = [...longest].map(async ([lease, ttlMs]) => {
       await lease?.cover(ttlMs);
@@ -126,14 +126,14 @@ export class GrantManager {
       success: [{ requestRange: { key: this.registry.epochKey.name, countOnly: true } }],
       failure: held.map(({ entry }): Operation => ({ requestRange: { key: entry.name } })),
     });
-    for (const [at, { index, claimState, grant, entry }] of held.entries()) {
+    for (const [at, { index, state, grant, entry }] of held.entries()) {
       const found = succeeded ? undefined : responses[at]?.responseRange?.kvs[0];
       const now = succeeded ? entry : found && entryOf(found);
       if (!now || now.timed === 'lingering' || now.created !== entry.created || isMoveUndone(entry, now)) {
         outcomes[index] = 'gone';
-        claimState.detach();
-      } else if (!claimState.hasEnded && alive.has(claimState.lease) && now.lease === claimState.lease?.id) {
-        claimState.hold(now, grant.claim.ttlMs);
+        state.detach();
+      } else if (!state.hasEnded && alive.has(state.lease) && now.lease === state.lease?.id) {
+        state.hold(now, grant.claim.ttlMs);
         outcomes[index] = 'renewed';
       }
     }
@@ -160,12 +160,12 @@ export class GrantManager {
     if (!moved) return 'unknown';
     // It expired here meanwhile, and that removal also matches a moved entry in the same lease.
     if (tracked?.hasEnded && tracked.writer.entry?.lease === lease.id) return 'unknown';
-    const claimState = this.registry.getOrCreate(claim);
+    const state = this.registry.getOrCreate(claim);
     // Revoking it now would make a previous process that still renews the lock adopt it back.
-    if (entry.lease !== claimState.lease?.id) claimState.inheritedLease ??= dedicatedLeaseOf(entry);
-    leases.discard(claimState.lease);
-    claimState.lease = lease;
-    claimState.hold(moved, claim.ttlMs);
+    if (entry.lease !== state.lease?.id) state.inheritedLease ??= dedicatedLeaseOf(entry);
+    leases.discard(state.lease);
+    state.lease = lease;
+    state.hold(moved, claim.ttlMs);
     return 'renewed';
   }
 }

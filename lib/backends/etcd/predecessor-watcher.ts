@@ -1,7 +1,7 @@
 /** Watches the etcd entries that block a waiter. */
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import { blockerOf } from '../shared/queue-order.js';
+import { blockerOf, type PredecessorListener } from '../shared/queue-order.js';
 import type { Watcher } from './client/watcher.js';
 import type { Entry, EntryNames } from './entry.js';
 import { QueueWatch } from './queue-watch.js';
@@ -34,13 +34,6 @@ export class QueueWatches {
   }
 }
 
-export interface PredecessorListener {
-  /** All predecessors are gone, and the waiter's entry still exists. */
-  onUnblocked(): void;
-  /** The queue must be read again. */
-  onChange(): void;
-}
-
 /**
  * An exclusive waiter near the head tracks all deletions, and so acquires without a read. Others watch their blocker.
  */
@@ -57,7 +50,7 @@ export class PredecessorWatcher {
   /** @param at the waiter's position */
   watch(claim: Claim, view: QueueView, at: number): void {
     const { waitQueue, isComplete } = view;
-    const { node } = blockerOf(waitQueue, at);
+    const node = blockerOf(waitQueue, at);
     // In a long queue, each deletion would be sent to too many waiters.
     const tracksDeletions = claim.mode === 'exclusive' && isComplete && at < SHORT_QUEUE;
     const isWatched = this.unwatch !== undefined && node?.name === this.blocker?.name;

@@ -1,12 +1,11 @@
 /** The holders and wait queue of one key in the memory server. */
+import { WAITER_TIMEOUT_MS } from '../shared/tracked-claim.js';
 import type { Busy, Claim, HolderSnapshot, LockSnapshot } from '../../spi/lock-backend.js';
 import { HolderGroup } from '../shared/holder-group.js';
 import type { Waker } from '../shared/waker.js';
 
 /** How often a waiter polls without a notification. */
 export const POLL_MS = 300;
-/** A waiter without heartbeats is dropped after slightly more than three polls. */
-const WAITER_TIMEOUT_MS = 1_000;
 
 export interface Holder {
   readonly claim: Claim;

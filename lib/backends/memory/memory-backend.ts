@@ -3,7 +3,6 @@ import { BackendUsers } from '../shared/backend-users.js';
 import type {
   BackendContext,
   BackendTraits,
-  Busy,
   Claim,
   Grant,
   KeySight,
@@ -142,15 +141,9 @@ export class MemoryBackend implements LockBackend {
     const sentAtMs = this.checkStarted().clock.now();
     const result = this.server.claim(claim, this.lockDelayMs, waker);
     if ('fence' in result) return { claim, fence: result.fence, sentAtMs };
-    return this.place(claim, result.busy, result.waiter?.waker ?? waker);
-  }
-
-  private place(claim: Claim, busy: Busy, waker: Waker | undefined): Place {
-    return {
-      busy,
-      onHint: (wake) => waker?.listen(wake),
-      retry: async () => this.acquire(claim, waker),
-    };
+    const next = result.waiter?.waker ?? waker;
+    const retry = async (): Promise<Grant | Place> => this.acquire(claim, next);
+    return { busy: result.busy, onHint: (wake) => next?.listen(wake), retry };
   }
 
   private checkStarted(): BackendContext {

@@ -1,4 +1,5 @@
 /** Tracks a process's claims on etcd or ZooKeeper, and removes each from the server when its TTL expires. */
+import type { TrackedClaim } from './tracked-claim.js';
 import type { Clock } from '../../common/clock.js';
 import { settledWithin } from '../../common/timeouts.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
@@ -7,22 +8,6 @@ import { claimId } from './owner-tombstones.js';
 
 /** Shutdown waits no longer for an unresponsive server, which expires the leases or sessions by itself. */
 export const SHUTDOWN_TIMEOUT_MS = 500;
-/** A waiter without heartbeats is dropped after slightly more than three polls. */
-export const WAITER_TIMEOUT_MS = 1_000;
-/** Bounds the rereads of a queue that keeps changing. */
-export const MAX_READS = 100;
-
-export interface TrackedClaim extends Expiring {
-  claim: Claim;
-  readonly hasEnded: boolean;
-}
-
-/** The part of a registry that its claims use. */
-export type ClaimTracker = Pick<
-  ClaimRegistry<TrackedClaim>,
-  'clock' | 'acquire' | 'forget' | 'scheduleExpiry' | 'report'
->;
-
 /** Has at most one live state per key and owner. An ended state stays tracked until its removal has succeeded. */
 export abstract class ClaimRegistry<State extends TrackedClaim> {
   readonly clock: Clock;

@@ -8,25 +8,28 @@ export function holdersOf<Node extends Share>(queue: readonly Node[]): readonly 
   return firstWaiting < 0 ? queue : queue.slice(0, firstWaiting);
 }
 
-export interface Blocker<Node> {
-  /** The entry that must change or disappear; undefined if any change to the queue matters. */
-  readonly node: Node | undefined;
-}
-
 /**
  * Chooses one watch target per waiter, which avoids a thundering herd.
  *
  * @param at the waiter's position
+ * @returns the entry that must change or disappear; undefined if any change to the queue matters
  */
-export function blockerOf<Node extends Share>(queue: readonly Node[], at: number): Blocker<Node> {
+export function blockerOf<Node extends Share>(queue: readonly Node[], at: number): Node | undefined {
   const before = queue.slice(0, at);
   const last = before.at(-1);
   const mode = queue[at]?.mode;
   // Any predecessor blocks a writer, but readers do not block readers.
-  if (mode === 'exclusive') return { node: last };
-  if (mode === 'shared') return { node: before.findLast((node) => node.mode !== 'shared') };
+  if (mode === 'exclusive') return last;
+  if (mode === 'shared') return before.findLast((node) => node.mode !== 'shared');
   // Any permit holder can make room for the first waiter. Later waiters watch their predecessor, which touches its
   // entry when it acquires.
   const isFirst = holdersOf(queue).length === at;
-  return { node: isFirst && last?.mode === 'permits' ? undefined : last };
+  return isFirst && last?.mode === 'permits' ? undefined : last;
+}
+
+export interface PredecessorListener {
+  /** All predecessors are gone, and the waiter's entry still exists. */
+  onUnblocked(): void;
+  /** The queue must be read again. */
+  onChange(): void;
 }

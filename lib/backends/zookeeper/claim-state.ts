@@ -1,15 +1,9 @@
 /** The state machine of one claim on ZooKeeper. */
-import {
-  MAX_READS,
-  WAITER_TIMEOUT_MS,
-  type ClaimTracker,
-  type TrackedClaim,
-} from '../shared/claim-registry.js';
+import { MAX_READS, WAITER_TIMEOUT_MS, type ClaimTracker, TrackedClaim } from '../shared/tracked-claim.js';
 import { asError } from '../../common/errors.js';
-import type { Busy, Claim, Grant, Place } from '../../spi/lock-backend.js';
+import type { Claim, Grant, Place } from '../../spi/lock-backend.js';
 import { abandoned } from '../shared/denied-claim.js';
 import { nextTick } from '../../common/native-scheduling.js';
-import { Waker } from '../shared/waker.js';
 import { ClaimedNode } from './claimed-node.js';
 import { ZookeeperConnectionLoss } from './client/zookeeper-failure.js';
 import { HolderLookup } from './holder-lookup.js';
@@ -26,17 +20,10 @@ export interface ClaimHost extends ClaimTracker {
   recount(claimState: ClaimState): void;
 }
 
-/**
- * States: `waiting` → `holding` → `ended`; a waiter can also end directly. Operations run one at a time. The server
- * keeps the node as long as the shared session, so this process must delete it when its own TTL expires.
- */
-export class ClaimState implements TrackedClaim {
+/** Operations on the node run one at a time. */
+export class ClaimState extends TrackedClaim<ClaimHost> {
   private readonly node: ClaimedNode;
-  private state: 'waiting' | 'holding' | 'ended' = 'waiting';
   private readonly executor = new SerialExecutor();
-  private readonly waker: Waker;
-  /** A grant that resulted from a watch event and has not been collected. */
-  private offered: Grant | undefined;
   /** The blocker has changed since the last read. */
   private isStale = false;
   private hasWaited = false;
@@ -44,18 +31,14 @@ export class ClaimState implements TrackedClaim {
   private outlivesSession = false;
   private readonly watcher: PredecessorWatcher;
   private readonly holderLookup: HolderLookup;
-  expiresAtMs = Infinity;
   /** The TTL stored in the node. */
   ttlMs: number;
 
-  constructor(
-    public claim: Claim,
-    private readonly host: ClaimHost,
-  ) {
+  constructor(claim: Claim, host: ClaimHost) {
+    super(claim, host);
     this.ttlMs = claim.ttlMs;
     this.node = new ClaimedNode(host.tree, claim);
     this.holderLookup = new HolderLookup(host.tree, claim.key);
-    this.waker = new Waker((error) => host.report(error));
     this.watcher = new PredecessorWatcher(host.tree, host.clock, {
       onUnblocked: () => this.onUnblocked(),
       onChange: () => this.refresh(),
@@ -79,10 +62,6 @@ export class ClaimState implements TrackedClaim {
   /** Whether it may have a node whose creation was never confirmed. */
   get isUncertain(): boolean {
     return this.node.isUncertain;
-  }
-
-  get hasEnded(): boolean {
-    return this.state === 'ended';
   }
 
   /** The node expires by time instead of with the session. */
@@ -136,7 +115,6 @@ export class ClaimState implements TrackedClaim {
     });
   }
 
-  /** Deletes the node and returns whether there was one. Must be retried on failure. */
   end(): Promise<boolean> {
     this.state = 'ended';
     this.waker.close();
@@ -185,11 +163,6 @@ export class ClaimState implements TrackedClaim {
     this.waker.notify();
   }
 
-  private expireIn(ms: number): void {
-    this.expiresAtMs = this.host.clock.now() + ms;
-    this.host.scheduleExpiry(this.expiresAtMs);
-  }
-
   /**
    * Makes the grant outlive the session, so that a claimed job tick survives a crash. An already timed node is
    * rewritten, which restarts its TTL.
@@ -202,7 +175,7 @@ export class ClaimState implements TrackedClaim {
     return { claim, fence: node.fence, sentAtMs };
   }
 
-  private takeOver(): Grant | undefined {
+  protected takeOver(): Grant | undefined {
     const { offered, claim } = this;
     const nowMs = this.host.clock.now();
     this.offered = undefined;
@@ -257,15 +230,6 @@ export class ClaimState implements TrackedClaim {
       if (!this.executor.hasQueued) this.host.forget(this);
     }
     return this.place(busy);
-  }
-
-  private place(busy: Busy): Place {
-    return {
-      busy,
-      onHint: (wake) => this.waker.listen(wake),
-      retry: () => this.host.acquire(this.claim),
-      takeOver: () => this.takeOver(),
-    };
   }
 
   /** A semaphore waiter watches its predecessor, whose grant would otherwise cause no event. */

@@ -1,7 +1,7 @@
 /** Watches the znodes that block a waiter. */
 import type { Clock } from '../../common/clock.js';
 import type { Claim } from '../../spi/lock-backend.js';
-import { holdersOf, blockerOf } from '../shared/queue-order.js';
+import { holdersOf, blockerOf, type PredecessorListener } from '../shared/queue-order.js';
 import { removeWatch, getData } from './client/requests.js';
 import { Code, isRejection } from './client/zookeeper-failure.js';
 import type { LockTree } from './lock-tree.js';
@@ -9,13 +9,6 @@ import type { LockNode } from './node-name.js';
 
 /** Waiters also poll, because a proxy can lose events. */
 const RECHECK_MS = 500;
-
-export interface PredecessorListener {
-  /** The only predecessor is gone, and the waiter's node still exists. */
-  onUnblocked(): void;
-  /** The queue must be read again. */
-  onChange(): void;
-}
 
 /** The first exclusive waiter also watches its own node, so that it can acquire without a read. */
 export class PredecessorWatcher {
@@ -44,7 +37,7 @@ export class PredecessorWatcher {
     own?: string,
   ): Promise<boolean> {
     const { tree } = this;
-    const { node } = blockerOf(waitQueue, at);
+    const node = blockerOf(waitQueue, at);
     const path = tree.pathOf(key, node?.name);
     if (path !== this.watched) this.unwatch();
     this.watched = path;

@@ -62,8 +62,8 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
   async abandon(claim: Claim): Promise<void> {
     tombstones.markAbandoned(claim, systemClock.now());
     await this.execute(`abandon ${quote(claim.key)}`, async (pool) => {
-      const claimState = pool.of(claim)?.registry.find(claim);
-      if (claimState) await claimState.end();
+      const state = pool.of(claim)?.registry.find(claim);
+      if (state) await state.end();
       else await (await pool.anySession()).grantManager.remove(claim);
     });
   }
@@ -99,10 +99,10 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
     const { claim } = grant;
     const wasHeld = await this.execute(`release ${quote(claim.key)}`, async (pool) => {
       const { registry, grantManager } = pool.of(claim) ?? (await pool.anySession());
-      const claimState = registry.find(claim);
-      if (claimState?.held === undefined) return grantManager.release(grant, lingerMs);
-      if (lingerMs === 0) return (await claimState.end()) || grantManager.release(grant, 0);
-      const name = await claimState.linger(lingerMs);
+      const state = registry.find(claim);
+      if (state?.held === undefined) return grantManager.release(grant, lingerMs);
+      if (lingerMs === 0) return (await state.end()) || grantManager.release(grant, 0);
+      const name = await state.linger(lingerMs);
       if (name === undefined) return grantManager.release(grant, lingerMs);
       registry.linger(claim.key, name, lingerMs);
       return true;
@@ -133,11 +133,11 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
       let { registry } = pool.of(claim) ?? (await pool.for(claim.ttlMs));
       while (!registry.accepts(claim)) ({ registry } = await pool.for(claim.ttlMs));
       if (tombstones.hasAbandoned(claim, systemClock.now())) throw abandoned(claim);
-      const claimState = registry.getOrCreate(claim);
+      const state = registry.getOrCreate(claim);
       try {
-        return await claimState.acquire(pool.isTooLong(claim.ttlMs));
+        return await state.acquire(pool.isTooLong(claim.ttlMs));
       } catch (error) {
-        throw toBackendError(this.where, what, error, claimState.hasNode);
+        throw this.errorOf(what, error, state.hasNode);
       }
     });
   }
@@ -150,8 +150,8 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
     return (await pool.anySession()).admin;
   }
 
-  protected errorOf(what: string, cause: unknown): BackendError {
-    return toBackendError(this.where, what, cause);
+  protected errorOf(what: string, cause: unknown, mayBeApplied = false): BackendError {
+    return toBackendError(this.where, what, cause, mayBeApplied);
   }
 
   protected async connect(context: BackendContext): Promise<SessionPool> {
@@ -161,7 +161,7 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
       return pool;
     } catch (error) {
       void pool.stop();
-      const { message, cause } = toBackendError(this.where, 'open a session', error);
+      const { message, cause } = this.errorOf('open a session', error);
       // Other failures may resolve while startup retries.
       const isConfigurationError = [Code.noAuth, Code.authFailed, Code.noNode].some((code) =>
         isRejection(error, code),
@@ -188,10 +188,10 @@ async function groupBySession(
   for (const [index, grant] of grants.entries()) {
     const { claim } = grant;
     const home = pool.of(claim);
-    const claimState = home?.registry.find(claim);
+    const state = home?.registry.find(claim);
     const stays = home !== undefined && pool.allows(home, claim.ttlMs);
     const pooled = stays ? home : await pool.for(claim.ttlMs);
-    const leave = home && claimState && pooled !== home ? () => home.registry.forget(claimState) : undefined;
+    const leave = home && state && pooled !== home ? () => home.registry.forget(state) : undefined;
     const part = parts.get(pooled);
     if (part) part.push({ index, grant, leave });
     else parts.set(pooled, [{ index, grant, leave }]);

@@ -1,5 +1,6 @@
 /** Parses and validates the address and options of `zookeeper()`. */
 import type { ConnectionOptions } from 'node:tls';
+import { credentialsOf } from '../shared/lock-settings.js';
 import { LockConfigurationError, show } from '../../common/errors.js';
 import type { ConnectionDiagnostics } from '../shared/connection/connection-diagnostics.js';
 import { coerceBoolean, resolveServerList } from '../shared/connection/connection-options.js';
@@ -105,23 +106,11 @@ function folderOf(chroot: string, address: string): string {
 }
 
 function loginOf(credentials: string | undefined, options: ZookeeperOptions): Login | undefined {
-  const [name, ...rest] = (credentials ?? '').split(':');
-  const username = options.username ?? decoded(name ?? '');
-  const password = options.password ?? decoded(rest.join(':'));
+  const { username, password } = credentialsOf('zookeeper', credentials, options);
   if (username === '' && password === '') return undefined;
   if (username === '' || username.includes(':') || password === '')
     throw new LockConfigurationError(
       'zookeeper() needs username and password together, and the username must not contain a colon.',
     );
   return { scheme: 'digest', secret: `${username}:${password}` };
-}
-
-function decoded(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw new LockConfigurationError(
-      'zookeeper() cannot parse the credentials in its URL; escape characters such as # / ? @ % with encodeURIComponent().',
-    );
-  }
 }

@@ -35,15 +35,15 @@ it.each(variants([1, 2, 3, 4, 5]))(
   'keys, leases and watches return to their baseline (seed %i)',
   async (seed) => {
     await using own = await EtcdServer.start();
-    await using trial = new EtcdFixture(own);
-    const backends = [(await trial.client()).backend, (await trial.client()).backend];
+    await using fixture = new EtcdFixture(own);
+    const backends = [(await fixture.client()).backend, (await fixture.client()).backend];
     const sharedTtls = [5_000, 30_000, 60_000];
     for (const backend of backends)
-      for (const ttlMs of sharedTtls) await backend.release(await granted(backend, trial.claim({ ttlMs })));
+      for (const ttlMs of sharedTtls) await backend.release(await granted(backend, fixture.claim({ ttlMs })));
     const ttl = fc.constantFrom(...sharedTtls, 60_001, HOUR_MS, 24 * HOUR_MS);
     const attempt = fc.record({
       by: fc.nat(1),
-      key: fc.nat(2).map((nth) => `${trial.key}:${nth}`),
+      key: fc.nat(2).map((nth) => `${fixture.key}:${nth}`),
       mode: fc.constantFrom('exclusive', 'shared', 'permits'),
       ttlMs: ttl,
       nextTtlMs: ttl,
@@ -66,7 +66,7 @@ it.each(variants([1, 2, 3, 4, 5]))(
       unbiased: true,
     })) {
       const [backend, other] = [backends[by]!, backends[1 - by]!];
-      const claim: Claim = trial.claim({ ...given, ...(given.mode === 'permits' && { of: 2 }) });
+      const claim: Claim = fixture.claim({ ...given, ...(given.mode === 'permits' && { of: 2 }) });
       const response = backend.claim(claim);
       if (end === 'abort') {
         await Promise.allSettled([response, Promise.resolve().then(() => backend.abandon(claim))]);
@@ -98,36 +98,36 @@ it.each(variants([1, 2, 3, 4, 5]))(
 
 describe('after an unknown outcome', () => {
   it('a delayed claim has no effect once its retry found the lock busy', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const grant = await granted(backend, trial.claim());
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = await granted(backend, fixture.claim());
     let deliver!: () => Promise<object>;
     intercept('KV/Txn', (send) => {
       deliver = send;
       return failWith(TIMED_OUT);
     });
-    const claim = trial.claim();
+    const claim = fixture.claim();
     await failureOf(backend.claim(claim));
     await busy(backend, claim);
     await backend.release(grant);
     await deliver();
-    expect(await trial.entries()).toEqual([]);
+    expect(await fixture.entries()).toEqual([]);
   });
 
   it('an adopted lock expires', async () => {
-    await using trial = new EtcdFixture(server);
-    const [one, other] = [await trial.client(), await trial.client()];
-    const grant = await granted(one.backend, trial.claim({ ttlMs: HOUR_MS }));
+    await using fixture = new EtcdFixture(server);
+    const [one, other] = [await fixture.client(), await fixture.client()];
+    const grant = await granted(one.backend, fixture.claim({ ttlMs: HOUR_MS }));
     intercept('KV/Txn', (send) => send().then(() => failWith(TIMED_OUT)));
     await failureOf(other.backend.renew([withTtl(grant, 300)]));
-    await eventually(async () => (await trial.entries()).length === 0, 'the lock expires');
+    await eventually(async () => (await fixture.entries()).length === 0, 'the lock expires');
   });
 
   it('the revocation of a lease is repeated', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const grant = await granted(backend, trial.claim({ ttlMs: HOUR_MS }));
-    const [lease] = await trial.leases();
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = await granted(backend, fixture.claim({ ttlMs: HOUR_MS }));
+    const [lease] = await fixture.leases();
     intercept('Lease/LeaseRevoke', () => failWith(TIMED_OUT));
     await backend.release(grant);
     await eventually(
@@ -139,45 +139,45 @@ describe('after an unknown outcome', () => {
 
 describe('a process that pauses before it handles a response', () => {
   it('does not cut short a minHold that began meanwhile', async () => {
-    await using trial = new EtcdFixture(server);
-    const [holder, paused] = [await trial.client(), await trial.client()];
-    const grant = await granted(holder.backend, trial.claim());
+    await using fixture = new EtcdFixture(server);
+    const [holder, paused] = [await fixture.client(), await fixture.client()];
+    const grant = await granted(holder.backend, fixture.claim());
     pauseAfter('KV/Range', () => holder.backend.release(grant, 50_000));
     await paused.backend.release(grant);
-    expect((await holder.backend.inspect(trial.key))?.holders[0]?.state).toBe('lingering');
+    expect((await holder.backend.inspect(fixture.key))?.holders[0]?.state).toBe('lingering');
   });
 
   it('releases with minHold a lock that was extended meanwhile', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const grant = await granted(backend, trial.claim());
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = await granted(backend, fixture.claim());
     pauseAfter('KV/Range', () => backend.renew([withTtl(grant, 40_000)]));
     expect(await backend.release(grant, 50_000)).toBe('released');
-    expect((await backend.inspect(trial.key))?.holders[0]?.state).toBe('lingering');
+    expect((await backend.inspect(fixture.key))?.holders[0]?.state).toBe('lingering');
   });
 
   it('does not force-release the next holder', async () => {
-    await using trial = new EtcdFixture(server);
-    const [{ backend }, paused] = [await trial.client(), await trial.client()];
-    let grant = await granted(backend, trial.claim());
+    await using fixture = new EtcdFixture(server);
+    const [{ backend }, paused] = [await fixture.client(), await fixture.client()];
+    let grant = await granted(backend, fixture.claim());
     pauseAfter('KV/Range', async () => {
       await backend.release(grant);
-      grant = await granted(backend, trial.claim());
+      grant = await granted(backend, fixture.claim());
     });
-    expect(await paused.backend.evict(trial.key)).toBe(false);
+    expect(await paused.backend.evict(fixture.key)).toBe(false);
     expect(await backend.renew([grant])).toEqual(['renewed']);
   });
 
   it.each([500, 501])(
     'does not report a lock that expired meanwhile as renewed (new TTL %i)',
     async (ttlMs) => {
-      await using trial = new EtcdFixture(server);
-      const { backend } = await trial.client();
-      const resume = stopClock(trial.clock);
-      const grant = await granted(backend, trial.claim({ ttlMs: 500 }));
+      await using fixture = new EtcdFixture(server);
+      const { backend } = await fixture.client();
+      const resume = stopClock(fixture.clock);
+      const grant = await granted(backend, fixture.claim({ ttlMs: 500 }));
       pauseAfter('KV/Txn', () => {
         resume();
-        return eventually(async () => (await trial.entries()).length === 0, 'the lock expires');
+        return eventually(async () => (await fixture.entries()).length === 0, 'the lock expires');
       });
       expect(await backend.renew([withTtl(grant, ttlMs)])).not.toEqual(['renewed']);
     },

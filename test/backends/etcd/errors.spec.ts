@@ -30,10 +30,10 @@ it.each([
 });
 
 it('handles a failed extension while another renewal of the batch is in flight', async () => {
-  await using trial = new EtcdFixture(server);
-  const { backend } = await trial.client();
-  const one = await granted(backend, trial.claim());
-  const two = await granted(backend, trial.claim({ key: `${trial.key}:2` }));
+  await using fixture = new EtcdFixture(server);
+  const { backend } = await fixture.client();
+  const one = await granted(backend, fixture.claim());
+  const two = await granted(backend, fixture.claim({ key: `${fixture.key}:2` }));
   intercept('KV/Range', () => failWith('etcdserver: request timed out'));
   jest.spyOn(Lease.prototype, 'cover').mockImplementation(() => nextTurn());
   const extended = { ...one, claim: { ...one.claim, ttlMs: 8_000 } };
@@ -48,21 +48,21 @@ it('handles a failed extension while another renewal of the batch is in flight',
 });
 
 it('removes a claim that etcd applied before it reported NOSPACE', async () => {
-  await using trial = new EtcdFixture(server);
-  const { backend } = await trial.client();
+  await using fixture = new EtcdFixture(server);
+  const { backend } = await fixture.client();
   intercept('KV/Txn', (send) => send().then(() => failWith('etcdserver: mvcc: database space exceeded')));
-  expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'denied' });
-  expect(await trial.entries()).toEqual([]);
+  expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ certainty: 'denied' });
+  expect(await fixture.entries()).toEqual([]);
 });
 
 it('fits renewals and heartbeats into a small --max-txn-ops', async () => {
-  await using trial = new EtcdFixture(server);
-  const [holder, waiter] = [await trial.client(), await trial.client()];
-  const keys = Array.from({ length: 11 }, (_, nth) => `${trial.key}:${nth}`);
-  const grants = await Promise.all(keys.map((key) => granted(holder.backend, trial.claim({ key }))));
+  await using fixture = new EtcdFixture(server);
+  const [holder, waiter] = [await fixture.client(), await fixture.client()];
+  const keys = Array.from({ length: 11 }, (_, nth) => `${fixture.key}:${nth}`);
+  const grants = await Promise.all(keys.map((key) => granted(holder.backend, fixture.claim({ key }))));
   // A stopped clock keeps the waiters queued on a slow machine.
-  stopClock(trial.clock);
-  const claims = keys.map((key) => trial.claim({ key, queue: true }));
+  stopClock(fixture.clock);
+  const claims = keys.map((key) => fixture.claim({ key, queue: true }));
   await Promise.all(claims.map((claim) => busy(waiter.backend, claim)));
   expect(await waiter.backend.stay!(claims)).toEqual(keys.map(() => false));
   await waiter.backend.evict(keys[7]!);
@@ -72,10 +72,10 @@ it('fits renewals and heartbeats into a small --max-txn-ops', async () => {
 it('moves from a learner to a voting member', async () => {
   await using voter = await EtcdServer.start();
   await using learner = await voter.addLearner();
-  await using trial = new EtcdFixture(voter);
+  await using fixture = new EtcdFixture(voter);
   jest.spyOn(Math, 'random').mockReturnValue(0);
-  const { backend } = await trial.start(etcd([learner.url, voter.url]));
-  await granted(backend, trial.claim());
+  const { backend } = await fixture.start(etcd([learner.url, voter.url]));
+  await granted(backend, fixture.claim());
   const spare = { role: 'learner', state: 'up', spare: true };
   expect(await backend.nodes(10_000)).toMatchObject([spare, { role: 'leader', state: 'up' }]);
   intercept('Maintenance/Status', () => failWith('etcdserver: permission denied'), Infinity);
@@ -94,10 +94,10 @@ describe('a user with only the documented privileges', () => {
   it.each(['etcdserver: permission denied', 'auth: permission denied'])(
     'starts and is healthy when Maintenance.Status fails with "%s"',
     async (details) => {
-      await using trial = new EtcdFixture(secured);
+      await using fixture = new EtcdFixture(secured);
       intercept('Maintenance/Status', () => failWith(details), Infinity);
-      const { backend, proxy } = await trial.client(login);
-      await granted(backend, trial.claim());
+      const { backend, proxy } = await fixture.client(login);
+      await granted(backend, fixture.claim());
       expect(await backend.nodes(10_000)).toMatchObject([{ state: 'up', role: 'unknown' }]);
       await proxy.refuse();
       expect(await backend.nodes(10_000)).toMatchObject([{ state: 'down' }]);
@@ -105,10 +105,10 @@ describe('a user with only the documented privileges', () => {
   );
 
   it('authenticates again when its token is outdated, in health checks too', async () => {
-    await using trial = new EtcdFixture(secured);
-    const { backend } = await trial.client(login);
+    await using fixture = new EtcdFixture(secured);
+    const { backend } = await fixture.client(login);
     intercept('KV/Txn', () => failWith('auth: revision in header is old'));
-    await granted(backend, trial.claim());
+    await granted(backend, fixture.claim());
     intercept('Maintenance/Status', () => failWith('etcdserver: invalid auth token'));
     expect(await backend.nodes(10_000)).toMatchObject([{ state: 'up', role: 'leader' }]);
   });

@@ -44,26 +44,26 @@ function hintOf(place: Place): Promise<void> {
 
 describe('a lock with a local waiter', () => {
   it('is released and acquired in one transaction', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const first = granted(await backend.claim(fixture.claim({ queue: true })));
     const before = proxy.commands;
     const released = backend.release(first, 0, true);
-    const second = granted(await backend.claim(trial.claim({ queue: true })));
+    const second = granted(await backend.claim(fixture.claim({ queue: true })));
     expect(await released).toBe('released');
     expect(proxy.commands - before).toBe(1);
     expect(second.fence).toBeGreaterThan(first.fence);
-    expect(await trial.owners()).toEqual([second.claim.owner]);
+    expect(await fixture.owners()).toEqual([second.claim.owner]);
   });
 
   it('goes to an earlier waiter of another process', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const other = await trial.client();
-    const first = granted(await backend.claim(trial.claim({ queue: true })));
-    const { place, hint } = await waiting(other.backend, trial.claim({ queue: true }));
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const other = await fixture.client();
+    const first = granted(await backend.claim(fixture.claim({ queue: true })));
+    const { place, hint } = await waiting(other.backend, fixture.claim({ queue: true }));
     const released = backend.release(first, 0, true);
-    const next = await waiting(backend, trial.claim({ queue: true }));
+    const next = await waiting(backend, fixture.claim({ queue: true }));
     expect(await released).toBe('released');
     await hint;
     await other.backend.release(granted(await place.retry()));
@@ -72,13 +72,13 @@ describe('a lock with a local waiter', () => {
   });
 
   it('is released even if another process has adopted it', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const other = await trial.client();
-    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const other = await fixture.client();
+    const first = granted(await backend.claim(fixture.claim({ queue: true })));
     expect(await other.backend.renew([first])).toEqual(['renewed']);
     const released = backend.release(first, 0, true);
-    const claim = trial.claim({ queue: true });
+    const claim = fixture.claim({ queue: true });
     const answer = await backend.claim(claim);
     expect(await released).toBe('released');
     if (isGrant(answer)) return;
@@ -87,9 +87,9 @@ describe('a lock with a local waiter', () => {
   });
 
   it('is released separately if a delayed claim may still arrive, which then has no effect', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim({ queue: true });
     const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
@@ -97,21 +97,21 @@ describe('a lock with a local waiter', () => {
     const first = granted(await backend.claim(claim));
     const change = proxy.holdReply(isEpochChange);
     const released = backend.release(first, 0, true);
-    const next = backend.claim(trial.claim({ queue: true }));
+    const next = backend.claim(fixture.claim({ queue: true }));
     await change.arrived;
     change.release();
     expect(await released).toBe('released');
     await next;
-    expect(await trial.entries()).toHaveLength(1);
+    expect(await fixture.entries()).toHaveLength(1);
   });
 
   it('has one holder when the combined response is lost and both operations are retried', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const first = granted(await backend.claim(trial.claim({ queue: true })));
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const first = granted(await backend.claim(fixture.claim({ queue: true })));
     const { arrived } = proxy.loseReply(isClaim);
     const released = failureOf(backend.release(first, 0, true));
-    const claim = trial.claim({ queue: true });
+    const claim = fixture.claim({ queue: true });
     const claimed = failureOf(backend.claim(claim));
     await arrived;
     expect(await released).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
@@ -119,21 +119,21 @@ describe('a lock with a local waiter', () => {
     await backend.release(first);
     const second = granted(await backend.claim(claim));
     expect(await backend.renew([second])).toEqual(['renewed']);
-    expect(await trial.owners()).toEqual([claim.owner]);
+    expect(await fixture.owners()).toEqual([claim.owner]);
   });
 });
 
 describe('a waiter in a short queue', () => {
   it('acquires without a request when its last predecessor leaves', async () => {
-    await using trial = new EtcdFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const first = granted(await holder.backend.claim(trial.claim()));
+    await using fixture = new EtcdFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const first = granted(await holder.backend.claim(fixture.claim()));
     // A stopped clock keeps the waiter queued without heartbeats.
-    stopClock(trial.clock);
+    stopClock(fixture.clock);
     const begins = jest.spyOn(QueueWatch.prototype, 'onBegin').mock.calls;
     const reads = jest.spyOn(ClaimState.prototype, 'refresh').mock.results;
-    const { place, hint } = await waiting(waiter.backend, trial.claim({ queue: true }));
+    const { place, hint } = await waiting(waiter.backend, fixture.claim({ queue: true }));
     // Any write before the watch starts makes the waiter read the queue again.
     await until(() => begins.length > 0, 'the watch starts');
     await Promise.all(reads.map(({ value }) => value));
@@ -147,17 +147,17 @@ describe('a waiter in a short queue', () => {
   });
 
   it('does not acquire if its own entry was deleted with its predecessors', async () => {
-    await using trial = new EtcdFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    granted(await holder.backend.claim(trial.claim()));
-    const claim = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    granted(await holder.backend.claim(fixture.claim()));
+    const claim = fixture.claim({ queue: true });
     const { place, hint } = await waiting(waiter.backend, claim);
-    await server.ctl('del', '--prefix', `interlock/${trial.key}/`);
+    await server.ctl('del', '--prefix', `interlock/${fixture.key}/`);
     await hint;
     expect(place.takeOver!()).toBeUndefined();
     granted(await place.retry());
-    expect(await trial.owners()).toEqual([claim.owner]);
+    expect(await fixture.owners()).toEqual([claim.owner]);
   });
 });
 

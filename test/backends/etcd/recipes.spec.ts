@@ -48,23 +48,23 @@ async function renewed(backend: LockBackend, grant: Grant): Promise<RenewOutcome
 
 describe('a lost response', () => {
   it('to a claim leaves one entry, with which the retry acquires', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim();
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim();
     const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
     expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
-    const entries = await trial.entries();
+    const entries = await fixture.entries();
     expect(entries).toHaveLength(1);
     granted(await backend.claim(claim));
-    expect(await trial.entries()).toEqual(entries);
+    expect(await fixture.entries()).toEqual(entries);
   });
 
   it('to a claim that is retried during the removal of its old entry yields a lasting lock', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim();
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim();
     const { arrived: made } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await made;
@@ -72,52 +72,52 @@ describe('a lost response', () => {
     // After the waiter timeout, but before the removal.
     const removal = proxy.holdReply(isEpochChange);
     await removal.arrived;
-    expect(await trial.entries()).toHaveLength(1);
+    expect(await fixture.entries()).toHaveLength(1);
     const repeated = backend.claim(claim);
     removal.release();
     expect(await renewed(backend, granted(await repeated))).toBe('renewed');
-    expect(await trial.entries()).toHaveLength(1);
+    expect(await fixture.entries()).toHaveLength(1);
   });
 
   it('to a release does not affect the next holder when the release is retried', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
     const { arrived } = proxy.loseReply(isRelease);
     const lost = failureOf(backend.release(grant));
     await arrived;
     expect(await lost).toMatchObject({ certainty: 'unknown' });
-    const next = granted(await backend.claim(trial.claim()));
+    const next = granted(await backend.claim(fixture.claim()));
     await backend.release(grant);
     expect(await renewed(backend, next)).toBe('renewed');
   });
 
   it('leaves no entry if the claim arrives after it was abandoned', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend, proxy } = await trial.client();
-    const other = await trial.client();
-    const claim = trial.claim();
+    await using fixture = new EtcdFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const other = await fixture.client();
+    const claim = fixture.claim();
     // Delayed until the sender has abandoned it over another connection.
     proxy.latencyMs = 400;
     const late = failureOf(backend.claim(claim));
     await backend.abandon(claim);
     await late;
     proxy.latencyMs = 0;
-    expect(await trial.entries()).toEqual([]);
-    granted(await other.backend.claim(trial.claim()));
+    expect(await fixture.entries()).toEqual([]);
+    granted(await other.backend.claim(fixture.claim()));
   });
 });
 
 describe('a waiter', () => {
   it('is notified when its lease is revoked, and gets no lock from it', async () => {
-    await using trial = new EtcdFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const [held] = await trial.leases();
-    const claim = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const [held] = await fixture.leases();
+    const claim = fixture.claim({ queue: true });
     waiting(await waiter.backend.claim(claim));
-    const lease = (await trial.leases()).find((id) => id !== held);
+    const lease = (await fixture.leases()).find((id) => id !== held);
     await server.ctl('lease', 'revoke', lease!);
     await called(waiter.backend, claim);
     waiting(await waiter.backend.claim(claim));
@@ -127,11 +127,11 @@ describe('a waiter', () => {
   });
 
   it('acquires after a compaction during a disconnection', async () => {
-    await using trial = new EtcdFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const claim = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const claim = fixture.claim({ queue: true });
     waiting(await waiter.backend.claim(claim));
     await waiter.proxy.refuse();
     await holder.backend.release(grant);
@@ -143,11 +143,11 @@ describe('a waiter', () => {
   });
 
   it('acquires although its watch event was lost', async () => {
-    await using trial = new EtcdFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const claim = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const claim = fixture.claim({ queue: true });
     const place = waiting(await waiter.backend.claim(claim));
     waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
@@ -158,12 +158,12 @@ describe('a waiter', () => {
   });
 
   it('does not acquire when an earlier waiter leaves but the holder stays', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
-    const middle = trial.claim({ queue: true });
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
+    const middle = fixture.claim({ queue: true });
     waiting(await backend.claim(middle));
-    const last = waiting(await backend.claim(trial.claim({ queue: true })));
+    const last = waiting(await backend.claim(fixture.claim({ queue: true })));
     await backend.abandon(middle);
     waiting(await last.retry());
     await backend.release(grant);
@@ -171,17 +171,17 @@ describe('a waiter', () => {
   });
 
   it('is not blocked by a key that extends its own with a slash', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    granted(await backend.claim(trial.claim({ key: `${trial.key}/b` })));
-    granted(await backend.claim(trial.claim()));
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    granted(await backend.claim(fixture.claim({ key: `${fixture.key}/b` })));
+    granted(await backend.claim(fixture.claim()));
   });
 });
 
 describe('a holder', () => {
   it('is notified before its TTL expires when the server is unresponsive', async () => {
-    await using trial = new EtcdFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new EtcdFixture(server);
+    const wire = await fixture.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
     const cutOff = new Locks(etcd(`http://127.0.0.1:${wire.port}`), settings);
     const other = new Locks(etcd(server.url), settings);
@@ -207,11 +207,11 @@ describe('a holder', () => {
   it.each([1_000, 2_500, 20_000, 90_000])(
     'with a TTL of %i ms gets a lease at most 3 s longer, even alongside a longer lock',
     async (ttlMs) => {
-      await using trial = new EtcdFixture(server);
-      const { backend } = await trial.client();
-      granted(await backend.claim(trial.claim({ key: `${trial.key}:longer`, ttlMs: 1.4 * ttlMs })));
-      granted(await backend.claim(trial.claim({ ttlMs })));
-      const [lease = ''] = await trial.leases();
+      await using fixture = new EtcdFixture(server);
+      const { backend } = await fixture.client();
+      granted(await backend.claim(fixture.claim({ key: `${fixture.key}:longer`, ttlMs: 1.4 * ttlMs })));
+      granted(await backend.claim(fixture.claim({ ttlMs })));
+      const [lease = ''] = await fixture.leases();
       const text = await server.ctl('lease', 'timetolive', lease);
       const seconds = Number(/granted with TTL\((\d+)s\)/.exec(text)?.[1]);
       expect(seconds * 1_000).toBeGreaterThanOrEqual(ttlMs);
@@ -222,14 +222,14 @@ describe('a holder', () => {
 
 describe('a prefix shared with other clients', () => {
   it('gives mutual exclusion with etcdctl lock', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
-    const line = `interlock/${trial.key}`;
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
+    const line = `interlock/${fixture.key}`;
     let isOver = false;
     const theirs = server.ctl('lock', line, 'sleep', '0.5').then(() => (isOver = true));
-    await until(async () => (await trial.entries()).length === 2, 'their place in the line');
-    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    await until(async () => (await fixture.entries()).length === 2, 'their place in the line');
+    const place = waiting(await backend.claim(fixture.claim({ queue: true })));
     await backend.release(grant);
     const { busy } = waiting(await place.retry());
     expect(busy.holder).toMatch(/^[0-9a-f]+$/);
@@ -239,13 +239,13 @@ describe('a prefix shared with other clients', () => {
   });
 
   it('ignores keys without a lease', async () => {
-    await using trial = new EtcdFixture(server);
-    const { backend } = await trial.client();
-    await server.ctl('put', `interlock/${trial.key}/stray`, 'x');
-    const grant = granted(await backend.claim(trial.claim({ queue: true })));
-    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    await server.ctl('put', `interlock/${fixture.key}/stray`, 'x');
+    const grant = granted(await backend.claim(fixture.claim({ queue: true })));
+    const place = waiting(await backend.claim(fixture.claim({ queue: true })));
     await backend.release(grant);
     granted(await place.retry());
-    await server.ctl('del', `interlock/${trial.key}/stray`);
+    await server.ctl('del', `interlock/${fixture.key}/stray`);
   });
 });

@@ -13,9 +13,9 @@ import { freePort } from '../../support/network/ports.js';
 import { until } from '../../support/until.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
-  const trial = new BackendFixture();
-  const failure = await failureOf(trial.start(backend));
-  await trial.stopAll();
+  const fixture = new BackendFixture();
+  const failure = await failureOf(fixture.start(backend));
+  await fixture.stopAll();
   return failure as { message: string; certainty: string };
 }
 
@@ -63,20 +63,20 @@ describe('one member', () => {
 
   it('that is full allows renewal and release, and reports the cause in errors and health checks', async () => {
     await using server = await EtcdServer.start('--quota-backend-bytes=200000');
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(etcd(server.url));
-    const grant = granted(await backend.claim(trial.claim()));
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(etcd(server.url));
+    const grant = granted(await backend.claim(fixture.claim()));
     const text = 'x'.repeat(50_000);
     for (let nth = 0; nth < 20; nth++) await server.ctl('put', `filler/${nth}`, text).catch(() => undefined);
     expect(await backend.renew([grant])).toEqual(['renewed']);
-    const failure = await failureOf(backend.claim(trial.claim({ key: 'trial:other' })));
+    const failure = await failureOf(backend.claim(fixture.claim({ key: 'fixture:other' })));
     expect(failure).toMatchObject({
       certainty: 'denied',
       message: expect.stringMatching(/database space exceeded, so no new locks are granted: .*alarm disarm/),
     });
     expect(await backend.nodes()).toMatchObject([{ state: 'down', error: expect.stringMatching(/NOSPACE/) }]);
     expect(await backend.release(grant)).toBe('released');
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 
   it('with authentication serves an authorized user beyond the expiry of its token', async () => {
@@ -118,14 +118,14 @@ describe('one member', () => {
     const { file, keyFile } = certificate;
     const [cert, key] = [await certificate.read(), await readFile(keyFile)];
     await using server = await EtcdServer.startSecure(file, keyFile);
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(etcd(server.url, { tls: { ca: cert, cert, key } }));
-    const grant = granted(await backend.claim(trial.claim()));
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(etcd(server.url, { tls: { ca: cert, cert, key } }));
+    const grant = granted(await backend.claim(fixture.claim()));
     expect(await backend.release(grant)).toBe('released');
     expect(await backend.nodes()).toMatchObject([
       { state: 'up', role: 'leader', version: expect.any(String) },
     ]);
-    await trial.stopAll();
+    await fixture.stopAll();
     expect((await startFailure(etcd(server.url))).message).toMatch(/self-signed certificate/);
     await certificate.remove();
   });
@@ -164,13 +164,13 @@ describe('three members', () => {
   });
 
   it('fail a claim that was forwarded to a paused leader once a new one is elected', async () => {
-    const trial = new BackendFixture();
+    const fixture = new BackendFixture();
     const leader = await cluster.leader();
     const [follower] = await cluster.followers();
-    const { backend } = await trial.start(etcd(follower!.url));
-    await backend.release(granted(await backend.claim(trial.claim({ key: 'passed-on' }))));
+    const { backend } = await fixture.start(etcd(follower!.url));
+    await backend.release(granted(await backend.claim(fixture.claim({ key: 'passed-on' }))));
     await leader.freeze();
-    const claim = trial.claim({ key: 'passed-on' });
+    const claim = fixture.claim({ key: 'passed-on' });
     expect(await failureOf(backend.claim(claim))).toMatchObject({
       certainty: 'unknown',
       message: expect.stringContaining('the leader changed during the request'),
@@ -178,13 +178,13 @@ describe('three members', () => {
     await backend.release(granted(await backend.claim(claim)));
     await leader.thaw();
     await cluster.untilUp();
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 
   it('grant no lock without a quorum, report the cause, and report no lock as lost', async () => {
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(etcd(cluster.url));
-    const grant = granted(await backend.claim(trial.claim()));
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(etcd(cluster.url));
+    const grant = granted(await backend.claim(fixture.claim()));
     const [, ...others] = cluster.servers;
     for (const server of others) await server.kill();
     await until(async () => {
@@ -192,11 +192,11 @@ describe('three members', () => {
       return nodes.some(({ error = '' }) => error.includes('it has no leader'));
     }, 'the one that is left says so');
     expect(await backend.renew([grant]).catch(() => ['unknown'])).toEqual(['unknown']);
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ name: 'BackendError' });
     await Promise.all(others.map((server) => server.restart()));
     await cluster.untilUp();
     await until(async () => (await backend.renew([grant]).catch(() => []))[0] === 'renewed', 'the renewal');
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 });
 

@@ -35,8 +35,8 @@ async function cli(...args: string[]): Promise<{ code: number; output: string; n
 
 describe('a folder that differs only in its leading slash', () => {
   it('is reported at startup, by ls and by doctor while a process uses it', async () => {
-    await using trial = new EtcdFixture(server);
-    await trial.client();
+    await using fixture = new EtcdFixture(server);
+    await fixture.client();
     const warning = expect.stringMatching(/folder "\/interlock".*"interlock".*do not exclude each other/);
     const url = `etcd://${server.address}/interlock`;
     expect(await startupWarnings(server.url, '/interlock')).toEqual([warning]);
@@ -45,11 +45,11 @@ describe('a folder that differs only in its leading slash', () => {
   });
 
   it('is reported when it has only locks, but not for unrelated data', async () => {
-    await using trial = new EtcdFixture(server);
+    await using fixture = new EtcdFixture(server);
     await server.put('/shop/config:colour', 'blue');
     expect(await startupWarnings(server.url, 'shop')).toEqual([]);
-    const { backend } = await trial.client({ folder: '/shop' });
-    await granted(backend, trial.claim({ ttlMs: 120_000 }));
+    const { backend } = await fixture.client({ folder: '/shop' });
+    await granted(backend, fixture.claim({ ttlMs: 120_000 }));
     await backend.stop();
     expect(await startupWarnings(server.url, 'shop')).toEqual([expect.stringContaining('"/shop"')]);
   });

@@ -37,16 +37,16 @@ async function portOf(listener: Server): Promise<number> {
 describe('a server', () => {
   it('with high latency is reached', async () => {
     await using far = await ZookeeperServer.start('tickTime=2000');
-    await using trial = new ZookeeperFixture(far);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(far);
+    const wire = await fixture.proxy();
     wire.latencyMs = 200;
-    const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
-    granted(await backend.claim(trial.claim()));
+    const { backend } = await fixture.start(zookeeper(`127.0.0.1:${wire.port}`));
+    granted(await backend.claim(fixture.claim()));
   });
 
   it('that repeatedly accepts and disconnects is retried with backoff', async () => {
     let greetings = 0;
-    const moody = createServer((socket) => {
+    const flaky = createServer((socket) => {
       socket.on('error', () => undefined);
       socket.once('data', () => {
         greetings++;
@@ -54,23 +54,23 @@ describe('a server', () => {
         socket.end(greeting.frame());
       });
     });
-    const hosts = [{ host: '127.0.0.1', port: await portOf(moody) }];
+    const hosts = [{ host: '127.0.0.1', port: await portOf(flaky) }];
     const session = await Session.begin(
       { clock: systemClock, tls: undefined, login: undefined, hosts, timeoutMs: 30_000 },
       { onResumed: () => undefined, onExpired: () => undefined },
     );
     await sleep(1_000);
     session.disconnect();
-    moody.close();
+    flaky.close();
     expect(greetings).toBeGreaterThan(2);
     expect(greetings).toBeLessThan(20);
   });
 
   it('that is unresponsive does not block shutdown', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    granted(await backend.claim(trial.claim()));
-    await backend.claim(trial.claim({ queue: true }));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    granted(await backend.claim(fixture.claim()));
+    await backend.claim(fixture.claim({ queue: true }));
     proxy.pause();
     void backend.stop();
     // The session timeout alone would take ten seconds.
@@ -78,8 +78,8 @@ describe('a server', () => {
   });
 
   it('that is unresponsive is detected even if all timers fire late', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(server);
+    const wire = await fixture.proxy();
     const clock: Clock = {
       now: () => systemClock.now(),
       setTimer: (callback, delayMs, background) => systemClock.setTimer(callback, delayMs + 100, background),
@@ -100,20 +100,20 @@ describe('a server', () => {
     ]);
     await strict.begin();
     await strict.untilUp();
-    await using trial = new ZookeeperFixture(strict);
-    const failure = await failureOf(trial.client({ username: 'locks', password: 'secret' }));
+    await using fixture = new ZookeeperFixture(strict);
+    const failure = await failureOf(fixture.client({ username: 'locks', password: 'secret' }));
     expect(failure).toMatchObject({ message: expect.stringMatching(/does not accept the credentials/) });
   });
 
   it('provides its clock offset to each new session', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    granted(await backend.claim(trial.claim({ ttlMs: 600_000 })));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    granted(await backend.claim(fixture.claim({ ttlMs: 600_000 })));
     const ticket = ticketOn(proxy);
     await endSession(server.port, ticket);
     let snapshot: LockSnapshot | null | undefined;
     await until(async () => {
-      snapshot = await backend.inspect(trial.key).catch(() => undefined);
+      snapshot = await backend.inspect(fixture.key).catch(() => undefined);
       return snapshot !== undefined && ticketOn(proxy).id !== ticket.id;
     }, 'a new session');
     expect(snapshot!.holders[0]!.expiresInMs).toBeLessThanOrEqual(600_000);
@@ -141,10 +141,10 @@ describe('with TLS', () => {
   });
 
   it.each(['localhost', '127.0.0.1'])('a server with a certificate for %s grants locks', async (host) => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     const ca = await certificate.read();
-    const { backend } = await trial.start(zookeeper(`${host}:${port}`, { tls: { ca } }));
-    const grant = granted(await backend.claim(trial.claim()));
+    const { backend } = await fixture.start(zookeeper(`${host}:${port}`, { tls: { ca } }));
+    const grant = granted(await backend.claim(fixture.claim()));
     expect(await backend.renew([grant])).toEqual(['renewed']);
     expect(await backend.nodes()).toMatchObject([{ state: 'up', role: 'standalone' }]);
     expect(await backend.release(grant)).toBe('released');
@@ -155,8 +155,8 @@ describe('with TLS', () => {
     ['a port that is not for TLS', () => server.port, true, /connect to its secureClientPort/],
     ['a port that is for TLS alone', () => port, false, /or requires TLS|rejects connections/],
   ])('%s is rejected with a descriptive error', async (_, portNow, tls, message) => {
-    await using trial = new ZookeeperFixture(server);
-    const failure = await failureOf(trial.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));
+    await using fixture = new ZookeeperFixture(server);
+    const failure = await failureOf(fixture.start(zookeeper(`127.0.0.1:${portNow()}`, { tls })));
     expect(failure).toMatchObject({ message: expect.stringMatching(message) });
   });
 });

@@ -24,7 +24,7 @@ import { systemClock } from '../../../lib/common/clock.js';
 import { IS_SAMPLED } from '../../support/variants.js';
 
 const RUNS = { seed: 2181, numRuns: IS_SAMPLED ? 100 : 1_000, endOnFailure: true };
-const WAY = { clock: systemClock, tls: undefined, login: undefined };
+const TRANSPORT = { clock: systemClock, tls: undefined, login: undefined };
 const TICKET = { id: 0n, password: Buffer.alloc(16), timeoutMs: 30_000 };
 const HANDSHAKE = new JuteWriter().int(0).int(30_000).long(7n).bytes(TICKET.password).bool(false).frame();
 const EVENT = header(-1).int(2).int(3).text('/watched').frame();
@@ -102,7 +102,7 @@ async function exchange(
     value: undefined as unknown,
     error: undefined as unknown,
   };
-  const connection = await Connection.open(host, WAY, TICKET, 0n, 10_000, {
+  const connection = await Connection.open(host, TRANSPORT, TICKET, 0n, 10_000, {
     onEvent: (path) => void seen.events.push(path),
     onCommitted: () => void (seen.isAgreed = true),
     onEnd: () => undefined,
@@ -175,7 +175,7 @@ describe('the response decoder', () => {
 
   it('stops reading an oversized health response', async () => {
     using host = await listen((socket) => socket.resume().end(Buffer.alloc(2 ** 20)));
-    expect(await healthOf(host, WAY, 10_000, false)).toMatchObject({
+    expect(await healthOf(host, TRANSPORT, 10_000, false)).toMatchObject({
       state: 'down',
       error: 'it does not use the ZooKeeper protocol',
     });

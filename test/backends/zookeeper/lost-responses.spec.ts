@@ -25,59 +25,59 @@ function granted(answer: Grant | Place): Grant {
 
 describe('when the response is lost', () => {
   it('to an adoption, the next renewal succeeds', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [first, second] = [await trial.client(), await trial.client()];
-    const grant = granted(await first.backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const [first, second] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await first.backend.claim(fixture.claim()));
     const { arrived } = second.proxy.loseReply(isReplacement);
     expect(await failureOf(second.backend.renew([grant]))).toMatchObject({ certainty: 'unknown' });
     await arrived;
     expect(await second.backend.renew([grant])).toEqual(['renewed']);
     expect(await second.backend.renew([grant])).toEqual(['renewed']);
-    expect(await trial.nodes()).toHaveLength(1);
+    expect(await fixture.nodes()).toHaveLength(1);
     expect(await second.backend.release(grant)).toBe('released');
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('to an adoption that is never retried, the key is free after the TTL', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [first, second] = [await trial.client(), await trial.client()];
-    const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 700 })));
+    await using fixture = new ZookeeperFixture(server);
+    const [first, second] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await first.backend.claim(fixture.claim({ ttlMs: 700 })));
     second.proxy.loseReply(isReplacement);
     await failureOf(second.backend.renew([grant]));
-    expect(await trial.nodes()).toHaveLength(1);
-    await until(async () => (await trial.nodes()).length === 0, 'the end of the lease');
+    expect(await fixture.nodes()).toHaveLength(1);
+    await until(async () => (await fixture.nodes()).length === 0, 'the end of the lease');
   });
 
   it('to a renewal beyond the longest session, the lock stays held', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
     const longer = { ...grant, claim: { ...grant.claim, ttlMs: 600_000 } };
     proxy.loseReply(isReplacement);
     expect(await failureOf(backend.renew([longer]))).toMatchObject({ certainty: 'unknown' });
     expect(await backend.renew([longer])).toEqual(['renewed']);
     expect(await backend.release(longer)).toBe('released');
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('to a claim beyond the longest session, its lease counts from the retry', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim({ ttlMs: 600_000 });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim({ ttlMs: 600_000 });
     proxy.loseReply(isReplacement);
     expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
     await sleep(500);
     const { sentAtMs } = granted(await backend.claim(claim));
-    const snapshot = await backend.inspect(trial.key);
-    const heldMs = trial.clock.now() - sentAtMs;
+    const snapshot = await backend.inspect(fixture.key);
+    const heldMs = fixture.clock.now() - sentAtMs;
     // The holder uses its own clock, so the server must not expire the lock earlier.
     expect(snapshot!.holders[0]!.expiresInMs).toBeGreaterThanOrEqual(claim.ttlMs - heldMs);
   });
 
   it('to a claim beyond the longest session and the session ends, the node is found again', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim({ ttlMs: 600_000, queue: true });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim({ ttlMs: 600_000, queue: true });
     proxy.loseReply(isReplacement);
     await failureOf(backend.claim(claim));
     await endSession(server.port, ticketOn(proxy));
@@ -85,35 +85,35 @@ describe('when the response is lost', () => {
       const answer = await backend.claim(claim).catch(() => undefined);
       return answer !== undefined && isGrant(answer);
     }, 'the grant');
-    expect(await trial.nodes()).toHaveLength(1);
+    expect(await fixture.nodes()).toHaveLength(1);
     await backend.abandon(claim);
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('to the creation of a key node, later key nodes are still deleted when empty', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
     proxy.loseReply(([name]) => name === 'container');
-    expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ certainty: 'unknown' });
+    expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ certainty: 'unknown' });
     const asked: string[] = [];
     proxy.holdReply((words) => {
       asked.push(words.join(' '));
       return false;
     });
-    await backend.claim(trial.claim({ key: 'trial:next' }));
-    expect(asked).toContain('container /interlock/trial:next');
+    await backend.claim(fixture.claim({ key: 'fixture:next' }));
+    expect(asked).toContain('container /interlock/fixture:next');
   });
 
   it('to every container probe at startup, the last client deletes the key node', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(server);
+    const wire = await fixture.proxy();
     const loseContainer = (): Promise<void> => wire.loseReply(([name]) => name === 'container').arrived;
     void loseContainer().then(loseContainer);
-    const { backend } = await trial.start(zookeeper(`127.0.0.1:${wire.port}`));
-    const [first, second] = [1, 2].map(() => trial.claim({ key: 'trial:plain', mode: 'shared' }));
+    const { backend } = await fixture.start(zookeeper(`127.0.0.1:${wire.port}`));
+    const [first, second] = [1, 2].map(() => fixture.claim({ key: 'fixture:plain', mode: 'shared' }));
     const grants = [granted(await backend.claim(first!)), granted(await backend.claim(second!))];
     const isThere = async (): Promise<boolean> =>
-      (await server.paths('/interlock')).includes('/interlock/trial:plain');
+      (await server.paths('/interlock')).includes('/interlock/fixture:plain');
     await backend.release(grants[0]!);
     expect(await isThere()).toBe(true);
     await backend.release(grants[1]!);

@@ -44,13 +44,13 @@ function untilRemoved(prefix: string): Promise<void> {
 
 describe('a key whose sequence counter is exhausted', () => {
   it.each(RECIPES)('has one holder at a time, with increasing tokens (%s)', async (recipe) => {
-    await using trial = new ZookeeperFixture(server);
-    const [a, b] = [await trial.client({ recipe }), await trial.client()];
+    await using fixture = new ZookeeperFixture(server);
+    const [a, b] = [await fixture.client({ recipe }), await fixture.client()];
     const key = `full:${recipe}`;
     let fence = 0n;
     for (let round = 0; round < 20; round++) {
-      const grant = granted(await a.backend.claim(trial.claim({ key })));
-      waiting(await b.backend.claim(trial.claim({ key })));
+      const grant = granted(await a.backend.claim(fixture.claim({ key })));
+      waiting(await b.backend.claim(fixture.claim({ key })));
       expect(grant.fence).toBeGreaterThan(fence);
       ({ fence } = grant);
       await a.backend.release(grant);
@@ -58,23 +58,23 @@ describe('a key whose sequence counter is exhausted', () => {
   });
 
   it('gets a new counter once its holder has released it', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
     const key = 'full:queue';
-    const grant = granted(await backend.claim(trial.claim({ key })));
-    const place = waiting(await backend.claim(trial.claim({ key, queue: true })));
+    const grant = granted(await backend.claim(fixture.claim({ key })));
+    const place = waiting(await backend.claim(fixture.claim({ key, queue: true })));
     expect(waiting(await place.retry()).busy.holder).toBe(grant.claim.owner);
     await backend.release(grant);
     granted(await place.retry());
-    expect(await trial.nodes(key)).toEqual([expect.stringMatching(/-0000000000$/)]);
+    expect(await fixture.nodes(key)).toEqual([expect.stringMatching(/-0000000000$/)]);
   });
 
   it('names a foreign node that prevents the reset', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(create('/interlock/full:foreign/note', 'persistent', OPEN_ACL));
-    const { backend } = await trial.client();
-    await expect(backend.claim(trial.claim({ key: 'full:foreign' }))).rejects.toThrow(/exhausted.*"note"/);
+    const { backend } = await fixture.client();
+    await expect(backend.claim(fixture.claim({ key: 'full:foreign' }))).rejects.toThrow(/exhausted.*"note"/);
   });
 });
 
@@ -84,15 +84,15 @@ describe('a bystander that pauses after reading an expired lease', () => {
     ['claim', 'renew'],
     ['inspect', 'claim'],
   ] as const)('in %s() keeps the lease that %s() has restarted', async (read, restart) => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
-    const [holder, { backend, proxy }] = [await trial.client(), await trial.client()];
-    const claim = trial.claim({ ttlMs: LONG_TTL_MS });
+    const [holder, { backend, proxy }] = [await fixture.client(), await fixture.client()];
+    const claim = fixture.claim({ ttlMs: LONG_TTL_MS });
     const grant = granted(await holder.backend.claim(claim));
-    const [path = ''] = await trial.nodes();
+    const [path = ''] = await fixture.nodes();
     await visitor.call(setData(path, `${claim.owner} -60000 ${grant.fence}`));
     const pause = proxy.holdReply(([name]) => name === 'get');
-    const reading = read === 'inspect' ? backend.inspect(trial.key) : backend.claim(trial.claim());
+    const reading = read === 'inspect' ? backend.inspect(fixture.key) : backend.claim(fixture.claim());
     await pause.arrived;
     if (restart === 'claim') granted(await holder.backend.claim(claim));
     // after a recreation, this would bring the node back to the version that was read
@@ -111,9 +111,9 @@ describe('server-side objects', () => {
     'return to their baseline after a mix of attempts ($recipe, seed $seed)',
     async ({ recipe, seed }) => {
       const watches = await server.figure('watch_count');
-      await using trial = new ZookeeperFixture(server);
-      const clients = [await trial.client({ recipe }), await trial.client({ recipe })];
-      const outcomes = await runAttemptMix(trial, {
+      await using fixture = new ZookeeperFixture(server);
+      const clients = [await fixture.client({ recipe }), await fixture.client({ recipe })];
+      const outcomes = await runAttemptMix(fixture, {
         seed,
         backends: clients.map(({ backend }) => backend),
         ttlsMs: [4_000, 20_000, 59_900, 60_001, LONG_TTL_MS, 86_400_000],
@@ -126,13 +126,13 @@ describe('server-side objects', () => {
   );
 
   it('are removed after a connection dropped with several claims in flight', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [{ backend, proxy }, other] = [await trial.client(), await trial.client()];
+    await using fixture = new ZookeeperFixture(server);
+    const [{ backend, proxy }, other] = [await fixture.client(), await fixture.client()];
     proxy.loseReply(([name]) => name === 'container');
-    await Promise.allSettled(['lost:a', 'lost:b'].map((key) => backend.claim(trial.claim({ key }))));
+    await Promise.allSettled(['lost:a', 'lost:b'].map((key) => backend.claim(fixture.claim({ key }))));
     const terms = { key: 'drop:k', mode: 'shared' } as const;
-    const first = granted(await backend.claim(trial.claim(terms)));
-    const last = granted(await other.backend.claim(trial.claim(terms)));
+    const first = granted(await backend.claim(fixture.claim(terms)));
+    const last = granted(await other.backend.claim(fixture.claim(terms)));
     await backend.release(first);
     await backend.inspect(terms.key);
     await other.backend.release(last);
@@ -140,9 +140,9 @@ describe('server-side objects', () => {
   });
 
   it('are removed after a release with minHold whose response was lost', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim({ key: 'linger:k' })));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim({ key: 'linger:k' })));
     proxy.loseReply(isRelease);
     await expect(backend.release(grant, 50)).rejects.toMatchObject({ certainty: 'unknown' });
     expect(await backend.release(grant, 50)).toBe('released');
@@ -150,10 +150,10 @@ describe('server-side objects', () => {
   });
 
   it('are removed at the TTL when a resent claim is granted after the first was busy', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, { backend, proxy }] = [await trial.client(), await trial.client()];
-    const grant = granted(await holder.backend.claim(trial.claim({ key: 'resent:k' })));
-    const claim = trial.claim({ key: 'resent:k', ttlMs: 1_500 });
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, { backend, proxy }] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await holder.backend.claim(fixture.claim({ key: 'resent:k' })));
+    const claim = fixture.claim({ key: 'resent:k', ttlMs: 1_500 });
     const pause = proxy.holdReply(isRelease);
     const results = Promise.all([backend.claim(claim), backend.claim(claim)]);
     await pause.arrived;
@@ -164,33 +164,33 @@ describe('server-side objects', () => {
   });
 
   it('are swept if they are empty key nodes that the server would keep', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(create('/swept', 'persistent', OPEN_ACL));
     for (const kind of ['persistent', 'container'] as const)
       await visitor.call(create(`/swept/app:${kind}`, kind, OPEN_ACL));
     const servers = { aheadMs: 0, hasContainers: true };
-    await new LockAdmin(new LockTree(visitor.session, trial.clock, '/swept', OPEN_ACL, servers)).sweep(10);
+    await new LockAdmin(new LockTree(visitor.session, fixture.clock, '/swept', OPEN_ACL, servers)).sweep(10);
     expect(await visitor.paths('/swept')).toEqual([]);
   });
 
   it('include few sessions, however many TTLs are used', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
     const claims = Array.from({ length: 60 }, (_, n) =>
-      trial.claim({ key: `ttl:${n}`, ttlMs: 10_000 + 50 * n }),
+      fixture.claim({ key: `ttl:${n}`, ttlMs: 10_000 + 50 * n }),
     );
     await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
     expect(ticketsOn(proxy).length).toBeLessThan(15);
   });
 
   it('fit into the transaction that closes their session', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
     // long paths reach the limit with few locks
     const root = `/${'r'.repeat(5_000)}`;
-    const { backend } = await trial.start(zookeeper(server.url + root));
-    const claims = Array.from({ length: 250 }, (_, n) => trial.claim({ key: `many:${n}` }));
+    const { backend } = await fixture.start(zookeeper(server.url + root));
+    const claims = Array.from({ length: 250 }, (_, n) => fixture.claim({ key: `many:${n}` }));
     const grants = await Promise.all(claims.map(async (claim) => granted(await backend.claim(claim))));
     const bytes = new Map<bigint, number>();
     const count = async (path: string): Promise<void> => {
@@ -208,38 +208,38 @@ describe('server-side objects', () => {
 });
 
 describe('a running client', () => {
-  async function advanceZxid(trial: ZookeeperFixture, backend: LockBackend, locks: number): Promise<void> {
-    const claims = Array.from({ length: locks }, (_, n) => trial.claim({ key: `busy:${n}` }));
+  async function advanceZxid(fixture: ZookeeperFixture, backend: LockBackend, locks: number): Promise<void> {
+    const claims = Array.from({ length: locks }, (_, n) => fixture.claim({ key: `busy:${n}` }));
     await Promise.all(claims.map(async (claim) => backend.release(granted(await backend.claim(claim)))));
   }
 
   it('removes the released locks that a restore brings back, whether or not the server is behind it', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [early, late] = [await trial.client(), await trial.client()];
+    await using fixture = new ZookeeperFixture(server);
+    const [early, late] = [await fixture.client(), await fixture.client()];
     const acquire = async (backend: LockBackend, key: string) =>
-      granted(await backend.claim(trial.claim({ key, ttlMs: 30_000 })));
+      granted(await backend.claim(fixture.claim({ key, ttlMs: 30_000 })));
     const kept = await acquire(early.backend, 'restored:kept');
     const first = await acquire(early.backend, 'ghost:early');
     const second = await acquire(late.backend, 'ghost:late');
     const restore = await data.backUp();
     await Promise.all([early.backend.release(first), late.backend.release(second)]);
     await late.proxy.refuse();
-    await advanceZxid(trial, early.backend, 300);
+    await advanceZxid(fixture, early.backend, 300);
     const lost = await acquire(early.backend, 'restored:lost');
     await restore();
 
     await until(() => early.doubts.length > 0, 'revalidation', LIMIT_MS);
     expect(await early.backend.renew([kept, lost])).toEqual(['renewed', 'gone']);
     expect(early.reports.join()).toContain('wiped or restored');
-    await advanceZxid(trial, early.backend, 100);
+    await advanceZxid(fixture, early.backend, 100);
     await late.proxy.accept();
     await untilRemoved('ghost:');
     expect(await early.backend.release(kept)).toBe('released');
   });
 
   it('notifies holders and locks again after a wipe, also with a new tickTime', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(server);
+    const wire = await fixture.proxy();
     const locks = new Locks(zookeeper(`127.0.0.1:${wire.port}`), { prefix: 'wiped', ttl: '50s' });
     await using _ = { [Symbol.asyncDispose]: () => locks.stop() };
     const leases = [

@@ -49,52 +49,52 @@ const listen = (place: Place): Promise<void> =>
 
 describe('a connection that breaks', () => {
   it('after a create leaves one node, with which the retry acquires', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim();
     const { arrived } = proxy.loseReply(isClaim);
     const lost = failureOf(backend.claim(claim));
     await arrived;
     expect(await lost).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
-    const nodes = await trial.nodes();
+    const nodes = await fixture.nodes();
     expect(nodes).toHaveLength(1);
     granted(await backend.claim(claim));
-    expect(await trial.nodes()).toEqual(nodes);
+    expect(await fixture.nodes()).toEqual(nodes);
   });
 
   it('and recovers within the timeout keeps the lock, fencing token and queue position', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const claim = trial.claim();
+    await using fixture = new ZookeeperFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const claim = fixture.claim();
     const grant = granted(await holder.backend.claim(claim));
-    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
-    const behind = waiting(await holder.backend.claim(trial.claim({ queue: true })));
-    const before = await trial.nodes();
+    const place = waiting(await waiter.backend.claim(fixture.claim({ queue: true })));
+    const behind = waiting(await holder.backend.claim(fixture.claim({ queue: true })));
+    const before = await fixture.nodes();
     for (const { proxy } of [holder, waiter]) proxy.cut();
     await until(async () => (await renewed(holder.backend, grant)) === 'renewed', 'the renewal');
     expect(granted(await holder.backend.claim(claim)).fence).toBe(grant.fence);
     expect(waiting(await place.retry()).busy).toMatchObject({ holder: claim.owner, ahead: 0 });
     expect(waiting(await behind.retry()).busy).toMatchObject({ ahead: 1 });
-    expect(await trial.nodes()).toEqual(before);
+    expect(await fixture.nodes()).toEqual(before);
     await until(() => holder.doubts.length > 0, 'what is held is looked after at once');
   });
 
   it('is authenticated again on reconnection', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     const login = { username: 'locks', password: 'secret' };
-    const { backend, proxy } = await trial.client(login);
+    const { backend, proxy } = await fixture.client(login);
     const key = 'private:key';
-    const grant = granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
+    const grant = granted(await backend.claim(fixture.claim({ key, ttlMs: 1_000 })));
     proxy.cut();
     await until(async () => (await renewed(backend, grant)) === 'renewed', 'the renewal');
     expect(await backend.release(grant)).toBe('released');
-    granted(await backend.claim(trial.claim({ key, ttlMs: 1_000 })));
+    granted(await backend.claim(fixture.claim({ key, ttlMs: 1_000 })));
   });
 
   it('during a release recovers, and the process can lock again', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(server);
+    const wire = await fixture.proxy();
     const backend = zookeeper(`127.0.0.1:${wire.port}`);
     const locks = new Locks(backend, { prefix: 'good', ttl: '20s', callTimeout: 700 });
     const lease = await locks.acquire('k');
@@ -104,22 +104,22 @@ describe('a connection that breaks', () => {
     const again = await locks.acquire('k', { wait: '5s' });
     expect(again.fence).toBeGreaterThan(lease.fence);
     await again.release();
-    expect(await trial.nodes('good:k')).toEqual([]);
+    expect(await fixture.nodes('good:k')).toEqual([]);
     await locks.stop();
   });
 
   it('silently is reported to the holder before the next waiter acquires', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const wire = await trial.proxy();
+    await using fixture = new ZookeeperFixture(server);
+    const wire = await fixture.proxy();
     const settings = { prefix: 'silent', ttl: '1500ms' } as const;
     const cutOff = new Locks(zookeeper(`127.0.0.1:${wire.port}`), settings);
     const other = new Locks(zookeeper(server.url), settings);
     const lease = await cutOff.acquire('k');
-    let toldMs = Infinity;
-    lease.signal.addEventListener('abort', () => (toldMs = performance.now()));
+    let notifiedAtMs = Infinity;
+    lease.signal.addEventListener('abort', () => (notifiedAtMs = performance.now()));
     wire.pause();
     const next = await other.acquire('k', { wait: '10s' });
-    expect(toldMs).toBeLessThan(performance.now());
+    expect(notifiedAtMs).toBeLessThan(performance.now());
     expect(lease.signal.aborted).toBe(true);
     expect(next.fence).toBeGreaterThan(lease.fence);
     wire.resume();
@@ -130,27 +130,27 @@ describe('a connection that breaks', () => {
 
 describe('a session that ends', () => {
   it('during a process pause deletes its node', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    const claim = trial.claim({ ttlMs: 400 });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const claim = fixture.claim({ ttlMs: 400 });
     const grant = granted(await backend.claim(claim));
     const endMs = performance.now() + 1_200;
     while (performance.now() < endMs);
     await until(async () => (await renewed(backend, grant)) === 'gone', 'the loss');
-    expect(granted(await backend.claim(trial.claim({ ttlMs: 400 }))).fence).toBeGreaterThan(grant.fence);
+    expect(granted(await backend.claim(fixture.claim({ ttlMs: 400 }))).fence).toBeGreaterThan(grant.fence);
   });
 
   it('rejects pending calls, notifies holders and is replaced', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy, doubts } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
-    const place = waiting(await backend.claim(trial.claim({ queue: true })));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy, doubts } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
+    const place = waiting(await backend.claim(fixture.claim({ queue: true })));
     const hint = listen(place);
     await endSession(server.port, ticketOn(proxy));
     const calls = [
       backend.renew([grant]),
-      backend.inspect(trial.key),
-      backend.claim(trial.claim({ key: 'trial:2' })),
+      backend.inspect(fixture.key),
+      backend.claim(fixture.claim({ key: 'fixture:2' })),
     ];
     await Promise.allSettled(calls);
     await hint;
@@ -160,13 +160,13 @@ describe('a session that ends', () => {
   });
 
   it('does not expire under heavy incoming traffic', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const grant = granted(await holder.backend.claim(trial.claim({ ttlMs: 10_000 })));
-    waiting(await waiter.backend.claim(trial.claim({ queue: true, ttlMs: 500 })));
+    await using fixture = new ZookeeperFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const grant = granted(await holder.backend.claim(fixture.claim({ ttlMs: 10_000 })));
+    waiting(await waiter.backend.claim(fixture.claim({ queue: true, ttlMs: 500 })));
     const { id } = ticketOn(waiter.proxy);
-    const [node = ''] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
+    const [node = ''] = (await fixture.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
     await using visitor = await ZookeeperAdmin.connect(server.port);
     const endMs = performance.now() + 3_000;
     while (performance.now() < endMs) {
@@ -180,24 +180,24 @@ describe('a session that ends', () => {
 
 describe('a lease that is longer than any session', () => {
   it('outlives its process and expires at its TTL', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const first = await trial.client();
-    const second = await trial.client();
-    const grant = granted(await first.backend.claim(trial.claim({ ttlMs: 600_000 })));
+    await using fixture = new ZookeeperFixture(server);
+    const first = await fixture.client();
+    const second = await fixture.client();
+    const grant = granted(await first.backend.claim(fixture.claim({ ttlMs: 600_000 })));
     await endSession(server.port, ticketOn(first.proxy));
-    const { busy } = waiting(await second.backend.claim(trial.claim()));
+    const { busy } = waiting(await second.backend.claim(fixture.claim()));
     expect(busy.expiresInMs).toBeGreaterThan(590_000);
     const short = { ...grant, claim: { ...grant.claim, ttlMs: 500 } };
     await until(async () => (await renewed(first.backend, short)) === 'renewed', 'the lease goes on');
     const long = { ...grant, claim: { ...grant.claim, ttlMs: 70_000 } };
     await until(async () => (await renewed(first.backend, long)) === 'renewed', 'and lasts again');
-    expect(await second.backend.inspect(trial.key)).toMatchObject({ holders: [{ fence: grant.fence }] });
+    expect(await second.backend.inspect(fixture.key)).toMatchObject({ holders: [{ fence: grant.fence }] });
     expect(await second.backend.release(grant, 300)).toBe('released');
     await first.backend.stop();
     await second.backend.stop();
-    const third = await trial.client();
+    const third = await fixture.client();
     await until(
-      async () => isGrant(await third.backend.claim(trial.claim())),
+      async () => isGrant(await third.backend.claim(fixture.claim())),
       'the end of what nobody removed',
       3_000,
     );
@@ -206,9 +206,9 @@ describe('a lease that is longer than any session', () => {
 
 describe('a waiter', () => {
   it('that gives up during the creation of its node leaves none', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    const claim = trial.claim({ queue: true });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    const claim = fixture.claim({ queue: true });
     const held = proxy.holdReply(isClaim);
     const asked = failureOf(backend.claim(claim));
     await held.arrived;
@@ -216,16 +216,16 @@ describe('a waiter', () => {
     held.release();
     await abandoned;
     expect(await asked).toMatchObject({ certainty: 'denied' });
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('does not acquire early when its predecessor gives up', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
-    const middle = trial.claim({ queue: true });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
+    const middle = fixture.claim({ queue: true });
     waiting(await backend.claim(middle));
-    const last = waiting(await backend.claim(trial.claim({ queue: true })));
+    const last = waiting(await backend.claim(fixture.claim({ queue: true })));
     let hints = 0;
     last.onHint(() => hints++);
     await backend.abandon(middle);
@@ -237,28 +237,28 @@ describe('a waiter', () => {
   });
 
   it('acquires without a request, by watching its predecessor and its own node', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, waiter] = [await trial.client(), await trial.client()];
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, waiter] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const place = waiting(await waiter.backend.claim(fixture.claim({ queue: true })));
     const turn = listen(place);
     waiter.proxy.loseReply(([name = '']) => ['children', 'get', 'multi'].includes(name));
     await holder.backend.release(grant);
     await turn;
-    expect(place.takeOver?.()).toMatchObject({ claim: { key: trial.key } });
+    expect(place.takeOver?.()).toMatchObject({ claim: { key: fixture.key } });
   });
 
   it('holds from the handoff, not from its last heartbeat', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
-    let grant = granted(await holder.backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, next, last] = [await fixture.client(), await fixture.client(), await fixture.client()];
+    let grant = granted(await holder.backend.claim(fixture.claim()));
     const line: { readonly backend: LockBackend; readonly place: Place }[] = [];
     for (const { backend } of [next, last])
-      line.push({ backend, place: waiting(await backend.claim(trial.claim({ queue: true }))) });
+      line.push({ backend, place: waiting(await backend.claim(fixture.claim({ queue: true }))) });
     let { backend: before } = holder;
     for (const { backend, place } of line) {
       const turn = listen(place);
-      const endsAtMs = trial.clock.now();
+      const endsAtMs = fixture.clock.now();
       await before.release(grant);
       await turn;
       grant = place.takeOver!()!;
@@ -268,10 +268,10 @@ describe('a waiter', () => {
   });
 
   it('does not acquire while its released predecessor lingers', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, waiter] = [await trial.client(), await trial.client()];
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const place = waiting(await waiter.backend.claim(trial.claim({ queue: true })));
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, waiter] = [await fixture.client(), await fixture.client()];
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const place = waiting(await waiter.backend.claim(fixture.claim({ queue: true })));
     let hints = 0;
     place.onHint(() => hints++);
     expect(await holder.backend.release(grant, 400)).toBe('released');
@@ -282,49 +282,51 @@ describe('a waiter', () => {
   });
 
   it('does not acquire if its node was deleted manually while it was next', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
-    const grant = granted(await holder.backend.claim(trial.claim()));
-    const before = await trial.nodes();
-    const robbed = waiting(await next.backend.claim(trial.claim({ queue: true })));
-    const [own = ''] = (await trial.nodes()).filter((path) => !before.includes(path));
-    const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
-    const turns = [listen(robbed), listen(heir)];
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, next, last] = [await fixture.client(), await fixture.client(), await fixture.client()];
+    const grant = granted(await holder.backend.claim(fixture.claim()));
+    const before = await fixture.nodes();
+    const displaced = waiting(await next.backend.claim(fixture.claim({ queue: true })));
+    const [own = ''] = (await fixture.nodes()).filter((path) => !before.includes(path));
+    const adopter = waiting(await last.backend.claim(fixture.claim({ queue: true })));
+    const turns = [listen(displaced), listen(adopter)];
     await using visitor = await ZookeeperAdmin.connect(server.port);
     await visitor.call(remove(own));
     await holder.backend.release(grant);
     await Promise.all(turns);
-    const answers = await Promise.all([robbed, heir].map(async (one) => one.takeOver?.() ?? one.retry()));
+    const answers = await Promise.all(
+      [displaced, adopter].map(async (one) => one.takeOver?.() ?? one.retry()),
+    );
     expect(answers.filter(isGrant)).toHaveLength(1);
     expect(isGrant(answers[1]!)).toBe(true);
   });
 
   it('does not acquire if its node is deleted right after its predecessor', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const [holder, next, last] = [await trial.client(), await trial.client(), await trial.client()];
-    granted(await holder.backend.claim(trial.claim()));
-    const robbed = waiting(await next.backend.claim(trial.claim({ queue: true })));
-    const [ahead, own] = (await trial.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
-    const heir = waiting(await last.backend.claim(trial.claim({ queue: true })));
-    const turns = [listen(robbed), listen(heir)];
+    await using fixture = new ZookeeperFixture(server);
+    const [holder, next, last] = [await fixture.client(), await fixture.client(), await fixture.client()];
+    granted(await holder.backend.claim(fixture.claim()));
+    const displaced = waiting(await next.backend.claim(fixture.claim({ queue: true })));
+    const [ahead, own] = (await fixture.nodes()).sort((a, b) => (a.slice(-10) < b.slice(-10) ? -1 : 1));
+    const adopter = waiting(await last.backend.claim(fixture.claim({ queue: true })));
+    const turns = [listen(displaced), listen(adopter)];
     // Both events arrive in one chunk.
     const held = next.proxy.holdReply(([name]) => name === 'sync');
-    const look = next.backend.inspect('trial:nobody');
+    const look = next.backend.inspect('fixture:nobody');
     await held.arrived;
     await using visitor = await ZookeeperAdmin.connect(server.port);
     for (const path of [ahead!, own!]) await visitor.call(remove(path));
     await turns[1];
     held.release();
     await Promise.all([look, turns[0]]);
-    granted(heir.takeOver?.() ?? (await heir.retry()));
-    waiting(robbed.takeOver?.() ?? (await robbed.retry()));
+    granted(adopter.takeOver?.() ?? (await adopter.retry()));
+    waiting(displaced.takeOver?.() ?? (await displaced.retry()));
   });
 
   it('that gives up while reading its predecessor gets no event for its own deletion', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client();
-    granted(await backend.claim(trial.claim()));
-    const claim = trial.claim({ queue: true });
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client();
+    granted(await backend.claim(fixture.claim()));
+    const claim = fixture.claim({ queue: true });
     const held = proxy.holdReply(isClaim);
     const asked = failureOf(backend.claim(claim));
     await held.arrived;
@@ -336,13 +338,13 @@ describe('a waiter', () => {
   });
 
   it('acquires at once if its predecessor leaves before the watch is set', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const grant = granted(await holder.backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const grant = granted(await holder.backend.claim(fixture.claim()));
     // The response lists a predecessor but is stale on arrival.
     const held = waiter.proxy.holdReply(([name]) => name === 'children');
-    const asked = waiter.backend.claim(trial.claim({ queue: true }));
+    const asked = waiter.backend.claim(fixture.claim({ queue: true }));
     await held.arrived;
     await holder.backend.release(grant);
     held.release();
@@ -350,30 +352,35 @@ describe('a waiter', () => {
   });
 
   it('is queued and notified after an attempt without waiting', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
-    const claim = trial.claim();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
+    const claim = fixture.claim();
     waiting(await backend.claim(claim));
     const hint = listen(waiting(await backend.claim({ ...claim, queue: true })));
-    expect(await trial.nodes()).toHaveLength(2);
+    expect(await fixture.nodes()).toHaveLength(2);
     await backend.release(grant);
     await hint;
   });
 
   it('is excluded by another lock of the same process', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    granted(await backend.claim(trial.claim()));
-    const { busy } = waiting(await backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    granted(await backend.claim(fixture.claim()));
+    const { busy } = waiting(await backend.claim(fixture.claim()));
     expect(busy.holder).toBe('owner-1');
   });
 
   it('is the only one of 200 that a handoff wakes, according to server metrics', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const clients = [await trial.client(), await trial.client(), await trial.client(), await trial.client()];
+    await using fixture = new ZookeeperFixture(server);
+    const clients = [
+      await fixture.client(),
+      await fixture.client(),
+      await fixture.client(),
+      await fixture.client(),
+    ];
     const [first] = clients;
-    let grant = granted(await first!.backend.claim(trial.claim()));
+    let grant = granted(await first!.backend.claim(fixture.claim()));
     const line: { claim: Claim; place: Place; turn: Promise<void>; backend: LockBackend }[] = [];
     // Sends heartbeats as the core does, or the waiters would be dropped.
     const alive = setInterval(() => {
@@ -381,7 +388,7 @@ describe('a waiter', () => {
     }, 300);
     for (let n = 0; n < 200; n++) {
       const { backend } = clients[n % 4]!;
-      const claim = trial.claim({ queue: true });
+      const claim = fixture.claim({ queue: true });
       const place = waiting(await backend.claim(claim));
       line.push({ claim, place, turn: listen(place), backend });
     }
@@ -400,16 +407,18 @@ describe('a waiter', () => {
   });
 
   it('leaves no watch after 10,000 attempts without waiting', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    const grant = granted(await backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const grant = granted(await backend.claim(fixture.claim()));
     for (let round = 0; round < 100; round++) {
       expect(await backend.renew([grant])).toEqual(['renewed']);
-      await Promise.all(Array.from({ length: 100 }, async () => waiting(await backend.claim(trial.claim()))));
+      await Promise.all(
+        Array.from({ length: 100 }, async () => waiting(await backend.claim(fixture.claim()))),
+      );
     }
     expect(await server.figure('watch_count')).toBe(0);
     await backend.release(grant);
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 });
 
@@ -436,76 +445,76 @@ describe('the simple recipe', () => {
   const [READS_NODE, READS_LINE] = [getData('/').type, getChildren('/').type];
 
   it('keeps the `lock` node of the next holder when a claim finds the key held and then its queue empty', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     const [late, other] = [
-      await trial.client({ recipe: 'simple' }),
-      await trial.client({ recipe: 'simple' }),
+      await fixture.client({ recipe: 'simple' }),
+      await fixture.client({ recipe: 'simple' }),
     ];
-    const first = granted(await other.backend.claim(trial.claim()));
+    const first = granted(await other.backend.claim(fixture.claim()));
     using _ = interleave(
       [READS_LINE, () => other.backend.release(first)],
-      [READS_NODE, () => other.backend.claim(trial.claim())],
+      [READS_NODE, () => other.backend.claim(fixture.claim())],
     );
-    waiting(await late.backend.claim(trial.claim({ queue: true })));
-    expect((await trial.nodes()).sort()).toEqual([
-      `/interlock/${trial.key}/lock`,
+    waiting(await late.backend.claim(fixture.claim({ queue: true })));
+    expect((await fixture.nodes()).sort()).toEqual([
+      `/interlock/${fixture.key}/lock`,
       expect.stringContaining('/x-'),
     ]);
   });
 
   it('grants a claim whose `lock` is deleted right after creation, with the token of its own node', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
-    const { backend } = await trial.client({ recipe: 'simple' });
-    const gate = `/interlock/${trial.key}/lock`;
+    const { backend } = await fixture.client({ recipe: 'simple' });
+    const gate = `/interlock/${fixture.key}/lock`;
     const replaceGate = async (): Promise<void> => {
       await visitor.call(remove(gate));
       await visitor.call(create(gate, 'ephemeral', OPEN_ACL));
     };
     using _ = interleave([READS_NODE, replaceGate]);
-    const { fence } = granted(await backend.claim(trial.claim()));
-    const own = (await trial.nodes()).find((path) => path !== gate)!;
+    const { fence } = granted(await backend.claim(fixture.claim()));
+    const own = (await fixture.nodes()).find((path) => path !== gate)!;
     expect(fence).toBe((await visitor.call(getData(own))).stat.czxid);
   });
 
   it('excludes the sequential recipe, which can evict its holder', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const usual = await trial.client();
-    const simple = await trial.client({ recipe: 'simple' });
-    const first = granted(await usual.backend.claim(trial.claim()));
-    const next = waiting(await simple.backend.claim(trial.claim({ queue: true })));
+    await using fixture = new ZookeeperFixture(server);
+    const usual = await fixture.client();
+    const simple = await fixture.client({ recipe: 'simple' });
+    const first = granted(await usual.backend.claim(fixture.claim()));
+    const next = waiting(await simple.backend.claim(fixture.claim({ queue: true })));
     await Promise.all([listen(next), usual.backend.release(first)]);
     const second = granted(await next.retry());
-    waiting(await usual.backend.claim(trial.claim()));
-    expect(await usual.backend.evict(trial.key)).toBe(true);
-    const third = granted(await simple.backend.claim(trial.claim()));
+    waiting(await usual.backend.claim(fixture.claim()));
+    expect(await usual.backend.evict(fixture.key)).toBe(true);
+    const third = granted(await simple.backend.claim(fixture.claim()));
     expect(await renewed(simple.backend, second)).toBe('gone');
     expect(await simple.backend.release(second)).toBe('gone');
-    waiting(await simple.backend.claim(trial.claim()));
+    waiting(await simple.backend.claim(fixture.claim()));
     expect(third.fence > second.fence && second.fence > first.fence).toBe(true);
     await simple.backend.release(third);
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('keeps one node and the lock when the response to its creation is lost', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend, proxy } = await trial.client({ recipe: 'simple' });
-    const claim = trial.claim();
+    await using fixture = new ZookeeperFixture(server);
+    const { backend, proxy } = await fixture.client({ recipe: 'simple' });
+    const claim = fixture.claim();
     proxy.loseReply(([name]) => name === 'multi');
     expect(await failureOf(backend.claim(claim))).toMatchObject({ certainty: 'unknown' });
-    const nodes = await trial.nodes();
+    const nodes = await fixture.nodes();
     const grant = granted(await backend.claim(claim));
-    expect(await trial.nodes()).toEqual(nodes);
+    expect(await fixture.nodes()).toEqual(nodes);
     await backend.release(grant);
-    expect(await trial.nodes()).toEqual([]);
+    expect(await fixture.nodes()).toEqual([]);
   });
 
   it('wakes all waiters on each release and admits one', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client({ recipe: 'simple' });
-    const grant = granted(await backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client({ recipe: 'simple' });
+    const grant = granted(await backend.claim(fixture.claim()));
     const places = [];
-    for (let n = 0; n < 20; n++) places.push(waiting(await backend.claim(trial.claim({ queue: true }))));
+    for (let n = 0; n < 20; n++) places.push(waiting(await backend.claim(fixture.claim({ queue: true }))));
     const all = Promise.all(places.map(listen));
     await backend.release(grant);
     await all;
@@ -516,38 +525,38 @@ describe('the simple recipe', () => {
 
 describe('the nodes of a key', () => {
   it('can be deleted while unused, and the fencing token still increases', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    const first = granted(await backend.claim(trial.claim()));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    const first = granted(await backend.claim(fixture.claim()));
     await backend.release(first);
     await using visitor = await ZookeeperAdmin.connect(server.port);
-    await visitor.call(remove(`/interlock/${trial.key}`));
-    expect(granted(await backend.claim(trial.claim())).fence).toBeGreaterThan(first.fence);
+    await visitor.call(remove(`/interlock/${fixture.key}`));
+    expect(granted(await backend.claim(fixture.claim())).fence).toBeGreaterThan(first.fence);
   });
 
   it('are removed by the server when they are not used any more', async () => {
-    await using trial = new ZookeeperFixture(server);
-    const { backend } = await trial.client();
-    await backend.release(granted(await backend.claim(trial.claim({ key: 'trial:once' }))));
+    await using fixture = new ZookeeperFixture(server);
+    const { backend } = await fixture.client();
+    await backend.release(granted(await backend.claim(fixture.claim({ key: 'fixture:once' }))));
     const isThere = async (): Promise<boolean> =>
-      (await server.paths('/interlock')).includes('/interlock/trial:once');
+      (await server.paths('/interlock')).includes('/interlock/fixture:once');
     await until(async () => !(await isThere()), 'the server removed it');
   });
 
   it('may have foreign children, which are ignored', async () => {
-    await using trial = new ZookeeperFixture(server);
+    await using fixture = new ZookeeperFixture(server);
     await using visitor = await ZookeeperAdmin.connect(server.port);
-    const { backend } = await trial.client();
-    await backend.release(granted(await backend.claim(trial.claim())));
-    const foreign = ['note', '_c_1234-lock-0000000000'].map((name) => `/interlock/${trial.key}/${name}`);
+    const { backend } = await fixture.client();
+    await backend.release(granted(await backend.claim(fixture.claim())));
+    const foreign = ['note', '_c_1234-lock-0000000000'].map((name) => `/interlock/${fixture.key}/${name}`);
     for (const path of foreign) await visitor.call(create(path, 'persistent', OPEN_ACL));
-    const grant = granted(await backend.claim(trial.claim()));
-    expect(await backend.inspect(trial.key)).toMatchObject({
+    const grant = granted(await backend.claim(fixture.claim()));
+    expect(await backend.inspect(fixture.key)).toMatchObject({
       holders: [{ fence: grant.fence }],
       waiting: 0,
     });
-    expect(await backend.evict(trial.key)).toBe(true);
-    expect(await trial.nodes()).toEqual(foreign);
+    expect(await backend.evict(fixture.key)).toBe(true);
+    expect(await fixture.nodes()).toEqual(foreign);
     for (const path of foreign) await visitor.call(remove(path));
   });
 });

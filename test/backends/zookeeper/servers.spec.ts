@@ -11,9 +11,9 @@ import { ZookeeperFixture } from '../../support/backends/zookeeper-fixture.js';
 import { ZookeeperAdmin } from '../../support/backends/zookeeper-admin.js';
 
 async function startFailure(backend: LockBackend): Promise<{ message: string; certainty: string }> {
-  const trial = new BackendFixture();
-  const failure = await failureOf(trial.start(backend));
-  await trial.stopAll();
+  const fixture = new BackendFixture();
+  const failure = await failureOf(fixture.start(backend));
+  await fixture.stopAll();
   return failure as { message: string; certainty: string };
 }
 
@@ -61,20 +61,20 @@ describe('one server', () => {
   });
 
   it('that allows only short sessions uses timed nodes for longer leases', async () => {
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(zookeeper(server.url));
-    const claim = trial.claim({ ttlMs: 15_000 });
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(zookeeper(server.url));
+    const claim = fixture.claim({ ttlMs: 15_000 });
     const answer = await backend.claim(claim);
     expect(answer).toMatchObject({ claim });
-    expect(await server.paths('/interlock/trial:key')).toEqual([expect.stringMatching(/\/tx-/)]);
+    expect(await server.paths('/interlock/fixture:key')).toEqual([expect.stringMatching(/\/tx-/)]);
     if ('fence' in answer) expect(await backend.release(answer)).toBe('released');
-    expect(await server.paths('/interlock/trial:key')).toEqual([]);
-    await trial.stopAll();
+    expect(await server.paths('/interlock/fixture:key')).toEqual([]);
+    await fixture.stopAll();
   });
 
   it('reports its health', async () => {
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(zookeeper(server.url));
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(zookeeper(server.url));
     const [node] = await backend.nodes();
     expect(node).toMatchObject({
       node: server.url,
@@ -86,7 +86,7 @@ describe('one server', () => {
     const [withVisitor] = await backend.nodes();
     expect([node?.connections, withVisitor?.connections]).toEqual([1, 2]);
     expect(node?.latencyMs).toBeGreaterThan(0);
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 
   it('at its connection limit is distinguished from an unreachable one', async () => {
@@ -99,10 +99,10 @@ describe('one server', () => {
   });
 
   it('denies other users access to authenticated locks, with a remedy', async () => {
-    const trial = new BackendFixture();
+    const fixture = new BackendFixture();
     const address = `${server.url}/deep/down/here`;
-    const { backend } = await trial.start(zookeeper(`zookeeper://locks:secret@${address}`));
-    await backend.claim(trial.claim({ ttlMs: 1_000 }));
+    const { backend } = await fixture.start(zookeeper(`zookeeper://locks:secret@${address}`));
+    await backend.claim(fixture.claim({ ttlMs: 1_000 }));
     const { message, certainty } = await startFailure(
       zookeeper(address, { username: 'locks', password: 'wrong' }),
     );
@@ -111,7 +111,7 @@ describe('one server', () => {
     );
     expect(message).not.toContain('wrong');
     expect(certainty).toBe('denied');
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 });
 
@@ -123,9 +123,9 @@ describe('three servers', () => {
   afterAll(() => ensemble.stop());
 
   it('keep a lock when the server of its holder fails', async () => {
-    const trial = new BackendFixture();
-    const { backend } = await trial.start(zookeeper(ensemble.url));
-    const answer = await backend.claim(trial.claim({ ttlMs: 30_000 }));
+    const fixture = new BackendFixture();
+    const { backend } = await fixture.start(zookeeper(ensemble.url));
+    const answer = await backend.claim(fixture.claim({ ttlMs: 30_000 }));
     const grant = 'fence' in answer ? answer : undefined;
     // The health check counts as a connection.
     const counts = await Promise.all(ensemble.servers.map((one) => one.figure('num_alive_connections')));
@@ -138,22 +138,22 @@ describe('three servers', () => {
     expect(new Set(nodes.map(({ role }) => role))).toEqual(new Set(['leader', 'follower', 'unknown']));
     await until(async () => (await backend.renew([grant!]).catch(() => []))[0] === 'renewed', 'the renewal');
     await lost.restart();
-    await trial.stopAll();
+    await fixture.stopAll();
   });
 
   it('grant no lock through a partitioned leader that still responds', async () => {
-    await using trial = new ZookeeperFixture(await ensemble.leader());
-    const holder = await trial.client();
-    const waiter = await trial.client();
-    const claim = trial.claim({ queue: true });
-    const grant = await holder.backend.claim(trial.claim());
+    await using fixture = new ZookeeperFixture(await ensemble.leader());
+    const holder = await fixture.client();
+    const waiter = await fixture.client();
+    const claim = fixture.claim({ queue: true });
+    const grant = await holder.backend.claim(fixture.claim());
     const place = await waiter.backend.claim(claim);
     if (!('fence' in grant) || 'fence' in place) throw new Error('one holds, and one waits');
     waiter.proxy.dropsNotifications = true;
     await holder.backend.release(grant);
     const others = await ensemble.followers();
     await Promise.all(others.map((server) => server.freeze()));
-    expect(await waiter.backend.inspect(trial.key)).toMatchObject({ holders: [{ owner: claim.owner }] });
+    expect(await waiter.backend.inspect(fixture.key)).toMatchObject({ holders: [{ owner: claim.owner }] });
     expect(await failureOf(place.retry())).toMatchObject({ name: 'BackendError', certainty: 'unknown' });
     await Promise.all(others.map((server) => server.thaw()));
     await ensemble.untilUp();
@@ -173,15 +173,15 @@ describe('three servers', () => {
 
 it('a partitioned server in read-only mode grants no lock and is reported as down', async () => {
   await using ensemble = await ZookeeperEnsemble.startWith(['readonlymode.enabled=true']);
-  const trial = new BackendFixture();
-  const { backend } = await trial.start(zookeeper(ensemble.url));
+  const fixture = new BackendFixture();
+  const { backend } = await fixture.start(zookeeper(ensemble.url));
   const [last, ...others] = ensemble.servers;
   for (const server of others) await server.kill();
   await until(async () => (await last!.ask('isro').catch(() => '')) === 'ro', 'it is read-only');
-  expect(await failureOf(backend.claim(trial.claim()))).toMatchObject({ name: 'BackendError' });
+  expect(await failureOf(backend.claim(fixture.claim()))).toMatchObject({ name: 'BackendError' });
   expect(await backend.nodes()).toContainEqual(
     expect.objectContaining({ state: 'down', error: 'it is read-only because it has lost its quorum' }),
   );
   expect((await startFailure(zookeeper(ensemble.url))).message).toMatch(/it has no quorum/);
-  await trial.stopAll();
+  await fixture.stopAll();
 });

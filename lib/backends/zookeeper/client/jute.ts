@@ -57,10 +57,6 @@ export class JuteReader {
 
   constructor(private readonly buffer: Buffer) {}
 
-  get isAtEnd(): boolean {
-    return this.at >= this.buffer.length;
-  }
-
   int(): number {
     this.at += 4;
     return this.buffer.readInt32BE(this.at - 4);

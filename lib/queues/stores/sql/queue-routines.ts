@@ -18,9 +18,6 @@ import { MESSAGES, NOTES, OUTBOX, QUEUES } from '../../../sql/schema/queues/tabl
 
 export type RoutineValue = string | number;
 
-/** Rejections that say nothing about the schema. */
-const TRANSIENT = [TRANSIENT_REFUSALS.starting, TRANSIENT_REFUSALS.connections];
-
 /** Falls back to the version 1 routines if the current ones are missing and cannot be created. */
 export class QueueRoutines {
   private readonly sql: SqlDialect;
@@ -104,8 +101,9 @@ export class QueueRoutines {
   private async useVersion1(error: unknown): Promise<void> {
     if (!(error instanceof BackendError)) throw error;
     const { message, said, certainty } = error.cause instanceof BackendError ? error.cause : error;
-    if (said === undefined || certainty === 'unknown' || TRANSIENT.some((text) => message.includes(text)))
-      throw error;
+    // A transient failure says nothing about the schema.
+    const isTransient = Object.values(TRANSIENT_REFUSALS).some((text) => message.includes(text));
+    if (said === undefined || certainty === 'unknown' || isTransient) throw error;
     const calls = version1Calls(this.link);
     for (const routine of Object.values(calls))
       await this.probe(routine).catch((reason: unknown) => {

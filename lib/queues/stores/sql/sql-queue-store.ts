@@ -59,7 +59,7 @@ interface StepRequest {
   readonly only?: string;
   readonly visibilityMs?: number;
   readonly listener?: string;
-  readonly lookMs?: number;
+  readonly pollMs?: number;
   readonly settlements?: readonly RoutineValue[][];
 }
 
@@ -123,7 +123,7 @@ export class SqlQueueStore implements QueueStore {
   }
 
   async push(
-    mark: RequestId,
+    requestId: RequestId,
     { name, maxLength, newestFirst }: QueueRules,
     batches: readonly (readonly NewMessage[])[],
   ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
@@ -131,7 +131,12 @@ export class SqlQueueStore implements QueueStore {
       const marked = countDeduplicated(batch);
       return batch.map((message) => [nth, batch.length, marked, ...fieldsOf(message)]);
     });
-    const args = [...this.commonArguments(name, mark), limit(maxLength), newestFirst ? -1 : 1, rows.length];
+    const args = [
+      ...this.commonArguments(name, requestId),
+      limit(maxLength),
+      newestFirst ? -1 : 1,
+      rows.length,
+    ];
     const [response = ''] = await this.routines.call('push', `push to the queue ${name}`, args, rows);
     rejectIfLate(response);
     this.sweeper.record(countDeduplicated(batches.flat()));
@@ -140,12 +145,12 @@ export class SqlQueueStore implements QueueStore {
     return decodePushResults(response.trimEnd(), batches);
   }
 
-  async receive(mark: RequestId, rules: QueueRules, service: ReceiveRequest): Promise<ReceiveResponse> {
-    const { take, maxBytes, visibilityMs, waits, pollMs } = service;
+  async receive(requestId: RequestId, rules: QueueRules, request: ReceiveRequest): Promise<ReceiveResponse> {
+    const { take, maxBytes, visibilityMs, waits, pollMs } = request;
     const { name } = rules;
     const { channel } = this.subscription;
     const listener = waits && channel !== '' ? `${channel}|${this.subscription.mark}${name}` : '';
-    const settlements = service.settlements.map((settlement) => [
+    const settlements = request.settlements.map((settlement) => [
       settlement.action,
       settlement.id,
       Number(settlement.fence),
@@ -153,14 +158,9 @@ export class SqlQueueStore implements QueueStore {
       encodeCause(settlement),
     ]);
     const what = `${take > 0 ? 'take from' : 'settle a message of'} the queue ${name}`;
-    const served = await this.step(
-      'serve',
-      what,
-      name,
-      { rules, take, maxBytes, visibilityMs, listener, lookMs: pollMs, settlements },
-      mark,
-    );
-    return channel === '' && waits ? { ...served, nextMs: this.pollAfter(name, served, take) } : served;
+    const args = { rules, take, maxBytes, visibilityMs, listener, pollMs, settlements };
+    const result = await this.step('serve', what, name, args, requestId);
+    return channel === '' && waits ? { ...result, nextMs: this.pollAfter(name, result, take) } : result;
   }
 
   async renew(deliveries: readonly Renewal[]): Promise<readonly RenewOutcome[]> {
@@ -189,8 +189,8 @@ export class SqlQueueStore implements QueueStore {
   }
 
   async pause(queue: string, paused: boolean): Promise<void> {
-    const job = paused ? 'pause' : 'resume';
-    await this.step(job, `${job} the queue ${queue}`, queue, {});
+    const action = paused ? 'pause' : 'resume';
+    await this.step(action, `${action} the queue ${queue}`, queue, {});
     if (!paused) this.notifyLocal(queue);
   }
 
@@ -259,24 +259,16 @@ export class SqlQueueStore implements QueueStore {
   }
 
   private async step(
-    job: string,
+    action: string,
     what: string,
     queue: string,
-    {
-      rules,
-      take = 0,
-      maxBytes,
-      only = '',
-      visibilityMs = 0,
-      listener = '',
-      lookMs = 0,
-      settlements = [],
-    }: StepRequest,
-    mark = NO_REQUEST_ID,
+    request: StepRequest,
+    requestId = NO_REQUEST_ID,
   ): Promise<StepResult> {
+    const { rules, take = 0, visibilityMs = 0, listener = '', pollMs = 0, settlements = [] } = request;
     const args = [
-      ...this.commonArguments(queue, mark),
-      job,
+      ...this.commonArguments(queue, requestId),
+      action,
       limit(rules?.maxDeliveries),
       limit(rules?.maxDead),
       micros(rules?.keepDeadMs ?? Infinity),
@@ -285,10 +277,10 @@ export class SqlQueueStore implements QueueStore {
       limit(rules?.maxLength),
       rules?.newestFirst ? -1 : 1,
       listener,
-      micros(lookMs),
+      micros(pollMs),
       settlements.length,
-      limit(maxBytes),
-      only,
+      limit(request.maxBytes),
+      request.only ?? '',
     ];
     const rows = await this.routines.call('step', what, args, settlements);
     rejectIfLate(rows[0]);
@@ -297,12 +289,8 @@ export class SqlQueueStore implements QueueStore {
   }
 
   private commonArguments(queue: string, { sender, number }: RequestId): readonly RoutineValue[] {
-    return [
-      this.nameOf(queue),
-      isDeadLetterQueue(queue) ? '' : this.nameOf(deadLetterQueueOf(queue)),
-      sender,
-      number,
-    ];
+    const deadLetters = isDeadLetterQueue(queue) ? '' : this.nameOf(deadLetterQueueOf(queue));
+    return [this.nameOf(queue), deadLetters, sender, number];
   }
 
   private nameOf(queue: string): string {

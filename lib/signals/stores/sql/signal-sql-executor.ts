@@ -30,9 +30,9 @@ export class SignalSqlExecutor {
   }
 
   static async open(link: SqlLink): Promise<SignalSqlExecutor> {
-    const executor = new SignalSqlExecutor(link, await provideTables(link));
-    await executor.sweep();
-    return executor;
+    const db = new SignalSqlExecutor(link, await provideTables(link));
+    await db.sweep();
+    return db;
   }
 
   query(what: string, build: BuildStatement): Promise<readonly string[]> {

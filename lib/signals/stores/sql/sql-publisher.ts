@@ -13,14 +13,14 @@ const MAX_NOTIFY_LENGTH = 7_900;
 const MESSAGE_TTL_MS = 2 * 86_400_000;
 
 export class SqlPublisher {
-  private readonly claims: UnicastClaimBatcher;
+  readonly claims: UnicastClaimBatcher;
 
   constructor(
-    private readonly executor: SignalSqlExecutor,
+    private readonly db: SignalSqlExecutor,
     private readonly prefix: string,
     private readonly address: Address,
   ) {
-    this.claims = new UnicastClaimBatcher(executor, `${prefix}:one`);
+    this.claims = new UnicastClaimBatcher(db, `${prefix}:one`);
   }
 
   async publish(request: PublishRequest): Promise<readonly string[]> {
@@ -29,7 +29,7 @@ export class SqlPublisher {
     if (retainMs > 0) await this.retain(names[0] ?? '', content, retainMs);
     const subscribers = await this.findSubscribers(names);
     const full = subscribers.filter(({ isFull }) => isFull).map(({ box }) => box);
-    if (full.length > 0) await this.executor.removeSubscribers('remove unresponsive subscribers', full);
+    if (full.length > 0) await this.db.removeSubscribers('remove unresponsive subscribers', full);
     const reached = subscribers.filter(({ isFull }) => !isFull);
     if (reached.length === 0) return [];
     const boxes = reached.map(({ box }) => box);
@@ -39,16 +39,12 @@ export class SqlPublisher {
     return awaited.map(({ box }) => box.slice(box.indexOf(':') + 1, box.lastIndexOf('.')));
   }
 
-  take(id: string, claimant: string): Promise<'mine' | 'gone' | 'nobody'> {
-    return this.claims.take(id, claimant);
-  }
-
   /** Polls for new acknowledgements when notifications are unavailable. */
   async collect(): Promise<readonly string[]> {
-    const { executor, address } = this;
-    const { mail } = executor.tables;
+    const { db, address } = this;
+    const { mail } = db.tables;
     const what = 'read signal acknowledgements';
-    const rows = await executor.query(
+    const rows = await db.query(
       what,
       (bind) => `SELECT CONCAT(id, ' ', content) FROM ${mail} WHERE box = ${bind(address.mark)} LIMIT 1000`,
     );
@@ -56,23 +52,23 @@ export class SqlPublisher {
     const ids = rows.map((row) => row.slice(0, row.indexOf(' ')));
     const deletion = `DELETE FROM ${mail} WHERE box = `;
     // If this fails they are read again, which is harmless.
-    await executor
+    await db
       .query(what, (bind) => `${deletion}${bind(address.mark)} AND id IN ${listOf(ids, bind)}`)
       .catch(() => undefined);
     return rows.map((row) => row.slice(row.indexOf(' ') + 1));
   }
 
   private async findSubscribers(names: readonly string[]) {
-    const { executor, prefix } = this;
-    const { ears, waits, mail } = executor.tables;
+    const { db, prefix } = this;
+    const { ears, waits, mail } = db.tables;
     const keys = names.map((name) => waitKey(prefix, name));
-    const rows = await executor.query(
+    const rows = await db.query(
       'send a signal',
       (
         bind,
-      ) => `SELECT CONCAT(ears.ear, ' ', COALESCE(SUM(OCTET_LENGTH(owed.content)), 0), ' ', ${executor.now} - COALESCE(MIN(owed.sent), ${executor.now}))
+      ) => `SELECT CONCAT(ears.ear, ' ', COALESCE(SUM(OCTET_LENGTH(owed.content)), 0), ' ', ${db.now} - COALESCE(MIN(owed.sent), ${db.now}))
         FROM ${ears} AS ears LEFT JOIN ${mail} AS owed ON owed.box = ears.ear
-        WHERE ears.expires > ${executor.now} - ${GRACE_MS} AND ears.ear IN (SELECT ear FROM ${waits} WHERE name IN ${listOf(keys, bind)})
+        WHERE ears.expires > ${db.now} - ${GRACE_MS} AND ears.ear IN (SELECT ear FROM ${waits} WHERE name IN ${listOf(keys, bind)})
         GROUP BY ears.ear`,
     );
     return rows.map((row) => {
@@ -88,32 +84,32 @@ export class SqlPublisher {
     boxes: readonly string[],
     isUnicast: boolean,
   ): Promise<void> {
-    const { executor, claims } = this;
-    const { tables, now } = executor;
+    const { db, claims } = this;
+    const { tables, now } = db;
     const unclaimed = (bind: Bind): string =>
       isUnicast
         ? `SELECT ${bind(claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS} UNION ALL `
         : '';
     // Avoids orphaned rows for a subscriber that is being removed. MySQL locks the rows implicitly.
-    const held = executor.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
+    const held = db.isPostgres ? ' FOR KEY SHARE SKIP LOCKED' : '';
     const rows = (bind: Bind): string => `${tables.mail} (box, id, content, sent, expires) ${unclaimed(bind)}
       SELECT ear, ${bind(id)}, ${bind(content)}, ${now}, ${now} + ${MESSAGE_TTL_MS}
       FROM (SELECT ear FROM ${tables.ears} WHERE ear IN ${listOf(boxes, bind)}${held}) AS staying`;
     const what = 'send a signal';
-    if (!executor.isPostgres) return executor.insertIgnore(what, rows);
+    if (!db.isPostgres) return db.insertIgnore(what, rows);
     const message = content.length > MAX_NOTIFY_LENGTH ? '' : content;
-    await executor.query(
+    await db.query(
       what,
-      (bind) => `WITH put AS (${executor.sql.insertIgnore(rows(bind))})
+      (bind) => `WITH put AS (${db.sql.insertIgnore(rows(bind))})
         SELECT CASE WHEN pg_notify(split_part(address, '|', 1), split_part(address, '|', 2) || ${bind(message)}) IS NULL THEN '' ELSE '' END
         FROM ${tables.ears} WHERE address <> '|' AND ear IN ${listOf(boxes, bind)}`,
     );
   }
 
   private async retain(name: string, content: string, forMs: number): Promise<void> {
-    const { tables, now, sql } = this.executor;
+    const { tables, now, sql } = this.db;
     const values = ['content', 'sent', 'expires'].map((column) => `${column} = ${sql.inserted(column)}`);
-    await this.executor.query(
+    await this.db.query(
       'retain a signal',
       (bind) => `INSERT INTO ${tables.mail} (box, id, content, sent, expires)
         VALUES (${bind(retainedBox(this.prefix))}, ${bind(escapeName(name))}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(forMs)})

@@ -38,7 +38,7 @@ export class SqlSignalStore implements SignalStore {
 
   private constructor(
     link: SqlLink,
-    private readonly executor: SignalSqlExecutor,
+    private readonly db: SignalSqlExecutor,
     prefix: string,
     clock: Clock,
     receiver: MessageListener,
@@ -55,8 +55,8 @@ export class SqlSignalStore implements SignalStore {
     const own = { channel: '', mark: `${prefix}:${randomBytes(12).toString('base64url')}` };
     this.address = lacksNotifications ? own : { channel, mark };
     this.pollInterval = new PollInterval(lacksNotifications, clock);
-    this.subscriber = new SqlSubscriber(executor, prefix, this.address, clock);
-    this.publisher = new SqlPublisher(executor, prefix, this.address);
+    this.subscriber = new SqlSubscriber(db, prefix, this.address, clock);
+    this.publisher = new SqlPublisher(db, prefix, this.address);
     this.pollAcks = lacksNotifications ? () => this.publisher.collect() : undefined;
   }
 
@@ -66,38 +66,26 @@ export class SqlSignalStore implements SignalStore {
     clock: Clock,
     receiver: MessageListener,
   ): Promise<SqlSignalStore> {
-    const executor = await SignalSqlExecutor.open(link);
-    return new SqlSignalStore(
-      link,
-      executor,
-      prefix,
-      clock,
-      receiver,
-      !(await receivesNotifications(link, executor, clock)),
-    );
+    const db = await SignalSqlExecutor.open(link);
+    const isNotified = await receivesNotifications(link, db, clock);
+    return new SqlSignalStore(link, db, prefix, clock, receiver, !isNotified);
   }
 
   /** Runs serially even after a caller's timeout, because a late statement could undo the next sync. */
-  sync(visit: SyncRequest): Promise<SyncResponse> {
+  sync(request: SyncRequest): Promise<SyncResponse> {
     const sequence = ++this.syncCount;
     const response = this.lastSync.then(() => {
-      if (sequence === this.syncCount) return this.syncNow(visit);
+      if (sequence === this.syncCount) return this.syncNow(request);
       throw new BackendError('a newer subscription update superseded this one', 'denied');
     });
     this.lastSync = response.catch(() => undefined);
     return response;
   }
 
-  private async syncNow({
-    listener,
-    leaseMs,
-    fetchesUnacked,
-    added,
-    removed,
-    acks,
-  }: SyncRequest): Promise<SyncResponse> {
-    const { subscriber, pollInterval, executor } = this;
-    executor.recordOperation();
+  private async syncNow(request: SyncRequest): Promise<SyncResponse> {
+    const { listener, leaseMs, fetchesUnacked, added, removed, acks } = request;
+    const { subscriber, pollInterval, db } = this;
+    db.recordOperation();
     if (acks.length > 0) await subscriber.acknowledge(listener, acks);
     const readsInbox = fetchesUnacked || pollInterval.mustPoll;
     if (leaseMs === 0) {
@@ -120,13 +108,13 @@ export class SqlSignalStore implements SignalStore {
     };
   }
 
-  publish(posting: PublishRequest): Promise<readonly string[]> {
-    this.executor.recordOperation();
-    return this.publisher.publish(posting);
+  publish(request: PublishRequest): Promise<readonly string[]> {
+    this.db.recordOperation();
+    return this.publisher.publish(request);
   }
 
-  claim(id: string, taker: string): Promise<'mine' | 'gone' | 'nobody'> {
-    return this.publisher.take(id, taker);
+  claim(id: string, claimant: string): Promise<'mine' | 'gone' | 'nobody'> {
+    return this.publisher.claims.take(id, claimant);
   }
 
   close(): void {
@@ -135,11 +123,7 @@ export class SqlSignalStore implements SignalStore {
 }
 
 /** Sends a test notification, because a connection pooler may accept LISTEN and deliver nothing. */
-async function receivesNotifications(
-  link: SqlLink,
-  executor: SignalSqlExecutor,
-  clock: Clock,
-): Promise<boolean> {
+async function receivesNotifications(link: SqlLink, db: SignalSqlExecutor, clock: Clock): Promise<boolean> {
   let onEcho = (): void => undefined;
   const echo = new Promise<void>((resolve) => {
     onEcho = resolve;
@@ -149,7 +133,7 @@ async function receivesNotifications(
   try {
     if (channel === '') return false;
     const notify = (bind: Bind): string => `pg_notify(${bind(channel)}, ${bind(mark)})`;
-    await executor.query(
+    await db.query(
       'listen to signals',
       (bind) => `SELECT CASE WHEN ${notify(bind)} IS NULL THEN '' ELSE '' END`,
     );

@@ -20,7 +20,7 @@ export class UnicastClaimBatcher {
 
   /** @param box the mailbox that maps signal IDs to their claimant, or to '' while unclaimed */
   constructor(
-    private readonly executor: SignalSqlExecutor,
+    private readonly db: SignalSqlExecutor,
     readonly box: string,
   ) {}
 
@@ -45,21 +45,18 @@ export class UnicastClaimBatcher {
 
   /** @returns the winning claimant by signal ID */
   private async claimAll(ids: readonly string[], claimant: string): Promise<ReadonlyMap<string, string>> {
-    const { executor, box } = this;
-    const { mail } = executor.tables;
+    const { db, box } = this;
+    const { mail } = db.tables;
     const what = 'claim a signal';
     const areThese = (bind: Bind): string =>
-      `box = ${bind(box)} AND id IN ${listOf(ids, bind)} AND expires > ${executor.now}`;
+      `box = ${bind(box)} AND id IN ${listOf(ids, bind)} AND expires > ${db.now}`;
     // A consistent lock order prevents deadlocks. MySQL locks in index order anyway.
     const areFree = (bind: Bind): string =>
-      executor.isPostgres
+      db.isPostgres
         ? `box = ${bind(box)} AND id IN (SELECT id FROM ${mail} WHERE content = '' AND ${areThese(bind)} ORDER BY id FOR UPDATE)`
         : `content = '' AND ${areThese(bind)}`;
-    await executor.query(
-      what,
-      (bind) => `UPDATE ${mail} SET content = ${bind(claimant)} WHERE ${areFree(bind)}`,
-    );
-    const rows = await executor.query(
+    await db.query(what, (bind) => `UPDATE ${mail} SET content = ${bind(claimant)} WHERE ${areFree(bind)}`);
+    const rows = await db.query(
       what,
       (bind) => `SELECT CONCAT(id, ' ', content) FROM ${mail} WHERE ${areThese(bind)}`,
     );
