@@ -192,7 +192,7 @@ function skewed(byMs: number): Clock {
 export function describeLocks(name: string, options: LocksSuiteOptions): void {
   describe(`locks on ${name}`, () => {
     let library: CompiledLibrary;
-    const play = async (
+    const runScenario = async (
       body: (fixture: LocksFixture) => Promise<void>,
       overload: OverloadDetector,
     ): Promise<void> => {
@@ -208,7 +208,7 @@ export function describeLocks(name: string, options: LocksSuiteOptions): void {
       }
     };
     const scenario: Scenario = (title, body) =>
-      it(title, () => retryOnOverload((overload) => play(body, overload)));
+      it(title, () => retryOnOverload((overload) => runScenario(body, overload)));
     beforeAll(async () => {
       // The injected faults cause warnings.
       Logger.overrideLogger(false);

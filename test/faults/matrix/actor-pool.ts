@@ -27,7 +27,7 @@ export class ActorPool {
     for (const seat of new Set(seats)) if (!this.actors.has(seat)) this.actors.set(seat, this.start());
     const all = await Promise.all(this.actors.values());
     const select = await Promise.all(seats.map(async (seat) => this.actors.get(seat) as Promise<Actor>));
-    if (all.some(({ isFrozen }) => isFrozen)) throw new Error('somebody is still frozen');
+    if (all.some(({ isFrozen }) => isFrozen)) throw new Error('an actor is still paused');
     return select;
   }
 

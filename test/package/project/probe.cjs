@@ -37,7 +37,7 @@ exports.probe = async function probe({ NestFactory, entry, mysql, postgres, redi
       assert.equal(await locks.using('k', async ({ fence }) => typeof fence), 'bigint');
       await assert.rejects(locks.acquire(''), (error) => {
         assert(error instanceof entry.LockKeyError);
-        // Bun leaves out the callers of calls in last position
+        // Bun omits the stack frames of tail calls
         if (!process.versions['bun']) assert.match(String(error.stack), /LockService\.acquire /);
         return true;
       });
@@ -49,7 +49,7 @@ exports.probe = async function probe({ NestFactory, entry, mysql, postgres, redi
       );
     }
   }
-  // of one format, all entry points have the same classes
+  // All entry points of one module format share their classes.
   assert.throws(
     () => redis.redis(''),
     (error) => Object.getPrototypeOf(error) === entry.LockConfigurationError.prototype,
@@ -59,7 +59,7 @@ exports.probe = async function probe({ NestFactory, entry, mysql, postgres, redi
 };
 
 /**
- * A client of the other package, which only its users have.
+ * Probes a user-supplied node-redis client.
  *
  * @param {object} modules
  * @param {typeof import('nestjs-interlock')} modules.entry
@@ -77,7 +77,7 @@ async function probeNodeRedis({ entry, redis, load }) {
 }
 
 /**
- * What needs a package that not everybody has: without it, the error names it.
+ * Probes the entry points with optional peers. If a peer is missing, the error must name it.
  *
  * @param {object} modules
  * @param {typeof import('@nestjs/core').NestFactory} modules.NestFactory

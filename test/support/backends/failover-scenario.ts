@@ -298,7 +298,7 @@ export class FailoverScenario {
     if (Number.isNaN(this.recoveredAtMs))
       violations.push(`no acquisition works to the end: ${this.lastError}`);
     violations.push(...fenceRegressions(beliefs));
-    assert(beliefs.length > HOLDERS, 'there is something to judge');
+    assert(beliefs.length > HOLDERS, 'the history has holds to check');
     const overlaps = overlapsOf(beliefs);
     const reasons = [...new Set(['gone', 'silent', ...losses.map(({ why }) => why)])];
     return {

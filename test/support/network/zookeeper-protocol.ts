@@ -10,7 +10,7 @@ export function ticketsOn(proxy: FaultProxy): readonly SessionTicket[] {
 
 export function ticketOn(proxy: FaultProxy): SessionTicket {
   const last = ticketsOn(proxy).at(-1);
-  if (!last) throw new Error('no session went over the wire');
+  if (!last) throw new Error('no session was opened through the proxy');
   return last;
 }
 

@@ -337,7 +337,7 @@ function onZookeeper(): HealthTopology {
         begin: () => Promise.all(ensemble.servers.slice(1).map((server) => server.kill())),
         end: () => Promise.all(ensemble.servers.slice(1).map((server) => server.restart())),
       },
-      'the password is not right any more': 'it keeps none, and a user is whoever has both',
+      'the password is not right any more': 'digest authentication stores no passwords',
       'the data is being loaded': 'a server that loads does not listen yet',
       'the server takes no writes': 'it does as long as there is a majority',
     },

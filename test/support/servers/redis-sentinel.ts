@@ -94,7 +94,7 @@ export class RedisSentinelTopology implements AsyncDisposable {
       await sentinel.call('SENTINEL', 'FAILOVER', this.name).catch(() => undefined);
       return (await this.elected()) !== before;
     };
-    await until(insist, 'the fail-over begins', SETTLE_LIMIT_MS, PAUSE_MS);
+    await until(insist, 'the failover begins', SETTLE_LIMIT_MS, PAUSE_MS);
     return this.successorOf(before);
   }
 

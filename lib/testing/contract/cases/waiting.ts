@@ -55,7 +55,7 @@ async function notifiesOnlyNextWaiter(t: ContractFixture): Promise<void> {
   }
 }
 
-async function wakesSomebody(t: ContractFixture): Promise<void> {
+async function wakesAWaiter(t: ContractFixture): Promise<void> {
   const other = await t.connect();
   const holder = await t.granted(t.claim(), other.backend);
   const hints = [t.listen(await t.queued()), t.listen(await t.queued())];
@@ -216,7 +216,7 @@ export const waiting = cases('waiting', [
     lines: [15],
     title: 'notifies a waiter on release',
     wakeUp: ['queue', 'notify'],
-    run: wakesSomebody,
+    run: wakesAWaiter,
   },
   {
     id: 'hint-across-clients',

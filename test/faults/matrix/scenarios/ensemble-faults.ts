@@ -68,8 +68,7 @@ export const majorityLost: FaultScenario = {
       // An isolated server keeps serving until it notices the loss of quorum.
       if (await attempt.granted) ctx.fail('I6', 'a lock was granted without a majority');
       await sleep(Math.max(0, fromMs + 1.1 * ttlMs - nowMs()));
-      if (await holder.with('check', lock))
-        ctx.fail('I3', 'the holder is told that it holds without a majority');
+      if (await holder.with('check', lock)) ctx.fail('I3', 'the lock is reported as held without a majority');
     } finally {
       await heal();
       await quorum.untilUp();
@@ -130,8 +129,7 @@ export const sessionExpired: FaultScenario = {
     await ctx.expectRecovery(1_000);
     // etcd sends no notification of a revoked lease. The next renewal detects it.
     if (ctx.topology.kind === 'etcd') await sleep(ctx.ttlMs / 2);
-    if (await holder.with('check', lock))
-      ctx.fail('I3', 'the holder is told that it holds without a session');
+    if (await holder.with('check', lock)) ctx.fail('I3', 'the lock is reported as held without a session');
     const isFenced = await ctx.presentToken(waiter, waiting);
     if ((await holder.with('commit', lock)) && isFenced) ctx.fail('I1', 'a stale write was accepted');
   },

@@ -33,7 +33,8 @@ export const leaderGone: FaultScenario = {
     if (ctx.run % 2 === 0) await second.kill();
     else second.network.partition();
     await ctx.expectServed(again, TTL_MS + RETRY_MS + (ctx.topology.lateMs ?? 0));
-    if (second.alive && (await second.with('check', next))) ctx.fail('I3', 'who is cut off still leads');
+    if (second.alive && (await second.with('check', next)))
+      ctx.fail('I3', 'a partitioned leader still leads');
     second.network.heal();
     await first.release(again);
   },

@@ -31,7 +31,8 @@ export const holderPartitioned: FaultScenario = {
     ctx.healed();
     holder.network.partition();
     await ctx.expectServed(waiting, ctx.takeOverMs);
-    if (await holder.with('check', lock)) ctx.fail('I3', 'the one who is cut off is told that it holds');
+    if (await holder.with('check', lock))
+      ctx.fail('I3', 'a partitioned holder still reports the lock as held');
     const isFenced = await ctx.presentToken(waiter, waiting);
     if ((await holder.with('commit', lock)) && isFenced) ctx.fail('I1', 'a stale write was accepted');
     holder.network.heal();

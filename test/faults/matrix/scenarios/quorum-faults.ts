@@ -65,7 +65,7 @@ export const majorityUnreachable: FaultScenario = {
         ctx.fail('I8', `${attempt.id} without a majority: ${ctx.failureOf(attempt)}`);
     }
     await sleep(1.2 * ctx.ttlMs);
-    if (await holder.with('check', lock)) ctx.fail('I3', 'it is told that it holds without a majority');
+    if (await holder.with('check', lock)) ctx.fail('I3', 'the lock is reported as held without a majority');
     await heal();
     ctx.healed();
     await ctx.expectRecovery(RECONNECT_MS);

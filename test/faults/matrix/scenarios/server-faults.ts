@@ -29,7 +29,7 @@ export const serverFrozen: FaultScenario = {
     }
     await ctx.expectUnhealthy(visitor);
     await sleep(Math.max(0, endMs - nowMs()));
-    if (await holder.with('check', lock)) ctx.fail('I3', 'the holder is told that it holds after three ttl');
+    if (await holder.with('check', lock)) ctx.fail('I3', 'the lock is reported as held after three ttl');
     await ctx.topology.servers.thaw();
     ctx.healed();
     await ctx.expectRecovery(2_000);
