@@ -32,7 +32,7 @@ const { Cron, ScheduleModule } = await import('@nestjs/schedule');
 const { currentLease, LeaderService, LockModule, OnDeposed, OncePerTick, OnElected, systemClock } =
   await import('../../../lib/index.js');
 const { redis } = await import('../../../lib/backends/redis/index.js');
-const { LoopWatch: EventLoopMonitor } = await import('../../support/event-loop-monitor.js');
+const { EventLoopMonitor } = await import('../../support/event-loop-monitor.js');
 type Leadership = import('../../../lib/index.js').Leadership;
 
 /** An event that the replica prints. */
@@ -43,7 +43,7 @@ export interface ChildLine {
   readonly atNs: string;
 }
 
-const watch = new LoopWatch(systemClock);
+const watch = new EventLoopMonitor(systemClock);
 
 function emit(what: ChildLine['what'], of: bigint | string = '', lateMs = 0): void {
   const atNs = process.hrtime.bigint() - BigInt(Math.round(lateMs * 1e6));
