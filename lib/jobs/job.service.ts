@@ -20,6 +20,7 @@ import type {
   JobRunDetails,
   JobRunsOptions,
 } from './records/job-records.js';
+import type { JobPlan } from './state/job-entry.js';
 import type { StoredRun } from './state/job-state.js';
 import type { JobDefinition } from './registry/job-definition.js';
 import type { RunRecorder } from './records/run-recorder.js';
@@ -104,7 +105,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       throw new LockConfigurationError(
         `${name} cannot be rescheduled, because LockModule has records: false; remove that option.`,
       );
-    await (await this.loadRecords()).reschedule(name, schedule, () => times.timeClass, actor, job?.plan);
+    await (await this.loadRecords()).reschedule(name, schedule, () => times.timeClass, actor);
     if (job) await this.recorder?.sync(job);
   }
 
@@ -117,14 +118,10 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   async remove(name: string, actor?: JobActor): Promise<void> {
     if (this.isInert) return;
     const { book } = jobRuntimeOf(this.runner);
+    const local = book.jobs.get(name)?.plan;
     const wasRegistered = book.unregister(name);
-    if (wasRegistered && (book.reporter || !this.recordsEnabled)) return;
-    try {
-      await (await this.loadRecords()).remove(name, actor);
-    } catch (error) {
-      // the registration may not have been stored yet
-      if (!wasRegistered || !(error instanceof LockError) || error.code !== 'JOB_NOT_FOUND') throw error;
-    }
+    if (wasRegistered && this.whyNoRecords !== undefined) return;
+    await (await this.loadRecords()).remove(name, actor, wasRegistered ? local : undefined);
   }
 
   /** Lists all current and former jobs of all replicas. */
@@ -270,7 +267,7 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     );
     recorder.listener = { failed: reportFailure, changed: (job) => supervisor.onRunChanged(job) };
     this.recorder = recorder;
-    this.records = new JobRecords(runner.server, logs);
+    this.records = new JobRecords(runner.server, logs, (job) => this.localPlan(job));
     book.open(recorder, supervisor);
   }
 
@@ -288,7 +285,12 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
 
   private async loadRecords(): Promise<JobRecords> {
     const { JobRecords } = await import('./records/index.js');
-    return (this.records ??= new JobRecords(this.runner.server));
+    return (this.records ??= new JobRecords(this.runner.server, undefined, (job) => this.localPlan(job)));
+  }
+
+  private localPlan(name: string): JobPlan | undefined {
+    const job = jobRuntimeOf(this.runner).book.jobs.get(name);
+    return job && this.recordsEnabled && !this.recorder?.schedules.isRemoved(job) ? job.plan : undefined;
   }
 
   private reportFailure(record: JobRecord): void {

@@ -19,6 +19,32 @@ class Tenants {
 }
 
 describe('register', () => {
+  it('allows admin actions before bootstrap has stored the job', async () => {
+    class Setup {
+      constructor(@Inject(JobService) private readonly jobs: JobService) {}
+
+      async onModuleInit(): Promise<void> {
+        for (const name of ['paused', 'replaced']) {
+          await this.jobs.register(name, MINUTELY, fixture.handler);
+          await this.jobs.pause(name);
+          await this.jobs.trigger(name);
+          expect(await this.jobs.runs(name)).toEqual([]);
+        }
+        await this.jobs.remove('replaced');
+        await this.jobs.register('replaced', MINUTELY, fixture.handler);
+      }
+    }
+    await fixture.apps.start(Setup);
+    await fixture.until('03:00:30');
+    expect([fixture.ran, fixture.logged]).toEqual([['paused 02:59:50', 'replaced 03:00:00'], []]);
+  });
+
+  it('does not accept admin actions that records: false would ignore', async () => {
+    fixture.apps.records = false;
+    const jobs = jobsOf(await fixture.apps.start(Tenants));
+    await expect(jobs.pause('sync')).rejects.toMatchObject({ code: 'JOB_NOT_FOUND' });
+  });
+
   it.each([true, false])('runs each tick on one replica (records: %s)', async (records) => {
     fixture.apps.records = records;
     await fixture.apps.start(Tenants);

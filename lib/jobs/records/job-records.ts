@@ -99,14 +99,12 @@ const MAX_ACTOR_LENGTH = 100;
  * Serves `JobService`, the CLI and the console. It only uses the job logs, so it works in a process without the job.
  */
 export class JobRecords {
-  private readonly logs: JobLogClient;
-
+  /** @param localPlan returns a job's plan in this process, which may not be stored yet */
   constructor(
     private readonly access: ServerAccess,
-    logs?: JobLogClient,
-  ) {
-    this.logs = logs ?? new JobLogClient(access);
-  }
+    private readonly logs = new JobLogClient(access),
+    private readonly localPlan: (job: string) => JobPlan | undefined = () => undefined,
+  ) {}
 
   async list(): Promise<readonly JobInfo[]> {
     await this.logs.readAll();
@@ -168,20 +166,15 @@ export class JobRecords {
     throw refusal('another manual run of the job is about to start; try again when it has');
   }
 
-  /**
-   * Stores an override, which the job's replicas copy into its plan.
-   *
-   * @param local the job's plan in this process, which may not be stored yet
-   */
+  /** Stores an override, which the job's replicas copy into its plan. */
   async reschedule(
     job: string,
     schedule: JobSchedule | null,
     timeClass: () => CronTimeClass,
     actor: JobActor = {},
-    local?: JobPlan,
   ): Promise<void> {
     const by = this.actorOf(actor);
-    const { plan = local } = (await (local ? this.logs.read(job) : this.readExisting(job))).data;
+    const { plan = this.localPlan(job) } = (await this.readExisting(job)).data;
     if (schedule === null) return this.logs.addControl(job, { type: 'reschedule' });
     checkSchedule(job, schedule);
     assertKnownKeys('option of reschedule', schedule, SCHEDULE);
@@ -197,10 +190,14 @@ export class JobRecords {
     await this.logs.addControl(job, { type: 'reschedule', override: { pattern, ...zone, by } });
   }
 
-  /** Deletes a job with its history. A job that a live replica declares with decorators is refused. */
-  async remove(job: string, actor: JobActor = {}): Promise<void> {
+  /**
+   * Deletes a job with its history. A job that a live replica declares with decorators is refused.
+   *
+   * @param local the job's plan in this process before it was unregistered
+   */
+  async remove(job: string, actor: JobActor = {}, local?: JobPlan): Promise<void> {
     const by = this.actorOf(actor);
-    const { plan } = (await this.readExisting(job)).data;
+    const { plan = local } = (await (local ? this.logs.read(job) : this.readExisting(job))).data;
     if (!plan?.isRegistered && this.hasReplica(job))
       throw new LockError(
         `The job ${quote(job)} cannot be removed, because a live replica declares it; pause it, or remove it from the code first.`,
@@ -267,14 +264,14 @@ export class JobRecords {
         `The job name is ${show(job)}; expected a string such as 'Reports.nightly'.`,
       );
     const state = await this.logs.read(job);
-    if (state.data.plan) return state;
+    if (state.data.plan ?? this.localPlan(job)) return state;
     throw new LockError(`No replica has registered the job ${quote(job)}; use a name from JobService.list.`, {
       code: 'JOB_NOT_FOUND',
     });
   }
 
   private hasReplica(job: string): boolean {
-    return this.logs.replicas.withJob(job, this.logs.nowMs).length > 0;
+    return this.localPlan(job) !== undefined || this.logs.replicas.withJob(job, this.logs.nowMs).length > 0;
   }
 
   private actorOf(actor: JobActor): string {
