@@ -41,6 +41,8 @@ const TIMER_CHECK_DELAY_MS = 1_000;
 export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly logger = new Logger(JobService.name);
   private readonly runner: GuardRunner;
+  /** The last unfinished change of each job. */
+  private readonly changes = new Map<string, Promise<void>>();
   private recorder: RunRecorder | undefined;
   private records: JobRecords | undefined;
   private starting: Promise<void> | undefined;
@@ -87,8 +89,10 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
       return;
     }
     if (book.start) this.checkRecordsAvailable([job]);
-    if (job.policy.after !== undefined) checkDependencyCycles([...book.known, job]);
-    await book.register(job);
+    await this.inCallOrder(name, async () => {
+      if (job.policy.after !== undefined) checkDependencyCycles([...book.known, job]);
+      await book.register(job);
+    });
   }
 
   /**
@@ -100,13 +104,15 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   async reschedule(name: string, schedule: JobSchedule | null, actor?: JobActor): Promise<void> {
     if (this.isInert) return;
     const { book, times } = jobRuntimeOf(this.runner);
-    const job = book.jobs.get(name);
-    if (job && !this.recordsEnabled)
-      throw new LockConfigurationError(
-        `${name} cannot be rescheduled, because LockModule has records: false; remove that option.`,
-      );
-    await (await this.loadRecords()).reschedule(name, schedule, () => times.timeClass, actor);
-    if (job) await this.recorder?.sync(job);
+    await this.inCallOrder(name, async () => {
+      const job = book.jobs.get(name);
+      if (job && !this.recordsEnabled)
+        throw new LockConfigurationError(
+          `${name} cannot be rescheduled, because LockModule has records: false; remove that option.`,
+        );
+      await (await this.loadRecords()).reschedule(name, schedule, () => times.timeClass, actor);
+      if (job) await this.recorder?.sync(job);
+    });
   }
 
   /**
@@ -118,10 +124,12 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
   async remove(name: string, actor?: JobActor): Promise<void> {
     if (this.isInert) return;
     const { book } = jobRuntimeOf(this.runner);
-    const local = book.jobs.get(name)?.plan;
-    const wasRegistered = book.unregister(name);
-    if (wasRegistered && this.whyNoRecords !== undefined) return;
-    await (await this.loadRecords()).remove(name, actor, wasRegistered ? local : undefined);
+    await this.inCallOrder(name, async () => {
+      const local = book.jobs.get(name)?.plan;
+      const wasRegistered = book.unregister(name);
+      if (wasRegistered && this.whyNoRecords !== undefined) return;
+      await (await this.loadRecords()).remove(name, actor, wasRegistered ? local : undefined);
+    });
   }
 
   /** Lists all current and former jobs of all replicas. */
@@ -226,6 +234,17 @@ export class JobService implements OnApplicationBootstrap, OnModuleDestroy {
     if (!hasJobStore(this.runner.server.kind))
       return `the backend "${this.runner.traits.name}" does not store them (memory, Redis, PostgreSQL, MySQL and MariaDB do)`;
     return this.recordsEnabled ? undefined : 'LockModule has records: false';
+  }
+
+  /** Serializes the changes to one job: a removal that is written late would end the next registration. */
+  private async inCallOrder(name: string, change: () => Promise<void>): Promise<void> {
+    const pending = this.changes.get(name)?.then(change, change) ?? change();
+    this.changes.set(name, pending);
+    try {
+      await pending;
+    } finally {
+      if (this.changes.get(name) === pending) this.changes.delete(name);
+    }
   }
 
   /** Runs once, when the process gets its first job. */

@@ -136,6 +136,21 @@ describe('reschedule', () => {
 });
 
 describe('remove', () => {
+  it('keeps the call order with register and reschedule, even after a failed call', async () => {
+    const jobs = jobsOf(await fixture.apps.start(Tenants));
+    await Promise.all([
+      expect(jobs.reschedule('sync', { cron: 'daily' })).rejects.toThrow('is invalid'),
+      jobs.remove('sync'),
+      jobs.register('sync', MINUTELY, fixture.handler),
+      jobs.reschedule('sync', { cron: '10 * * * * *' }),
+      jobs.register('brief', MINUTELY, fixture.handler),
+      jobs.remove('brief'),
+    ]);
+    await fixture.until('03:00:30');
+    expect([fixture.ran, fixture.logged]).toEqual([['sync 03:00:10'], []]);
+    expect(await jobs.list()).toMatchObject([{ job: 'sync' }]);
+  });
+
   it('stops the job at once on all replicas, until it is registered again', async () => {
     const jobs = jobsOf(await fixture.apps.start(Tenants));
     await fixture.apps.pass(2_000);
