@@ -113,6 +113,20 @@ describe('register', () => {
 });
 
 describe('reschedule', () => {
+  it.each(['registered', 'decorated'])('to null ends the override of a %s job at once', async (kind) => {
+    const { apps } = fixture;
+    const provider = kind === 'registered' ? Tenants : fixture.job('sync', MINUTELY.cron);
+    const workers = [await apps.start(provider), await apps.start(provider)];
+    const admin = jobsOf(await apps.start());
+    await admin.reschedule('sync', { cron: '59 * * * * *' });
+    await fixture.until('02:59:58');
+    await admin.reschedule('sync', null);
+    await fixture.until('03:00:00');
+    if (kind === 'decorated') await apps.fire('sync', ...workers);
+    await fixture.until('03:00:40');
+    expect([fixture.ran, fixture.logged]).toEqual([['sync 03:00:00'], []]);
+  });
+
   it.each(['registered', 'decorated'])(
     'of a %s job reaches other replicas and survives a restart',
     async (kind) => {

@@ -103,8 +103,11 @@ export class ScheduleReconciler {
       return { ...rest, ...schedule, rescheduledBy: by, sinceMs: rescheduledMs };
     }
     if (stored && isSamePlan(stored, job.plan)) return undefined;
-    if (this.hasChanged(job)) return { ...job.plan, setBy: membership.replica };
-    if (!stored) return job.plan;
+    // like an override, its reset applies from the time of the call, on whichever replica sees it first
+    const isReset = !override && rescheduledMs > 0 && stored?.rescheduledBy !== undefined;
+    const local = isReset ? { ...job.plan, sinceMs: rescheduledMs } : job.plan;
+    if (this.hasChanged(job)) return { ...local, setBy: membership.replica };
+    if (!stored || isReset) return local;
     if (!membership.isNewest(job.name)) return undefined;
     if (stored.setBy === undefined) return job.plan;
     const isHeld = membership.mayBeLive(stored.setBy) && (stored.sinceMs ?? 0) >= (membership.joinedMs ?? 0);

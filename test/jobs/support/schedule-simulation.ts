@@ -173,7 +173,8 @@ export class ScheduleSimulation implements AsyncDisposable {
     this.override = schedule;
     this.setter = undefined;
     if (schedule) this.inForce = schedule;
-    else await this.failOver();
+    // the override ends at once; any instance may restore its own schedule before the newest does
+    else await this.failOver(this.live.map((instance) => instance.schedule));
   }
 
   private async togglePause(): Promise<void> {
@@ -190,19 +191,19 @@ export class ScheduleSimulation implements AsyncDisposable {
   }
 
   /** The newest instance's schedule comes into force at some point during the failover. */
-  private async failOver(): Promise<void> {
+  private async failOver(alternatives = [this.inForce]): Promise<void> {
     const before = this.inForce;
     const newest = this.live.at(-1) as Instance;
     const isHeld = this.setter && this.live.includes(this.setter) && this.setAt >= newest.startedAt;
     if (!isHeld) this.inForce = this.override ?? newest.schedule;
     if (this.inForce !== before) this.setter = undefined;
-    await this.pass(FAILOVER, before);
+    await this.pass(FAILOVER, alternatives);
   }
 
-  private async pass(seconds: number, alternative = this.inForce): Promise<void> {
+  private async pass(seconds: number, alternatives: readonly Schedule[] = []): Promise<void> {
     for (let left = seconds; left > 0; left--) {
       const second = ++this.second;
-      const votes = this.isPaused ? [false] : [this.inForce.has(second), alternative.has(second)];
+      const votes = this.isPaused ? [false] : [this.inForce, ...alternatives].map((one) => one.has(second));
       if (votes.every(Boolean)) this.due.add(second);
       if (votes.some(Boolean)) this.allowed.add(second);
       await this.apps.passInStep(Date.parse(START) + second * 1_000 + 10);
