@@ -150,6 +150,19 @@ describe('reschedule', () => {
 });
 
 describe('remove', () => {
+  it.each([
+    [0, ['so this replica no longer runs it', 'so only this replica runs it']],
+    [5_000, ['so only this replica runs it']],
+  ])('warns if only one replica registers the job again after %i ms', async (delayMs, warnings) => {
+    const jobs = jobsOf(await fixture.apps.start(Tenants));
+    await fixture.apps.start(Tenants);
+    await jobs.remove('sync');
+    await fixture.apps.pass(delayMs);
+    await jobs.register('sync', MINUTELY, fixture.handler);
+    await fixture.until('03:00:30');
+    expect(fixture.logged).toEqual(warnings.map((text) => expect.stringContaining(text)));
+  });
+
   it('keeps the call order with register and reschedule, even after a failed call', async () => {
     const jobs = jobsOf(await fixture.apps.start(Tenants));
     await Promise.all([

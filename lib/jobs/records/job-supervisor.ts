@@ -17,6 +17,8 @@ import { Backoff } from '../../common/backoff.js';
 const REJECTION_BACKOFF = { initialMs: HEARTBEAT_MS, maxMs: 3_600_000 };
 const MIN_POLL_DELAY_MS = 10;
 const MAX_LOGGED_WARNINGS = 100;
+/** A registration this soon after a removal was probably meant as an update. */
+const RECENT_REMOVAL_MS = 60_000;
 
 export interface SupervisorHost extends AuditorHost {
   readonly runner: GuardRunner;
@@ -137,6 +139,8 @@ export class JobSupervisor {
       if (logs.nowMs >= membership.nextBeatMs) await membership.beat(names, []);
       if (this.host.jobs.get(job.name) !== job) continue;
       if (this.recorder.schedules.isRemoved(job)) {
+        if ((logs.job(job.name).data.plan?.sinceMs ?? 0) >= logs.control(job.name).removedMs)
+          this.host.runner.warn(reregisteredWarning(job, 'this replica no longer runs it'));
         this.host.unregister(job.name);
         logs.forget(job.name);
         continue;
@@ -178,11 +182,20 @@ export class JobSupervisor {
     this.warnings.set(job, warning);
   }
 
+  private isAloneAfterRemoval({ name, plan }: JobDefinition): boolean {
+    const { logs } = this.recorder;
+    const { replicas, nowMs } = logs;
+    if (!plan.isRegistered || nowMs - logs.control(name).removedMs > RECENT_REMOVAL_MS) return false;
+    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, nowMs));
+    return live.length > 1 && replicas.withJob(name, nowMs).length === 1;
+  }
+
   private warningOf(job: JobDefinition): string | undefined {
     const { logs, schedules } = this.recorder;
     const { after } = job.policy;
     if (after !== undefined && logs.replicas.withJob(after, logs.nowMs).length === 0)
       return `${job.name} runs after ${after}, but no live replica has that job, so its ticks may be skipped; correct its after option if the job was renamed or removed.`;
+    if (this.isAloneAfterRemoval(job)) return reregisteredWarning(job, 'only this replica runs it');
     const plan = schedules.inForce(job);
     if (
       !job.isOncePerTick ||
@@ -246,4 +259,8 @@ export class JobSupervisor {
 function isOutage(error: unknown): boolean {
   const { cause } = Object(error) as Partial<Error>;
   return cause instanceof BackendError && (cause.certainty === 'unknown' || cause.said === undefined);
+}
+
+function reregisteredWarning({ name }: JobDefinition, effect: string): string {
+  return `${name} was removed from all replicas and then registered again, so ${effect}. To change its schedule, use reschedule instead of remove and register.`;
 }
