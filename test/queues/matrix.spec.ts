@@ -23,5 +23,5 @@ it('the suites run on every Redis topology', () => {
 
 it('the suites run on MariaDB, and on MySQL if available', () => {
   const code = readFileSync(join(import.meta.dirname, 'mysql.spec.ts'), 'utf8');
-  expect(code).toMatch(/^describe\.each\(MYSQL_WORLDS\)\('/m);
+  expect(code).toMatch(/^describe\.each\(MYSQL_FLAVORS\)\('/m);
 });

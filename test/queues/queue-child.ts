@@ -1,5 +1,5 @@
 /**
- * A program that consumes a queue and may be killed or frozen meanwhile; it tells what it does in lines of JSON. Its first
+ * A program that consumes a queue and may be killed or frozen meanwhile; it reports events in lines of JSON. Its first
  * argument is that of `redis()`, or names a URL of another server, as in `{"postgres":"postgres://…"}`:
  *
  *     node --import ./scripts/ts.mjs test/queues/queue-child.ts '{"port":6379}' <prefix> <queue> <visibility ms> <work ms>

@@ -6,7 +6,7 @@ import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
 import type { QueueStore, QueueTransaction } from '../../lib/queues/queue-store.js';
-import { ROUTINE_DIALECTS } from '../../lib/sql/schema/queues/routine.js';
+import { DIALECTS } from '../../lib/sql/dialect.js';
 import { createQueueStore } from '../../lib/queues/queue-runtime.js';
 import { systemClock } from '../../lib/common/clock.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
@@ -75,7 +75,7 @@ function askWithTime(link: SqlLink, now: () => number): SqlLink['ask'] {
   return ({ what, text, values }) => {
     const nowUs = String(now() * 1_000);
     const timed = text
-      .replaceAll(ROUTINE_DIALECTS[link.kind].now, text.startsWith('CREATE') ? variable : nowUs)
+      .replaceAll(DIALECTS[link.kind].nowUs, text.startsWith('CREATE') ? variable : nowUs)
       .replace(
         /(?<=^SELECT \S+\()\$1/,
         () => `CASE WHEN set_config('virtual.now', '${nowUs}', true) <> '' THEN $1 END`,

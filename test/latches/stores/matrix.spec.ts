@@ -10,12 +10,12 @@ const SUITES = {
   redis: [
     ['redis', "'one Redis server'", 'await RedisServer.start()'],
     ['redis', "'one Redis server with a client of node-redis'", 'createClient('],
-    ['redis-sentinel', "'the Redis server that Sentinels name'", 'await RedisSentinelWorld.start()'],
-    ['redis-cluster', "'a Redis cluster'", 'await RedisClusterWorld.start()'],
+    ['redis-sentinel', "'the Redis server that Sentinels name'", 'await RedisSentinelTopology.start()'],
+    ['redis-cluster', "'a Redis cluster'", 'await RedisClusterTopology.start()'],
     ['redis-cluster', "'a Redis cluster with a client of node-redis'", 'createCluster('],
   ],
   postgres: [['postgres', "'PostgreSQL'", 'await PostgresServer.start()']],
-  mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
+  mysql: [['mysql', 'world.name', 'of MYSQL_FLAVORS)']],
 } satisfies Record<(typeof KINDS)[number], readonly Suite[]>;
 
 it('every latch store has a suite', () => {

@@ -1,5 +1,5 @@
 /**
- * A program that works with latches, barriers and counters on a server, and may be killed meanwhile. It tells what it does
+ * A program that works with latches, barriers and counters on a server, and may be killed meanwhile. It reports events
  * in lines.
  *
  *     node --import ./scripts/ts.mjs test/latches/support/latch-child.ts redis <url> <prefix> work <times>

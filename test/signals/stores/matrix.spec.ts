@@ -10,15 +10,15 @@ const COMBINATIONS: Readonly<Record<(typeof KINDS)[number], readonly Combination
   redis: [
     ['redis', "'one Redis server'", 'RedisServer.start()'],
     ['redis', "'one Redis server, with a client of node-redis'", 'createClient('],
-    ['redis-sentinel', "'the Redis primary that Sentinels name'", 'RedisSentinelWorld.start()'],
-    ['redis-cluster', "'a Redis cluster'", 'RedisClusterWorld.start()'],
+    ['redis-sentinel', "'the Redis primary that Sentinels name'", 'RedisSentinelTopology.start()'],
+    ['redis-cluster', "'a Redis cluster'", 'RedisClusterTopology.start()'],
     ['redis-cluster', "'a Redis cluster, with a client of node-redis'", 'createCluster('],
   ],
   postgres: [
     ['postgres', "'PostgreSQL'", 'PostgresServer.start()'],
     ['postgres', "'PostgreSQL behind a pooler of transactions'", 'Pgbouncer.start('],
   ],
-  mysql: [['mysql', 'world.name', 'of MYSQL_WORLDS)']],
+  mysql: [['mysql', 'world.name', 'of MYSQL_FLAVORS)']],
 };
 
 it('every signal store has a suite', () => {

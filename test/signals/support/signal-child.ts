@@ -3,7 +3,7 @@
  *
  *     node --import ./scripts/ts.mjs test/signals/support/signal-child.ts '{"url":"redis://…"}' <prefix> <name> <count>
  *
- * It tells what it does in lines of JSON.
+ * It reports events in lines of JSON.
  */
 import { Logger } from '@nestjs/common';
 import { mysql } from '../../../lib/backends/mysql/index.js';
