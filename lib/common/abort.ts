@@ -33,7 +33,7 @@ function notifyListeners(this: AbortSignal): void {
  */
 export class CombinedSignal {
   private readonly controller = new AbortController();
-  readonly signal = this.controller.signal;
+  readonly signal: AbortSignal = this.controller.signal;
   private readonly listeners = new Map<() => void, AbortSignal>();
 
   constructor(sources: readonly AbortSignal[]) {
