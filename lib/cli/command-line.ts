@@ -3,29 +3,31 @@ import { parseArgs } from 'node:util';
 import { durationMs } from '../common/duration.js';
 import { errorMessage, show } from '../common/errors.js';
 
-const COMMAND_NAMES = [
-  'ls',
-  'inspect',
-  'release',
-  'watch',
-  'jobs',
-  'runs',
-  'trigger',
-  'pause',
-  'resume',
-  'cancel',
-  'show',
-  'rerun',
-  'reschedule',
-  'remove',
-  'doctor',
-  'console',
-  'dead',
-  'retry-dead',
-  'delete-dead',
-  'sql',
-] as const;
-export type CommandName = (typeof COMMAND_NAMES)[number];
+/** The positional argument of each command. Only PREFIX is optional. */
+const SUBJECTS = {
+  ls: 'PREFIX',
+  inspect: 'KEY',
+  release: 'KEY',
+  watch: 'PREFIX',
+  jobs: undefined,
+  runs: 'JOB',
+  trigger: 'JOB',
+  pause: 'JOB',
+  resume: 'JOB',
+  cancel: 'RUN',
+  show: 'RUN',
+  rerun: 'RUN',
+  reschedule: 'JOB',
+  remove: 'JOB',
+  doctor: undefined,
+  console: undefined,
+  dead: 'QUEUE',
+  'retry-dead': 'QUEUE',
+  'delete-dead': 'QUEUE',
+  sql: 'DATABASE',
+} as const;
+export type CommandName = keyof typeof SUBJECTS;
+const COMMAND_NAMES = Object.keys(SUBJECTS) as CommandName[];
 
 /** The location of the lock tables in a SQL database. */
 export interface Tables {
@@ -107,32 +109,6 @@ export const USAGE = `nestjs-interlock <command> [options]
   -h, --help            Show this help
   -v, --version         Show the package version`;
 
-/** The positional argument of each command. */
-const SUBJECTS: Readonly<
-  Record<CommandName, { readonly what: string; readonly isRequired: boolean } | undefined>
-> = {
-  ls: { what: 'PREFIX', isRequired: false },
-  inspect: { what: 'KEY', isRequired: true },
-  release: { what: 'KEY', isRequired: true },
-  watch: { what: 'PREFIX', isRequired: false },
-  jobs: undefined,
-  runs: { what: 'JOB', isRequired: true },
-  trigger: { what: 'JOB', isRequired: true },
-  pause: { what: 'JOB', isRequired: true },
-  resume: { what: 'JOB', isRequired: true },
-  cancel: { what: 'RUN', isRequired: true },
-  show: { what: 'RUN', isRequired: true },
-  rerun: { what: 'RUN', isRequired: true },
-  reschedule: { what: 'JOB', isRequired: true },
-  remove: { what: 'JOB', isRequired: true },
-  doctor: undefined,
-  console: undefined,
-  sql: { what: 'DATABASE', isRequired: true },
-  dead: { what: 'QUEUE', isRequired: true },
-  'retry-dead': { what: 'QUEUE', isRequired: true },
-  'delete-dead': { what: 'QUEUE', isRequired: true },
-};
-
 const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['retry-dead', 'delete-dead']);
 /** About one generated message ID in 64 starts with a dash. No option has this form. */
 const DASHED_MESSAGE_ID = /^-[\w-]{11}-[\da-z]+$/;
@@ -175,7 +151,7 @@ export function parseCommandLine(
   return {
     command: name,
     ...(values.cron !== undefined && { schedule: { cron: values.cron, timeZone: values['time-zone'] } }),
-    subject: SUBJECTS[name]?.what === 'PREFIX' ? keyPrefixOf(name, subject) : subject,
+    subject: SUBJECTS[name] === 'PREFIX' ? keyPrefixOf(name, subject) : subject,
     messageId: more[0],
     cursor: values.cursor,
     // `sql` prints the full migration unless --url is given explicitly
@@ -220,11 +196,11 @@ function withIdsLast(args: readonly string[]): string[] {
 function checkSubject(command: CommandName, subject: string | undefined, more: readonly string[]): void {
   const wanted = SUBJECTS[command];
   if (!wanted && subject !== undefined) throw new UsageError(`${command} takes no arguments.`);
-  if (wanted?.isRequired && !subject) throw new UsageError(`${command} needs a ${wanted.what}.`);
+  if (wanted && wanted !== 'PREFIX' && !subject) throw new UsageError(`${command} needs a ${wanted}.`);
   if (TAKES_MESSAGE_ID.has(command)) {
     if (more.length !== 1) throw new UsageError(`${command} needs a QUEUE and one ID.`);
   } else if (more.length > 0)
-    throw new UsageError(`${command} takes one ${wanted?.what ?? 'argument'}, not several.`);
+    throw new UsageError(`${command} takes one ${wanted ?? 'argument'}, not several.`);
 }
 
 /** Accepts a trailing `*`, as in a shell glob. Keys never contain one. */

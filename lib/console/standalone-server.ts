@@ -23,6 +23,7 @@ export interface StandaloneServer {
 const LOOPBACK = '127.0.0.1';
 /** Other host names are rejected to prevent DNS rebinding. */
 const ALLOWED_HOSTS = /^(localhost|127\.0\.0\.1)(:\d+)?$/i;
+const WRONG_HOST = { done: false, says: 'This host name is not allowed; open the console at localhost.' };
 
 /**
  * Listens on the loopback interface only.
@@ -41,17 +42,7 @@ export async function serveStandalone(
     const router = new ConsoleRouter(locks, { title });
     const server = createServer((request, response) => {
       const { url = '/', headers } = request;
-      if (!ALLOWED_HOSTS.test(headers.host ?? ''))
-        return router.send(
-          response,
-          json(
-            {
-              done: false,
-              says: 'This host name is not allowed; open the console at localhost.',
-            },
-            421,
-          ),
-        );
+      if (!ALLOWED_HOSTS.test(headers.host ?? '')) return router.send(response, json(WRONG_HOST, 421));
       const [path = ''] = url.split('?', 1);
       void router
         .handle({ subpath: path.slice(1), request, response, canWrite: () => write, userName: () => by })

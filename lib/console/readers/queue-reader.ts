@@ -28,10 +28,6 @@ export class QueueReader {
     this.throttle = new ScanThrottle(clock);
   }
 
-  private get isSupported(): boolean {
-    return KINDS.some((kind) => kind === this.access.kind);
-  }
-
   get problem(): string | undefined {
     return this.names.length > MAX_QUEUES
       ? `There are ${this.names.length} queues; the first ${MAX_QUEUES} are shown.`
@@ -44,7 +40,7 @@ export class QueueReader {
 
   /** Scans for queue names. */
   async refresh(signal: AbortSignal): Promise<void> {
-    if (!this.isSupported) return;
+    if (!KINDS.some((kind) => kind === this.access.kind)) return;
     const found = new Set<string>();
     const startMs = this.clock.now();
     const isComplete = await this.throttle.scan(this.queues.names(), signal, (page) => {

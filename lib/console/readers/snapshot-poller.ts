@@ -224,15 +224,8 @@ export class SnapshotPoller {
   }
 }
 
-function serverOf({
-  node,
-  role,
-  state,
-  latencyMs,
-  connections,
-  version,
-  error,
-}: LockHealth['nodes'][number]): ServerRow {
+function serverOf(health: LockHealth['nodes'][number]): ServerRow {
+  const { node, role, state, latencyMs, connections, version, error } = health;
   return {
     node: ellipsize(node),
     role,

@@ -29,12 +29,14 @@ interface RowsProps<T> {
   /** The CSS classes of the list. Default 'rows'. */
   readonly variant?: string;
   readonly limit?: number;
+  readonly empty?: string;
   readonly row: (one: T) => JSX.Element;
 }
 
 /** Shows the first `limit` items, and all of them on demand. */
-export function Rows<T>({ of, name, row, limit = 12, variant = 'rows' }: RowsProps<T>): JSX.Element {
+export function Rows<T>({ of, name, row, limit = 12, variant = 'rows', empty }: RowsProps<T>): JSX.Element {
   const [isExpanded, setExpanded] = useState(false);
+  if (of.length === 0) return <p class="quiet">{empty ?? 'None yet.'}</p>;
   return (
     <>
       <ul class={variant}>{(isExpanded ? of : of.slice(0, limit)).map(row)}</ul>

@@ -95,17 +95,13 @@ export function Jobs({ jobs, nowMs }: JobsProps): JSX.Element {
   const summary = running > 0 ? `${count(running, 'run')} in progress` : `${count(jobs.length, 'job')}`;
   return (
     <Section id="jobs" title="Jobs" summary={summary}>
-      {jobs.length === 0 ? (
-        <p class="quiet">None yet.</p>
-      ) : (
-        <Rows
-          of={jobs}
-          name="jobs"
-          variant="rows jobs"
-          limit={20}
-          row={(job) => <Job key={job.job} job={job} nowMs={nowMs} />}
-        />
-      )}
+      <Rows
+        of={jobs}
+        name="jobs"
+        variant="rows jobs"
+        limit={20}
+        row={(job) => <Job key={job.job} job={job} nowMs={nowMs} />}
+      />
     </Section>
   );
 }

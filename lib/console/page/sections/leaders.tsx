@@ -49,16 +49,12 @@ function Leader({ row }: { readonly row: LeaderRow }): JSX.Element {
 export function Leaders({ leaders }: { readonly leaders: readonly LeaderRow[] }): JSX.Element {
   return (
     <Section id="leaders" title="Leaders">
-      {leaders.length === 0 ? (
-        <p class="quiet">None yet.</p>
-      ) : (
-        <Rows
-          of={leaders}
-          name="groups"
-          variant="rows leaders"
-          row={(row) => <Leader key={row.group} row={row} />}
-        />
-      )}
+      <Rows
+        of={leaders}
+        name="groups"
+        variant="rows leaders"
+        row={(row) => <Leader key={row.group} row={row} />}
+      />
     </Section>
   );
 }

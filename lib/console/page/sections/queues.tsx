@@ -74,17 +74,13 @@ function Queue({ row }: { readonly row: QueueRow }): JSX.Element {
 export function Queues({ queues }: { readonly queues: readonly QueueRow[] }): JSX.Element {
   return (
     <Section id="queues" title="Queues">
-      {queues.length === 0 ? (
-        <p class="quiet">None yet.</p>
-      ) : (
-        <Rows
-          of={queues}
-          name="queues"
-          variant="rows queues"
-          limit={20}
-          row={(row) => <Queue key={row.queue} row={row} />}
-        />
-      )}
+      <Rows
+        of={queues}
+        name="queues"
+        variant="rows queues"
+        limit={20}
+        row={(row) => <Queue key={row.queue} row={row} />}
+      />
     </Section>
   );
 }

@@ -44,16 +44,13 @@ export function Replicas({ replicas }: { readonly replicas: readonly ReplicaRow[
   );
   return (
     <Section id="replicas" title="Replicas" summary={summary}>
-      {replicas.length === 0 ? (
-        <p class="quiet">No heartbeats yet.</p>
-      ) : (
-        <Rows
-          of={[...live, ...replicas.filter(({ isAlive }) => !isAlive)]}
-          name="replicas"
-          variant="cards"
-          row={row}
-        />
-      )}
+      <Rows
+        empty="No heartbeats yet."
+        of={[...live, ...replicas.filter(({ isAlive }) => !isAlive)]}
+        name="replicas"
+        variant="cards"
+        row={row}
+      />
     </Section>
   );
 }

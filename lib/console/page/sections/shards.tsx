@@ -24,7 +24,7 @@ function Group({ group, replicas }: ShardRow): JSX.Element {
       <div class="map" aria-hidden="true">
         {replicas.map((replica, shard) => (
           <span key={shard} title={`Shard ${shard}: ${replica ?? 'unassigned'}`}>
-            {replica === null ? <i class="badge nobody">–</i> : <Badge replica={replica} />}
+            {replica === null ? <i class="badge unassigned">–</i> : <Badge replica={replica} />}
           </span>
         ))}
       </div>
@@ -43,16 +43,12 @@ function Group({ group, replicas }: ShardRow): JSX.Element {
 export function Shards({ shards }: { readonly shards: readonly ShardRow[] }): JSX.Element {
   return (
     <Section id="shards" title="Shards">
-      {shards.length === 0 ? (
-        <p class="quiet">None yet.</p>
-      ) : (
-        <Rows
-          of={shards}
-          name="groups"
-          variant="rows shards"
-          row={(row) => <Group key={row.group} {...row} />}
-        />
-      )}
+      <Rows
+        of={shards}
+        name="groups"
+        variant="rows shards"
+        row={(row) => <Group key={row.group} {...row} />}
+      />
     </Section>
   );
 }
