@@ -3,7 +3,14 @@ import { Batcher } from '../common/batcher.js';
 import type { Failure, Outcome } from '../core/outcome.js';
 import { LockConfigurationError, LockUnavailableError } from '../common/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
-import type { NewMessage, PushReceipt, QueueStore, QueueTransaction } from './queue-store.js';
+import type {
+  Batch,
+  NewMessage,
+  PushReceipt,
+  PushResult,
+  QueueStore,
+  QueueTransaction,
+} from './queue-store.js';
 import { RequestSender, type QueueContext } from './request-sender.js';
 
 /** The limits of one request, unless a single message or atomic batch exceeds them: a script blocks the server. */
@@ -12,11 +19,9 @@ const MAX_BYTES = 200_000;
 /** A batch that cannot be split gets one `callTimeout` for each of these. */
 const BYTES_PER_TIMEOUT = 4_000_000;
 
-type PushResult = readonly PushReceipt[] | 'full';
-
 /** One call of `push` or `pushAll`. */
 interface PendingPush {
-  readonly messages: readonly NewMessage[];
+  readonly messages: Batch;
   /** The results of the messages confirmed so far. */
   readonly results: PushReceipt[];
   /** Undefined if it was sent immediately. */
@@ -50,16 +55,13 @@ export class PushBatcher {
    * @param messages not empty
    * @throws LockUnavailableError if the server did not confirm all of them
    */
-  push(messages: readonly NewMessage[]): Promise<PushResult> {
+  push(messages: Batch): Promise<PushResult> {
     const queuedAtMs = this.isIdle ? undefined : this.context.clock.now();
     return this.batcher.add({ messages, results: [], queuedAtMs });
   }
 
   /** Runs on the caller's connection, so it is neither batched nor retried and has no deadline of its own. */
-  async pushInTransaction(
-    transaction: QueueTransaction,
-    messages: readonly NewMessage[],
-  ): Promise<PushResult> {
+  async pushInTransaction(transaction: QueueTransaction, messages: Batch): Promise<PushResult> {
     const { store, queue } = this;
     if (!store.pushInTransaction)
       throw new LockConfigurationError(
@@ -125,10 +127,7 @@ export class PushBatcher {
   }
 
   /** One batch for each of the first pending pushes. Only the last can be partial. */
-  private requestFor(pending: Iterable<PendingPush>): {
-    readonly batches: readonly (readonly NewMessage[])[];
-    readonly bytes: number;
-  } {
+  private requestFor(pending: Iterable<PendingPush>): { batches: Batch[]; bytes: number } {
     const isAtomic = this.queue.maxLength < Infinity;
     const batches: NewMessage[][] = [];
     let count = 0;

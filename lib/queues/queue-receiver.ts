@@ -53,7 +53,7 @@ class PendingReceive implements Link<PendingReceive> {
   sawEmptyQueue = false;
   /** Whether the next response ends the wait, even if it is empty. */
   isLastPoll: boolean;
-  private timer: Timer | undefined;
+  timer: Timer | undefined;
   private readonly onAbort = (): void =>
     this.end(() => {
       this.reject(this.options.signal?.reason);
@@ -70,10 +70,6 @@ class PendingReceive implements Link<PendingReceive> {
     this.isLastPoll = options.waitMs === 0;
     list.add(this);
     if (options.signal) onceAborted(options.signal, this.onAbort);
-  }
-
-  setTimer(timer: Timer): void {
-    this.timer = timer;
   }
 
   complete(deliveries: readonly TimedDelivery[]): void {
@@ -139,7 +135,7 @@ export class QueueReceiver {
   }
 
   private startTimeout(receive: PendingReceive, ms: number): void {
-    if (ms < Infinity) receive.setTimer(this.context.clock.setTimer(() => this.onTimeout(receive), ms));
+    if (ms < Infinity) receive.timer = this.context.clock.setTimer(() => this.onTimeout(receive), ms);
   }
 
   /** @throws LockUnavailableError if the server did not confirm the settlement */

@@ -52,6 +52,9 @@ export interface PushReceipt {
   readonly duplicate: boolean;
 }
 
+export type Batch = readonly NewMessage[];
+export type PushResult = readonly PushReceipt[] | 'full';
+
 /** One delivery of a message to a consumer. */
 export interface Delivery {
   readonly id: string;
@@ -249,18 +252,10 @@ export interface QueueStore {
    * @throws LockConfigurationError if `transaction` is unusable or the schema is outdated
    * @throws the driver's error, unchanged
    */
-  pushInTransaction?(
-    transaction: QueueTransaction,
-    rules: QueueRules,
-    messages: readonly NewMessage[],
-  ): Promise<void>;
+  pushInTransaction?(transaction: QueueTransaction, rules: QueueRules, messages: Batch): Promise<void>;
 
   /** Each batch is added as a whole, or refused as a whole (`full`) when the queue has no room for it. */
-  push(
-    requestId: RequestId,
-    rules: QueueRules,
-    batches: readonly (readonly NewMessage[])[],
-  ): Promise<readonly (readonly PushReceipt[] | 'full')[]>;
+  push(requestId: RequestId, rules: QueueRules, batches: readonly Batch[]): Promise<readonly PushResult[]>;
 
   receive(requestId: RequestId, rules: QueueRules, request: ReceiveRequest): Promise<ReceiveResponse>;
 

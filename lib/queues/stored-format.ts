@@ -4,7 +4,8 @@ import {
   type NewMessage,
   type DeadLettered,
   type Death,
-  type PushReceipt,
+  type PushResult,
+  type Batch,
   type Settlement,
   type StoredDeadLetter,
   type StoredDeadLetterPage,
@@ -120,10 +121,7 @@ export function withinBytes<T>(
 }
 
 /** @param response lists only duplicates and refused batches, by message index: `3 <id> 7 full` */
-export function decodePushResults(
-  response: string,
-  batches: readonly (readonly NewMessage[])[],
-): (readonly PushReceipt[] | 'full')[] {
+export function decodePushResults(response: string, batches: readonly Batch[]): PushResult[] {
   if (response === '') return batches.map((batch) => batch.map(({ id }) => ({ id, duplicate: false })));
   const exceptions = new Map<number, string>();
   const words = response.split(' ');

@@ -32,8 +32,7 @@ export class SignalRuntime {
   constructor(private readonly access: ServerAccess) {
     const { clock, ttlMs, callTimeoutMs } = access.settings;
     const time = new RootClock(clock);
-    const callStore = <T>(what: string, operation: StoreOperation<T>): Promise<T> =>
-      this.callStore(what, operation);
+    const callStore = this.callStore.bind(this);
     const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
     const listener = randomBytes(12).toString('base64url');
     this.subscriptions = new SubscriptionManager(listener, this.subscribers, callStore, time, leaseMs);

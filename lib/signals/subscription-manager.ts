@@ -178,10 +178,7 @@ export class SubscriptionManager {
     for (const subscriber of unsynced)
       if (this.subscribers.has(subscriber))
         replayRetained(subscriber, retained.get(subscriber.pattern) ?? []);
-    for (const text of envelopes) {
-      const envelope = decodeEnvelope(text);
-      if (envelope) this.inbox.receive(envelope);
-    }
+    for (const text of envelopes) if (text !== '') this.receive(text);
     return !wasDropped;
   }
 

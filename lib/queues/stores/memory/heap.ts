@@ -1,20 +1,18 @@
-interface Ranked<T> {
-  readonly item: T;
+interface Ranked {
   readonly rank: number;
   readonly nth: number;
 }
 
 /** A binary min-heap ordered by `rank`, then by `nth`. */
-export class Heap<T> {
-  private readonly nodes: Ranked<T>[] = [];
+export class Heap<T extends Ranked> {
+  private readonly nodes: T[] = [];
 
   get first(): T | undefined {
-    return this.nodes[0]?.item;
+    return this.nodes[0];
   }
 
-  add(item: T, rank: number, nth: number): void {
+  add(node: T): void {
     const { nodes } = this;
-    const node = { item, rank, nth };
     let at = nodes.length;
     for (let above = (at - 1) >> 1; at > 0; above = (at - 1) >> 1) {
       const parent = nodes[above];
@@ -29,7 +27,7 @@ export class Heap<T> {
     const { nodes } = this;
     const [top] = nodes;
     const node = nodes.pop();
-    if (!node || nodes.length === 0) return top?.item;
+    if (!node || nodes.length === 0) return top;
     let at = 0;
     for (;;) {
       const left = 2 * at + 1;
@@ -42,10 +40,10 @@ export class Heap<T> {
       at = isRight ? left + 1 : left;
     }
     nodes[at] = node;
-    return top?.item;
+    return top;
   }
 }
 
-function isBefore<T>(a: Ranked<T>, b: Ranked<T>): boolean {
+function isBefore(a: Ranked, b: Ranked): boolean {
   return a.rank < b.rank || (a.rank === b.rank && a.nth < b.nth);
 }

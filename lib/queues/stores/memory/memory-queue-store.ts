@@ -2,8 +2,8 @@ import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { MemoryLink } from '../../../spi/server-link.js';
 import { deadLetterQueueOf, isDeadLetterQueue } from '../../queue-name.js';
 import type {
-  NewMessage,
-  PushReceipt,
+  PushResult,
+  Batch,
   DeadLetterQuery,
   Renewal,
   QueueCounts,
@@ -33,8 +33,8 @@ export class MemoryQueueStore implements QueueStore {
   async push(
     requestId: RequestId,
     rules: QueueRules,
-    batches: readonly (readonly NewMessage[])[],
-  ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
+    batches: readonly Batch[],
+  ): Promise<readonly PushResult[]> {
     return this.of(rules.name).push(requestId, rules, batches);
   }
 

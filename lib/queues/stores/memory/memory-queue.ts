@@ -3,6 +3,8 @@ import type { Clock } from '../../../common/clock.js';
 import type {
   NewMessage,
   PushReceipt,
+  PushResult,
+  Batch,
   DeadLetterQuery,
   Delivery,
   Settlement,
@@ -68,8 +70,8 @@ export class MemoryQueue {
   push(
     requestId: RequestId,
     { maxLength, newestFirst }: QueueRules,
-    batches: readonly (readonly NewMessage[])[],
-  ): readonly (readonly PushReceipt[] | 'full')[] {
+    batches: readonly Batch[],
+  ): readonly PushResult[] {
     return this.responses.once(requestId, () => {
       const results = batches.map((batch) => {
         const fresh = batch.filter(({ dedupe }) => !dedupe || this.findDuplicate(dedupe.id) === undefined);

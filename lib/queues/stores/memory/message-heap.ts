@@ -24,11 +24,7 @@ export interface StoredMessage {
 /** Deletes lazily: a removed message leaves a stale entry that is skipped later. */
 export class MessageHeap {
   size = 0;
-  private readonly heap = new Heap<{
-    readonly message: StoredMessage;
-    readonly entry: number;
-    readonly rank: number;
-  }>();
+  private readonly heap = new Heap<{ message: StoredMessage; entry: number; rank: number; nth: number }>();
 
   /** @param tieBreaker orders messages of equal rank */
   constructor(private readonly tieBreaker = ({ sequence }: StoredMessage): number => sequence) {}
@@ -37,7 +33,7 @@ export class MessageHeap {
     this.remove(message);
     message.heap = this;
     this.size++;
-    this.heap.add({ message, entry: ++message.entry, rank }, rank, this.tieBreaker(message));
+    this.heap.add({ message, entry: ++message.entry, rank, nth: this.tieBreaker(message) });
   }
 
   /** Removes a message from whichever heap holds it. */

@@ -84,8 +84,8 @@ if subscriber[1] and isAlone and not isPaused and tonumber(subscriber[2]) >= now
     or call('EXISTS', ready) + call('ZCOUNT', delayed, '-inf', text(nowMs)) == 0
   if sender and isFirst then
     local id, fence = records[1], text(nextNumber())
-    local letter = message .. '#=' .. visibilityMs .. '|' .. fence .. '|' .. id .. '|' .. records[2]
-    local receivers = redis.pcall('PUBLISH', channel, letter)
+    local notification = message .. '#=' .. visibilityMs .. '|' .. fence .. '|' .. id .. '|' .. records[2]
+    local receivers = redis.pcall('PUBLISH', channel, notification)
     if type(receivers) == 'number' and receivers > 0 then
       local dueMs = nowMs + visibilityMs
       call('HSET', states, id, fence .. '|1|' .. places[1] .. '|')

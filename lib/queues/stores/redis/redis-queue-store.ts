@@ -5,7 +5,8 @@ import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js
 import { isDeadLetterQueue, sourceQueueOf } from '../../queue-name.js';
 import type {
   NewMessage,
-  PushReceipt,
+  PushResult,
+  Batch,
   DeadLetterQuery,
   Delivery,
   Renewal,
@@ -31,30 +32,21 @@ import {
 } from '../../stored-format.js';
 import { scripts } from './scripts.generated.js';
 
-const pushScript = [scripts.state, scripts.idempotency, scripts.push].join('\n');
-const receiveScript = [
-  scripts.drain,
-  scripts.state,
-  scripts.idempotency,
-  scripts.retention,
-  scripts.deadLetter,
-  scripts.receive,
-].join('\n');
-const renewScript = [scripts.drain, scripts.state, scripts.renew].join('\n');
-const pauseScript = [scripts.drain, scripts.state, scripts.pause].join('\n');
-const countScript = [scripts.state, scripts.retention, scripts.count].join('\n');
-const purgeScript = [scripts.state, scripts.retention, scripts.purge].join('\n');
-const deadLetterPrelude = [scripts.state, scripts.retention, scripts.reclaim].join('\n');
-const redriveScript = [deadLetterPrelude, scripts.redrive].join('\n');
-const listDeadScript = [deadLetterPrelude, scripts.listDead].join('\n');
-const deleteDeadScript = [deadLetterPrelude, scripts.deleteDead].join('\n');
+const compose = (...parts: (keyof typeof scripts)[]): string => parts.map((part) => scripts[part]).join('\n');
+const pushScript = compose('state', 'idempotency', 'push');
+const receiveScript = compose('drain', 'state', 'idempotency', 'retention', 'deadLetter', 'receive');
+const renewScript = compose('drain', 'state', 'renew');
+const pauseScript = compose('drain', 'state', 'pause');
+const countScript = compose('state', 'retention', 'count');
+const purgeScript = compose('state', 'retention', 'purge');
+const redriveScript = compose('state', 'retention', 'reclaim', 'redrive');
+const listDeadScript = compose('state', 'retention', 'reclaim', 'listDead');
+const deleteDeadScript = compose('state', 'retention', 'reclaim', 'deleteDead');
 
 const FIELDS_PER_DELIVERY = 5;
 
 export class RedisQueueStore implements QueueStore {
   private readonly subscription: ChannelSubscription;
-  /** Cached, because consecutive requests usually address the same queue. */
-  private latest: { readonly queue: string; readonly keys: readonly string[] } = { queue: '', keys: [] };
 
   constructor(
     private readonly link: RedisLink,
@@ -70,8 +62,8 @@ export class RedisQueueStore implements QueueStore {
   async push(
     { sender, number }: RequestId,
     { name, maxLength, newestFirst }: QueueRules,
-    batches: readonly (readonly NewMessage[])[],
-  ): Promise<readonly (readonly PushReceipt[] | 'full')[]> {
+    batches: readonly Batch[],
+  ): Promise<readonly PushResult[]> {
     const args = [sender, String(number), limit(maxLength), newestFirst ? '-' : ''];
     for (const batch of batches) {
       args.push(String(batch.length));
@@ -233,11 +225,6 @@ export class RedisQueueStore implements QueueStore {
    * see only some of the queue's keys.
    */
   private keysOf(queue: string): readonly string[] {
-    if (queue !== this.latest.queue) this.latest = { queue, keys: this.makeKeysOf(queue) };
-    return this.latest.keys;
-  }
-
-  private makeKeysOf(queue: string): readonly string[] {
     const tag = `{${this.prefix}:${sourceQueueOf(queue)}}`;
     const name = `${tag}:${isDeadLetterQueue(queue) ? 'dead' : 'queue'}`;
     return this.link.isDivided ? [name, `${tag}:nothing`] : [name];

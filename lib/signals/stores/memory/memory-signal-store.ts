@@ -24,7 +24,7 @@ interface Listener {
 
 /** The shared state for one prefix. */
 class SharedSignals {
-  readonly mail = new Map<string, MessageListener>();
+  readonly receivers = new Map<string, MessageListener>();
   readonly listeners = new Map<string, Listener>();
   readonly retained = new Map<string, { readonly envelope: string; readonly untilMs: number }>();
   readonly claims = new Map<string, { claimant: string; readonly untilMs: number }>();
@@ -32,9 +32,9 @@ class SharedSignals {
 
   constructor(private readonly clock: Clock) {}
 
-  open(mail: MessageListener): Address {
+  open(receiver: MessageListener): Address {
     const address = { channel: '', mark: `${++this.marks}:` };
-    this.mail.set(address.mark, mail);
+    this.receivers.set(address.mark, receiver);
     return address;
   }
 
@@ -59,7 +59,7 @@ class SharedSignals {
 
   /** Asynchronous, like a notification from a real server. */
   notify({ mark }: Address, text: string): void {
-    queueMicrotask(() => this.mail.get(mark)?.receive(text));
+    queueMicrotask(() => this.receivers.get(mark)?.receive(text));
   }
 }
 
@@ -76,9 +76,9 @@ export class MemorySignalStore implements SignalStore {
   readonly address: Address;
   private readonly shared: SharedSignals;
 
-  constructor(link: MemoryLink, prefix: string, mail: MessageListener) {
+  constructor(link: MemoryLink, prefix: string, receiver: MessageListener) {
     this.shared = sharedOf(link, prefix);
-    this.address = this.shared.open(mail);
+    this.address = this.shared.open(receiver);
   }
 
   async sync({
@@ -144,7 +144,8 @@ export class MemorySignalStore implements SignalStore {
       }
       shared.notify(listener.address, envelope);
       listener.sinceMs ??= nowMs;
-      const isResponsive = shared.mail.has(listener.address.mark) && nowMs - listener.sinceMs <= ackTimeoutMs;
+      const isResponsive =
+        shared.receivers.has(listener.address.mark) && nowMs - listener.sinceMs <= ackTimeoutMs;
       if (isResponsive || isUnicast) awaited.push(key);
     }
     return awaited;
@@ -159,7 +160,7 @@ export class MemorySignalStore implements SignalStore {
   }
 
   close(): void {
-    this.shared.mail.delete(this.address.mark);
+    this.shared.receivers.delete(this.address.mark);
   }
 
   private findRetained(wanted: string, maxRetained: number): readonly string[] {
