@@ -11,7 +11,7 @@ import type {
   QueueStore,
   QueueTransaction,
 } from './queue-store.js';
-import { RequestSender, type QueueContext } from './request-sender.js';
+import { RequestSender, unsent, type QueueContext } from './request-sender.js';
 
 /** The limits of one request, unless a single message or atomic batch exceeds them: a script blocks the server. */
 const MAX_MESSAGES = 50;
@@ -117,12 +117,11 @@ export class PushBatcher {
     const { clock, calls } = this.context;
     const overdueMs = clock.now() - calls.limitMs;
     const keys = new Set(failed.flatMap(keysOf));
-    const unsent = { ok: false, certainty: 'denied', error } as const;
     this.batcher.rejectPending((push) => {
       const own = keysOf(push);
       if ((push.queuedAtMs ?? Infinity) > overdueMs && !own.some((key) => keys.has(key))) return undefined;
       for (const key of own) keys.add(key);
-      return unavailable(`push to the queue ${this.queue.name}`, unsent);
+      return unavailable(`push to the queue ${this.queue.name}`, unsent(error));
     });
   }
 

@@ -45,7 +45,7 @@ import {
 } from './queue-settings.js';
 import type { NewMessage, QueueCounts, QueueTransaction } from './queue-store.js';
 import { queueServiceToken } from './queue.tokens.js';
-import type { QueueContext } from './request-sender.js';
+import { unsent, type QueueContext } from './request-sender.js';
 import { QueueRuntime } from './queue-runtime.js';
 
 /** Options for waiting for a message. */
@@ -400,12 +400,7 @@ export class QueueService
       throw new LockConfigurationError(`signal is ${show(signal)}; expected an AbortSignal.`);
     const runtime = this.runtime ?? (await this.opening.get());
     const { signal: closing } = this.closing;
-    if (closing.aborted)
-      throw unavailable(`take from the queue ${queue}`, {
-        ok: false,
-        certainty: 'denied',
-        error: closing.reason as Error,
-      });
+    if (closing.aborted) throw unavailable(`take from the queue ${queue}`, unsent(closing.reason as Error));
     const handle = runtime.of(rules);
     const deliveries = await handle.receiver.take({
       max,

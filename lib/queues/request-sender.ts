@@ -1,7 +1,7 @@
 /** Numbers and retries the requests to a queue store. */
 import type { AsyncResource } from 'node:async_hooks';
 import { retryOutcome } from '../common/retry.js';
-import type { CallRunner, Outcome } from '../core/outcome.js';
+import type { CallRunner, Failure, Outcome } from '../core/outcome.js';
 import type { Clock } from '../common/clock.js';
 import type { RequestId } from './queue-store.js';
 
@@ -35,10 +35,11 @@ export class RequestSender {
     limitMs = this.context.calls.limitMs,
   ): Promise<Outcome<T>> {
     const { clock, calls, closed } = this.context;
-    if (closed.aborted)
-      return Promise.resolve({ ok: false, certainty: 'denied', error: closed.reason as Error });
+    if (closed.aborted) return Promise.resolve(unsent(closed.reason as Error));
     const requestId = { sender: this.name, number: ++this.requests };
     const policy = { clock, backoff: BACKOFF, budgetMs: 2 * limitMs, signal: closed };
     return retryOutcome(policy, () => calls.outcome(() => request(requestId), limitMs));
   }
 }
+
+export const unsent = (error: Error): Failure => ({ ok: false, certainty: 'denied', error });

@@ -151,7 +151,7 @@ class Wait {
       cause
         ? new LockUnavailableError(
             `Could not determine whether the signal ${what} was sent within ${waitedMs} ms: ${cause.message}`,
-            { key, cause: cause },
+            { key, cause },
           )
         : new LockTimeoutError(
             `The signal ${what} did not arrive within ${waitedMs} ms. Increase timeout, or use tryWait, which returns null on timeout.`,

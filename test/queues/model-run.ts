@@ -167,11 +167,11 @@ export class ModelRun {
     };
     const mark = this.mark();
     const served = await this.fixture.store.receive(mark, model.rules, service);
-    const ended = settlements.map((settlement) => model.settle(settlement));
+    const settled = settlements.map((settlement) => model.settle(settlement));
     const { taken, more } = model.take(take, visibilityMs, maxBytes);
     const deadLettered = model.deadLettered.splice(0);
     expect(served.taken.map(({ id }) => id)).toEqual(taken.map(({ arrival }) => arrival.id));
-    expect(served).toMatchObject({ ended, more, deadLettered });
+    expect(served).toMatchObject({ settled, more, deadLettered });
     for (const [nth, message] of taken.entries()) {
       const delivery = served.taken[nth]!;
       const { fence, deliveries, afterTimeout = false, ...content } = delivery;
@@ -187,7 +187,7 @@ export class ModelRun {
     }
     if (resend)
       expect(await this.fixture.store.receive(mark, model.rules, service)).toMatchObject({
-        ended,
+        settled,
         deadLettered,
         taken: served.taken,
       });
