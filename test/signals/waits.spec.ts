@@ -60,12 +60,12 @@ describe('a wait for a signal', () => {
     const signals = new SignalService(new LockService(memory({ server })));
     const waiting = signals.wait('x');
     await signals.tryWait('nothing', { timeout: 0 });
-    const { mail } = server.link().part('signals:interlock', () => ({ mail: new Map() }));
-    expect(mail.size).toBe(1);
+    const { receivers } = server.link().part('signals:interlock', () => ({ receivers: new Map() }));
+    expect(receivers.size).toBe(1);
     await Promise.allSettled([waiting, signals.stop()]);
-    expect(mail.size).toBe(0);
+    expect(receivers.size).toBe(0);
     expect(await signals.broadcast('x')).toBe(0);
-    expect(mail.size).toBe(0);
+    expect(receivers.size).toBe(0);
   });
 
   it('rejects without a request if already aborted', async () => {
