@@ -8,20 +8,24 @@ import { busy, granted, listenTo, until } from '../../support/backends/redis-fix
 
 describe('on PostgreSQL', () => {
   handoffSuite(async () => {
-    const trial = await PostgresFixture.open();
-    return { trial, make: (options = {}) => postgres(trial.server.url, options), close: () => trial.close() };
+    const fixture = await PostgresFixture.open();
+    return {
+      fixture,
+      make: (options = {}) => postgres(fixture.server.url, options),
+      close: () => fixture.close(),
+    };
   });
 
   it('hands the lock to each waiter in FIFO order', async () => {
-    const trial = await PostgresFixture.open();
+    const fixture = await PostgresFixture.open();
     const handOn = async (): Promise<void> => {
-      await trial.stopAll();
-      await trial.server.wipe();
-      const { backend: here } = await trial.connect();
-      const { backend: there } = await trial.connect();
-      let holder = await granted(here, trial.claim());
+      await fixture.stopAll();
+      await fixture.server.wipe();
+      const { backend: here } = await fixture.connect();
+      const { backend: there } = await fixture.connect();
+      let holder = await granted(here, fixture.claim());
       const places = [];
-      for (let nth = 0; nth < 3; nth++) places.push(await busy(there, trial.claim({ queue: true })));
+      for (let nth = 0; nth < 3; nth++) places.push(await busy(there, fixture.claim({ queue: true })));
       for (const [nth, place] of places.entries()) {
         const ear = listenTo(place);
         await (nth === 0 ? here : there).release(holder);
@@ -29,16 +33,16 @@ describe('on PostgreSQL', () => {
         const next = place.takeOver?.() as Grant;
         expect(next.fence).toBeGreaterThan(holder.fence);
         holder = next;
-        expect((await here.inspect('trial:key'))?.waiting).toBe(2 - nth);
+        expect((await here.inspect('fixture:key'))?.waiting).toBe(2 - nth);
       }
       await there.release(holder);
-      expect(await here.inspect('trial:key')).toBeNull();
+      expect(await here.inspect('fixture:key')).toBeNull();
     };
     try {
-      await trial.connect();
+      await fixture.connect();
       await retryOnOverload(handOn);
     } finally {
-      await trial.close();
+      await fixture.close();
     }
   });
 });
