@@ -7,7 +7,10 @@ import { parametersOf, withoutParameters } from '../shared/connection/connection
 const LEVELS = ['off', 'preferred', 'encrypt', 'ca', 'identity'] as const;
 type Level = (typeof LEVELS)[number];
 
-const SWITCH = { true: 'identity', 1: 'identity', false: 'off', 0: 'off' } as const;
+/** The values of a boolean parameter that selects `level`. */
+function flag(level: Level): Record<string, Level> {
+  return { true: level, yes: level, 1: level, false: 'off', no: 'off', 0: 'off' };
+}
 
 /** The parameters of the mysql client, Prisma, JDBC and other drivers, with names and values in canonical form. */
 const MODES = new Map<string, Readonly<Record<string, Level>>>(
@@ -18,6 +21,7 @@ const MODES = new Map<string, Readonly<Record<string, Level>>>(
       none: 'off',
       preferred: 'preferred',
       prefer: 'preferred',
+      allow: 'preferred',
       required: 'encrypt',
       require: 'encrypt',
       trust: 'encrypt',
@@ -27,22 +31,25 @@ const MODES = new Map<string, Readonly<Record<string, Level>>>(
       verifyfull: 'identity',
     },
     sslaccept: { strict: 'identity', acceptinvalidcerts: 'encrypt' },
-    usessl: { true: 'encrypt', false: 'off' },
-    requiressl: { true: 'encrypt', false: 'off' },
-    verifyservercertificate: { true: 'ca', false: 'off' },
-    sslverifycert: { true: 'ca', false: 'off' },
-    sslverifyidentity: SWITCH,
-    tls: { ...SWITCH, skipverify: 'encrypt', preferred: 'preferred' },
-    ssl: SWITCH,
+    usessl: flag('encrypt'),
+    requiressl: flag('encrypt'),
+    verifyservercertificate: flag('ca'),
+    sslverifycert: flag('ca'),
+    sslverifyidentity: flag('identity'),
+    tls: { ...flag('identity'), skipverify: 'encrypt', preferred: 'preferred' },
+    ssl: flag('identity'),
   } as const),
 );
+/** The parameters that only refine TLS, and so have no effect if another one disables it. */
+const VERIFICATION = /verify|accept/;
 const FILES = new Map(Object.entries({ sslca: 'ca', sslrootcert: 'ca', sslcert: 'cert', sslkey: 'key' }));
 
 const canonical = (text: string): string => text.toLowerCase().replace(/[-_]/g, '');
 
 /**
  * Translates the TLS parameters of a URL into mysql2's `ssl` option. mysql2 would ignore them and connect in
- * plain text. An explicit `ssl` option takes precedence; otherwise the strictest parameter does.
+ * plain text. An explicit `ssl` option takes precedence; otherwise the strictest parameter does, unless it
+ * only asks for verification in a URL that disables TLS.
  */
 export function withTlsParameters(config: ConnectionConfig): ConnectionConfig {
   const { options, diagnostics } = config;
@@ -57,6 +64,8 @@ export function withTlsParameters(config: ConnectionConfig): ConnectionConfig {
   if (ssl !== true && (ssl || hasNativeSsl)) return resolved(ssl);
 
   const levels = new Set<Level>(ssl === true ? ['identity'] : []);
+  const switches = new Set(levels);
+  let isDisabled = false;
   const paths = new Map<string, string>();
   for (const [name, value] of all) {
     if (!isTranslated(name) || !isSet(value)) continue;
@@ -65,10 +74,20 @@ export function withTlsParameters(config: ConnectionConfig): ConnectionConfig {
     if (file) paths.set(file, value);
     else if (level) levels.add(level);
     else diagnostics.reject(`its TLS parameter ${name} has an unknown value`);
+    if (!level || VERIFICATION.test(canonical(name))) continue;
+    switches.add(level);
+    // requireSSL=false makes TLS optional.
+    isDisabled ||= level === 'off' && canonical(name) !== 'requiressl';
   }
   const implied = paths.size > 0 || all.has('sslidentity') ? 'ca' : 'off';
   const level = LEVELS.findLast((known) => levels.has(known)) ?? implied;
   if (level === 'off') return resolved(ssl);
+  if (isDisabled && switches.size === 1) {
+    diagnostics.warn(
+      'The MySQL connection is not encrypted, because the URL disables TLS, although it asks for verification. Remove one of the two parameters.',
+    );
+    return resolved(ssl);
+  }
   if (level === 'preferred' || ssl === false) {
     diagnostics.warn(
       ssl === false

@@ -21,6 +21,9 @@ describe('a MariaDB server without TLS', () => {
     'useSSL=true',
     'tls=true',
     'ssl=true',
+    'useSSL=yes',
+    'useSSL=false&sslMode=REQUIRED',
+    'requireSSL=false&verifyServerCertificate=true',
   ])('is rejected at once with ?%s', async (query) => {
     expect(await startError(mysql(`${server.url}?${query}`))).toMatch(/^denied: .*TLS was requested/);
   });
@@ -31,6 +34,16 @@ describe('a MariaDB server without TLS', () => {
     expect(await useLock(mysql(`${server.url}?sslaccept=strict`, { ssl: 'false' }))).toContain(
       'not encrypted',
     );
+  });
+
+  it.each([
+    ['useSSL=no', /^$/],
+    ['useSSL=0', /^$/],
+    ['sslmode=allow', /not encrypted/],
+    ['useSSL=false&verifyServerCertificate=true', /not encrypted/],
+    ['ssl-mode=DISABLED&sslaccept=strict', /not encrypted/],
+  ])('is accepted with ?%s', async (query, warning) => {
+    expect(await useLock(mysql(`${server.url}?${query}`))).toMatch(warning);
   });
 
   it.each([0, '', NaN])('grants locks with connectionLimit: %p', async (size) => {
