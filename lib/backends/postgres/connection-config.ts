@@ -1,5 +1,6 @@
 /** Merges the URL and options of `postgres()` into options for pg. */
 import {
+  isPlaceholder,
   isSet,
   resolveConnection,
   type AddressSyntax,
@@ -16,6 +17,7 @@ const SYNTAX: AddressSyntax = {
   foreignSchemes: /^(?:redis|valkey|mysql|mariadb|mongodb|http|prisma|sqlserver)/,
   schemeless: /^(?:\/|socket:|\w+:\/[\w-]*(?:\?|$))/,
   urlOptions: ['connectionString', 'url', 'uri'],
+  yieldsToHost: (name, url) => name !== 'connectionString' && isPlaceholder(url),
 };
 
 /** The options that pg discards when it has a URL, even one that lacks them. */

@@ -51,6 +51,17 @@ describe('a pasted address', () => {
     expect(output).not.toMatch(/localhost|BACKEND_URL_INVALID/);
   });
 
+  it.each([
+    ['redis', 'connectionString', 'redis://other.invalid/4'],
+    ['postgres', 'url', 'undefined'],
+    ['postgres', 'uri', 'postgres://$(HOST)/shop'],
+    ['mysql', 'url', '$DATABASE_URL'],
+  ] as const)('yields to the host option in %s({ %s: %j })', async (call, name, url) => {
+    const { targets, output } = await attempt(call, { host: 'db.invalid', port: 7001, [name]: url });
+    expect([...targets]).toEqual([HOST]);
+    expect(output).toContain(`ignores \`${name}\``);
+  });
+
   it.each([`"redis://${HOST}"`, `valkey://${HOST}`, ` jdbc:postgresql://${HOST}/a`, `MYSQL://${HOST}/a`])(
     'works in the CLI: %s',
     async (url) => {

@@ -26,6 +26,7 @@ const SYNTAX: AddressSyntax = {
   // A socket path, a port, or [credentials@]host[:port].
   schemeless: /^(?:\/|(?:[^/]*@)?(?:[\w.-]+|\[[\da-f:.]+\]|(?=:\d))(?::\d+)?(?:[/?]|$))/i,
   urlOptions: ['url', 'uri', 'connectionString'],
+  yieldsToHost: (name) => name === 'connectionString',
 };
 
 /** The options that decide where the locks are. */

@@ -1,7 +1,7 @@
 /** Normalizes and validates the URL and options passed to a backend factory. */
 import { LockConfigurationError, show } from '../../../common/errors.js';
 import { ConnectionDiagnostics } from './connection-diagnostics.js';
-import { cleanUrl, isUrlObject, splitUrl, unquote } from './connection-string.js';
+import { cleanUrl, isUrlObject, splitUrl, unquote, type UrlParts } from './connection-string.js';
 import { checkTarget } from './check-target.js';
 
 export type DriverOptions = Record<string, unknown>;
@@ -17,6 +17,11 @@ export interface AddressSyntax {
   readonly schemeless: RegExp;
   /** The options that may hold the URL, by precedence. */
   readonly urlOptions: readonly string[];
+  /**
+   * True if a URL option must yield to `host` or a socket path. Drivers skip the options that they do not know, so
+   * instances of earlier releases hold their locks at that endpoint.
+   */
+  readonly yieldsToHost: (name: string, url: UrlParts) => boolean;
 }
 
 /** The normalized arguments of a backend factory. */
@@ -38,6 +43,11 @@ export function isSet(value: unknown): boolean {
   return value !== undefined && value !== null && value !== '';
 }
 
+/** True for the text that an unset variable leaves in place of a URL, such as `undefined` or `${DATABASE_URL}`. */
+export function isPlaceholder({ scheme, hosts }: UrlParts): boolean {
+  return scheme === '' || /\$[{(]|^undefined(?::|$)/.test(hosts);
+}
+
 /** Converts 'true', 'false', '1' and '0'; returns any other value unchanged. */
 export function coerceBoolean<T>(value: T): T | boolean {
   const text = typeof value === 'string' ? unquote(value).toLowerCase() : '';
@@ -56,6 +66,7 @@ export function resolveConnection(syntax: AddressSyntax, target: unknown, more?:
   const options = coerceOptions((isUrl ? more : target) ?? {});
   // The driver's own option, such as `connectionString`, overrides the argument; `url` does not.
   if (isUrl) options['url'] = target;
+  else dropOverriddenUrls(syntax, options, diagnostics);
   const address = syntax.urlOptions.map((name) => options[name]).find(isSet);
   for (const name of syntax.urlOptions) delete options[name];
   let url: string | undefined;
@@ -144,6 +155,24 @@ export function resolveServerList(
     if (splitUrl(url).userInfo.includes(',')) diagnostics.suspectCredentials();
   }
   return { address, diagnostics };
+}
+
+function dropOverriddenUrls(
+  syntax: AddressSyntax,
+  options: DriverOptions,
+  diagnostics: ConnectionDiagnostics,
+): void {
+  const endpoint = ['host', 'path', 'socketPath'].find((name) => options[name]);
+  if (!endpoint) return;
+  for (const name of syntax.urlOptions) {
+    const value = options[name];
+    if (!value || (typeof value !== 'string' && !isUrlObject(value))) continue;
+    if (!syntax.yieldsToHost(name, splitUrl(cleanUrl(value)))) continue;
+    delete options[name];
+    diagnostics.warn(
+      `${syntax.factory}() ignores \`${name}\` and connects to \`${endpoint}\`, where running instances may hold locks. Remove \`${name}\`.`,
+    );
+  }
 }
 
 function coerceOptions(given: object): DriverOptions {
