@@ -6,7 +6,7 @@ import { root, run } from '../../scripts/run.mjs';
 /** The files under comparison. */
 const PRODUCT = ['lib', 'scripts/build.mjs'];
 /** The files that measure them. */
-const RIG = ['bench', 'scripts', 'test/support', 'package.json', 'tsconfig.base.json', 'tsconfig.build.json'];
+const RIG = ['bench', 'scripts', 'package.json', 'tsconfig.base.json', 'tsconfig.build.json'];
 
 /** @throws Error when the repository has no commit of that name */
 export async function commitOf(name: string): Promise<string> {
@@ -29,7 +29,8 @@ export async function makeTree(folder: string, commit?: string): Promise<string>
   const filter = (path: string): boolean => basename(path) !== 'node_modules';
   for (const part of commit === undefined ? [...RIG, ...PRODUCT] : RIG)
     await cp(join(root, part), join(folder, part), { recursive: true, filter });
-  for (const packages of ['node_modules', 'bench/node_modules', '.tmp/servers']) {
+  // linked, not copied: the server fixtures import internals of the current library
+  for (const packages of ['test/support', 'node_modules', 'bench/node_modules', '.tmp/servers']) {
     if (!existsSync(join(root, packages))) continue;
     await mkdir(join(folder, packages, '..'), { recursive: true });
     await symlink(join(root, packages), join(folder, packages));
