@@ -1,6 +1,6 @@
 import { transform } from '@swc/core';
-import { access, readFile } from 'node:fs/promises';
-import { fileURLToPath } from 'node:url';
+import { readFile, realpath } from 'node:fs/promises';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { entries } from './entries.mjs';
 
 const root = new URL('../', import.meta.url);
@@ -19,11 +19,8 @@ export async function resolve(specifier, context, nextResolve) {
   if (entry) return { url: entry, shortCircuit: true };
   if (/^\.{1,2}\/.*\.js$/.test(specifier) && context.parentURL?.endsWith('.ts')) {
     const source = new URL(specifier.replace(/\.js$/, '.ts'), context.parentURL);
-    const exists = await access(source).then(
-      () => true,
-      () => false,
-    );
-    if (exists) return { url: source.href, shortCircuit: true };
+    const path = await realpath(source).catch(() => undefined);
+    if (path) return { url: pathToFileURL(path).href, shortCircuit: true };
   }
   return nextResolve(specifier, context);
 }
