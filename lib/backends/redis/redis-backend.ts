@@ -36,6 +36,7 @@ import { KeepAlive, MAX_POLL_MS, POLL_MS } from './operations/keep-alive.js';
 import { lockName } from './operations/key-names.js';
 import { scanKeys, scanLocks } from './operations/lock-scan.js';
 import { readSnapshot, readSnapshots } from './operations/redis-reply.js';
+import { ScriptKeys } from './operations/script-keys.js';
 
 /** How long late claims of an abandoned owner, and resent evictions, are ignored. */
 const TOMBSTONE_TTL_MS = '60000';
@@ -184,7 +185,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
         verb: 'inspect',
         key: batch[0] ?? '',
         script: inspectAllScript,
-        keys: [...names, ...extraKeys],
+        keys: new ScriptKeys([...names, ...extraKeys]),
         args: [String(names.length), MAX_LISTED_WAITERS],
         parse: (reply) => readSnapshots(batch, reply as unknown[]),
       });
@@ -251,7 +252,7 @@ export class RedisBackend implements LockBackend, QueueEntryHost {
   ): Promise<T> {
     this.releases.flush();
     const { connection } = this.opened;
-    const keys = [lockName(key), ...connection.servers.migrationKeys(key, mode)];
+    const keys = new ScriptKeys([lockName(key), ...connection.servers.migrationKeys(key, mode)]);
     return connection.run({ verb, key, script, keys, args, parse: read });
   }
 

@@ -4,11 +4,13 @@ import type { RedisConnection } from './client/redis-connection.js';
 import { RedisScript } from './scripts/redis-script.js';
 import type { Replication } from './servers/replication.js';
 import { scanNames } from './operations/lock-scan.js';
+import { ScriptKeys } from './operations/script-keys.js';
 
 /** Lets queues, signals, latches and jobs run scripts over the lock backend's connection. */
 export function createLink(connection: RedisConnection, replication?: Replication): RedisLink {
   const { notifications, servers } = connection;
   const scripts = new Map<string, RedisScript>();
+  let latest = new ScriptKeys([]);
   const scriptOf = (source: string): RedisScript => {
     const script = scripts.get(source) ?? new RedisScript(source);
     scripts.set(source, script);
@@ -26,7 +28,7 @@ export function createLink(connection: RedisConnection, replication?: Replicatio
         verb: what,
         key: '',
         script: scriptOf(script),
-        keys,
+        keys: (latest = latest.names === keys ? latest : new ScriptKeys(keys)),
         args: given,
         parse: (reply, wasResent) => {
           if (!wasResent()) return reply;

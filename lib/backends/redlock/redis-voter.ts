@@ -7,6 +7,7 @@ import type { WakeupListener } from '../shared/notification-router.js';
 import type { RedisScript } from '../redis/scripts/redis-script.js';
 import { batchesOf } from '../redis/operations/batches.js';
 import type { ScriptRequest } from '../redis/operations/script-request.js';
+import { ScriptKeys } from '../redis/operations/script-keys.js';
 import { PendingNodeCleanups } from './pending-node-cleanups.js';
 import { readReleaseAndVote, readNodeView, readVote } from './node-reply.js';
 import { voterHealth, type NodeSession } from './node-session.js';
@@ -40,6 +41,8 @@ export class RedisVoter implements Voter {
   private readonly cleanups: PendingNodeCleanups;
   /** Withdrawals that wait for the server's identity. A request that overtook one would count a doomed vote. */
   private readonly unsentWithdrawals = new Set<Promise<void>>();
+  /** Caches the most recent key, which is often used again. */
+  private latest = { key: '', keys: new ScriptKeys([]) };
 
   constructor(
     public name: string,
@@ -172,7 +175,7 @@ export class RedisVoter implements Voter {
         verb: 'renew',
         key: batch.length === 1 ? key : `${batch.length} locks`,
         script: renewScript,
-        keys: batch.map(({ claim }) => voteName(claim.key)),
+        keys: new ScriptKeys(batch.map(({ claim }) => voteName(claim.key))),
         args: batch.flatMap(({ claim }) => [claim.owner, String(claim.ttlMs)]),
         parse: String,
       });
@@ -268,7 +271,8 @@ export class RedisVoter implements Voter {
   ): Promise<T> {
     const conflict = this.session?.quarantine.conflict(key);
     if (conflict) return Promise.reject(conflict);
-    return this.send({ verb, key, script, keys: [voteName(key)], args, parse });
+    if (key !== this.latest.key) this.latest = { key, keys: new ScriptKeys([voteName(key)]) };
+    return this.send({ verb, key, script, keys: this.latest.keys, args, parse });
   }
 
   private send<T>(request: ScriptRequest<T>): Promise<T> {

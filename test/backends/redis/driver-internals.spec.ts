@@ -14,6 +14,9 @@ import {
   usesResp3,
 } from '../../../lib/backends/redis/client/driver-internals.js';
 import type { NodeRedisSingle } from '../../../lib/backends/redis/client/node-redis/node-redis-client.js';
+import { ScriptCall } from '../../../lib/backends/redis/operations/script-call.js';
+import { ScriptKeys } from '../../../lib/backends/redis/operations/script-keys.js';
+import { RedisScript } from '../../../lib/backends/redis/scripts/redis-script.js';
 import { RedisSentinelTopology } from '../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 
@@ -36,6 +39,31 @@ describe('ioredis', () => {
 
   it.each([2, 3])('exposes that RESP%i was negotiated', async (protocol) => {
     expect(usesResp3(await connect({ protocol }))).toBe(protocol === 3);
+  });
+
+  it.each([2, 3])('sends a ScriptCall and settles it with the reply or error (RESP%i)', async (protocol) => {
+    const client = await connect({ protocol });
+    const script = new RedisScript(`return { KEYS[1], ARGV[1], ${protocol} }`);
+    const run = () => {
+      const request = {
+        verb: 'run',
+        key: '',
+        script,
+        keys: new ScriptKeys(['k']),
+        args: ['ü'],
+        parse: (reply: unknown) => reply,
+      };
+      const call = new ScriptCall(
+        request,
+        async (_, error) => String(error),
+        () => false,
+      );
+      client.sendCommand(call as never);
+      return call.promise;
+    };
+    expect(await run()).toContain('NOSCRIPT');
+    await script.load(client);
+    expect(await run()).toEqual(['k', 'ü', protocol]);
   });
 
   it('exposes the selected database', async () => {

@@ -131,6 +131,7 @@ export interface KnownOptions {
   readonly retryDelayOnFailover?: number;
   readonly commandTimeout?: number;
   readonly enableAutoPipelining?: boolean;
+  readonly showFriendlyErrorStack?: boolean;
   readonly maxRetriesPerRequest?: number | null;
   readonly redisOptions?: KnownOptions;
 }

@@ -10,7 +10,6 @@ import {
   isCluster,
   isIoredis4,
   isSentinelClient,
-  knownOptions,
   usesTls,
   type RedisClient,
   type RedisNode,
@@ -21,6 +20,7 @@ import { RedisNotifications } from '../notifications/redis-notifications.js';
 import { assertReplicated } from '../servers/replica-acks.js';
 import type { RedisServers } from '../servers/redis-servers.js';
 import { neverResent, resendTracker, type WasResent } from './resends.js';
+import { ScriptCall, takesScriptCalls } from '../operations/script-call.js';
 import type { ScriptRequest } from '../operations/script-request.js';
 import { settingsWarnings } from './risky-settings.js';
 import { StalledConnectionMonitor } from './stalled-connection-monitor.js';
@@ -44,6 +44,8 @@ export type RedisTarget = { readonly client: SuppliedClient } | RedisConfig;
 export class RedisConnection {
   readonly notifications: RedisNotifications;
   readonly servers: RedisServers;
+  /** The client, if it accepts a {@link ScriptCall}. */
+  private readonly direct: RedisNode | undefined;
   private readonly trackResend: () => WasResent;
   /** Undefined if consecutive claims could reach different servers unnoticed. */
   private readonly fenceClock: FenceClock | undefined;
@@ -61,9 +63,9 @@ export class RedisConnection {
       ? new ClusterServers(client, context, ownsClient)
       : new SinglePrimary(client, context, ownsClient);
     this.notifications = new RedisNotifications(context);
+    this.direct = takesScriptCalls(client) ? client : undefined;
     this.trackResend = ownsClient ? neverResent : resendTracker(client, context.clock);
-    const writesImmediately = !isCluster(client) && !knownOptions(client).enableAutoPipelining;
-    this.fenceClock = ownsClient && writesImmediately ? new FenceClock() : undefined;
+    this.fenceClock = ownsClient && this.direct ? new FenceClock() : undefined;
   }
 
   /** Connects, checks the servers and loads the scripts. Leaves nothing open on failure. */
@@ -123,22 +125,28 @@ export class RedisConnection {
 
   /** Runs a script and parses its reply. */
   run<T>(request: ScriptRequest<T>): Promise<T> {
-    const { client } = this;
+    const { client, direct } = this;
     const stream = streamOf(client);
     const notSent = notWritableError(client, stream);
     if (notSent) return this.recover(request, notSent, this.trackResend());
     const isFirst = stream !== undefined && this.batchWrites(stream);
     try {
-      return this.send(request);
+      return direct ? this.callDirectly(direct, request) : this.callByName(client, request);
     } finally {
       if (isFirst) nextTick(this.flushWrites, stream);
     }
   }
 
-  private send<T>(request: ScriptRequest<T>): Promise<T> {
+  private callDirectly<T>(direct: RedisNode, request: ScriptRequest<T>): Promise<T> {
+    const call = new ScriptCall(request, this.recover, this.trackResend());
+    direct.sendCommand(call as never);
+    return call.promise;
+  }
+
+  private callByName<T>(client: RedisClient, request: ScriptRequest<T>): Promise<T> {
     const { script, keys, args, parse } = request;
     const wasResent = this.trackResend();
-    const reply = this.client.evalsha(script.sha, keys.length, ...keys, ...args);
+    const reply = client.evalsha(script.sha, keys.names.length, ...keys.names, ...args);
     return reply.then(
       (answer) => parse(answer, wasResent),
       (error: unknown) => this.recover(request, error, wasResent),
@@ -167,7 +175,11 @@ export class RedisConnection {
    * Translates a failure. After NOSCRIPT (restart, failover, SCRIPT FLUSH) nothing ran, so it retries with EVAL, which
    * caches the script on the right cluster node.
    */
-  private async recover<T>(request: ScriptRequest<T>, failure: unknown, wasResent: WasResent): Promise<T> {
+  private readonly recover = async <T>(
+    request: ScriptRequest<T>,
+    failure: unknown,
+    wasResent: WasResent,
+  ): Promise<T> => {
     const what = `${request.verb} ${request.key}`.trimEnd();
     const { client, servers } = this;
     if (isDemoted(failure)) this.leaveDemotedServer();
@@ -181,12 +193,12 @@ export class RedisConnection {
       const notSent = notWritableError(client);
       if (notSent) throw notSent;
       const { script, keys, args } = request;
-      reply = await client.eval(script.source, keys.length, ...keys, ...args);
+      reply = await client.eval(script.source, keys.names.length, ...keys.names, ...args);
     } catch (error) {
       throw redisError(what, servers.address, error, wasEitherResent());
     }
     return request.parse(reply, wasEitherResent);
-  }
+  };
 
   async scan(node: RedisNode, cursor: string, pattern: string, size: string): Promise<[string, string[]]> {
     try {

@@ -10,13 +10,16 @@ import type { Replication } from '../servers/replication.js';
 import type { ClaimFormat } from './claim-format.js';
 import { lockName } from './key-names.js';
 import { readBusy } from './redis-reply.js';
+import { ScriptKeys } from './script-keys.js';
 import { Memo } from '../../../common/memo.js';
 import { nextTick } from '../../../common/native-scheduling.js';
 
 const RESOLVED = Promise.resolve();
 
 export class ClaimOperations {
-  private readonly lockAndFence = new Memo((key) => [lockName(key), this.connection.servers.fenceName(key)]);
+  private readonly lockAndFence = new Memo(
+    (key) => new ScriptKeys([lockName(key), this.connection.servers.fenceName(key)]),
+  );
 
   constructor(
     private readonly backend: QueueEntryHost,
@@ -39,7 +42,7 @@ export class ClaimOperations {
     const { servers } = connection;
     // A cluster has no direct handoff, so the release needs no fencing token key.
     const keys = servers.redirects
-      ? [lockName(key), ...servers.migrationKeys(key, mode)]
+      ? new ScriptKeys([lockName(key), ...servers.migrationKeys(key, mode)])
       : this.lockAndFence.of(key);
     return connection.run({
       verb: 'release',

@@ -7,6 +7,7 @@ import type { Replication } from '../servers/replication.js';
 import { batchesOf, describeBatch } from './batches.js';
 import type { ClaimFormat } from './claim-format.js';
 import { lockName } from './key-names.js';
+import { ScriptKeys } from './script-keys.js';
 
 const RENEW_OUTCOMES = new Map<string, RenewOutcome>([
   ['1', 'renewed'],
@@ -70,7 +71,7 @@ export class KeepAlive {
       verb: 'renew',
       key: what,
       script: renewScript,
-      keys: names,
+      keys: new ScriptKeys(names),
       args: leases,
       parse: (reply) => Array.from(String(reply), (digit) => RENEW_OUTCOMES.get(digit) ?? 'unknown'),
     });
@@ -88,12 +89,12 @@ export class KeepAlive {
       verb: 'refresh the wait queue entry for',
       key: describeBatch(claims.map(({ key }) => key)),
       script: heartbeatScript,
-      keys: names,
+      keys: new ScriptKeys(names),
       args: [String(Math.round(aliveForMs)), ...entries],
       parse: (reply) => {
         const [digits, aliveUntil] = reply as [string, string | number];
         const shouldRetry = Array.from(digits, (digit) => digit === '1');
-        // Record it early: a handoff that names an unrecorded heartbeat costs the waiter a request.
+        // Record it now: a handoff message that refers to this heartbeat may follow immediately.
         this.recordHeartbeat(
           claims.filter((_, index) => shouldRetry[index] === false),
           { sentAtMs, aliveUntil: Number(aliveUntil) },

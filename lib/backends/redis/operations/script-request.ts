@@ -1,12 +1,13 @@
 import type { RedisScript } from '../scripts/redis-script.js';
 import type { WasResent } from '../client/resends.js';
+import type { ScriptKeys } from './script-keys.js';
 
 /** A script call on one lock, or on several locks of one slot. */
 export interface ScriptRequest<T = unknown> {
   readonly verb: string;
   readonly key: string;
   readonly script: RedisScript;
-  readonly keys: readonly string[];
+  readonly keys: ScriptKeys;
   readonly args: readonly string[];
   readonly parse: (reply: unknown, wasResent: WasResent) => T | Promise<T>;
 }

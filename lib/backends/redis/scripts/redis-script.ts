@@ -25,6 +25,7 @@ function assemble(source: string): string {
 export class RedisScript {
   private assembled: string | undefined;
   private hash: string | undefined;
+  private encodedHead: string | undefined;
 
   constructor(private readonly text: string) {}
 
@@ -34,6 +35,11 @@ export class RedisScript {
 
   get sha(): string {
     return (this.hash ??= createHash('sha1').update(this.source).digest('hex'));
+  }
+
+  /** The RESP encoding of `EVALSHA <sha>`. */
+  get head(): string {
+    return (this.encodedHead ??= `$7\r\nevalsha\r\n$${this.sha.length}\r\n${this.sha}\r\n`);
   }
 
   load(client: RedisNode): Promise<unknown> {

@@ -1,0 +1,86 @@
+import { isCluster, knownOptions, type RedisClient, type RedisNode } from '../client/redis-client.js';
+import type { WasResent } from '../client/resends.js';
+import type { ScriptRequest } from './script-request.js';
+import { bulk } from './script-keys.js';
+
+const SETTLED = Promise.resolve() as Promise<never>;
+
+/**
+ * A script request in the shape of ioredis's private command class. It sends the same bytes as `evalsha()` but skips
+ * the driver's option handling and conversions (ADR 15). Its canary is in driver-internals.spec.ts.
+ */
+export class ScriptCall<T = unknown> {
+  readonly name = 'evalsha';
+  promise: Promise<T>;
+  /** Bound functions, because tracing libraries wrap them and call them without `this`. */
+  readonly resolve: (reply: unknown) => void;
+  readonly reject: (error: unknown) => void;
+  /** Set by ioredis. */
+  isTraced = false;
+  inTransaction = false;
+
+  /** @param recover handles an error reply */
+  constructor(
+    private request: ScriptRequest<T> | undefined,
+    recover: (request: ScriptRequest<T>, error: unknown, wasResent: WasResent) => Promise<T>,
+    wasResent: WasResent,
+  ) {
+    let settle!: (answer: T | Promise<T>) => void;
+    this.promise = new Promise((resolve) => {
+      settle = resolve;
+    });
+    this.resolve = (reply) => {
+      const { request } = this;
+      if (!request) return;
+      // V8 may keep the call until a full collection, so drop its references
+      this.request = undefined;
+      this.promise = SETTLED;
+      settle(read(request, reply, wasResent));
+    };
+    this.reject = (error) => {
+      if (this.request) settle(recover(this.request, error, wasResent));
+    };
+  }
+
+  /** For errors and traces. */
+  get args(): string[] {
+    if (!this.request) return [];
+    const { script, keys, args } = this.request;
+    return [script.sha, String(keys.names.length), ...keys.names, ...args];
+  }
+
+  toWritable(): string {
+    if (!this.request) return '';
+    const { script, keys, args } = this.request;
+    let text = `*${3 + keys.names.length + args.length}\r\n${script.head}${keys.text}`;
+    for (const argument of args) text += bulk(argument);
+    return text;
+  }
+
+  /** Script replies are the same in RESP2 and RESP3. */
+  setReplyContext(): void {}
+}
+
+/** Whether the client has no option that a {@link ScriptCall} would bypass. */
+export function takesScriptCalls(client: RedisClient): client is RedisNode {
+  if (isCluster(client) || typeof client.sendCommand !== 'function') return false;
+  const { keyPrefix, commandTimeout, enableAutoPipelining, showFriendlyErrorStack } = knownOptions(client);
+  return !keyPrefix && commandTimeout === undefined && !enableAutoPipelining && !showFriendlyErrorStack;
+}
+
+/** Turns a parse error into a rejection. */
+function read<T>(request: ScriptRequest<T>, reply: unknown, wasResent: WasResent): T | Promise<T> {
+  try {
+    return request.parse(textOf(reply), wasResent);
+  } catch (error) {
+    const cause = error as Error;
+    return Promise.reject(cause);
+  }
+}
+
+/** Strings arrive as buffers. */
+function textOf(reply: unknown): unknown {
+  if (typeof reply === 'number') return reply;
+  if (Buffer.isBuffer(reply)) return reply.toString();
+  return Array.isArray(reply) ? reply.map(textOf) : reply;
+}
