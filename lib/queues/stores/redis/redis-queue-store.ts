@@ -1,4 +1,5 @@
 /** The Redis queue store: one Lua script per operation. `state.lua` documents the keys. */
+import { Memo } from '../../../common/memo.js';
 import { BackendError } from '../../../spi/backend-error.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
@@ -33,7 +34,7 @@ import {
 import { scripts } from './scripts.generated.js';
 
 const compose = (...parts: (keyof typeof scripts)[]): string => parts.map((part) => scripts[part]).join('\n');
-const pushScript = compose('state', 'idempotency', 'push');
+const pushScript = compose('pushOne', 'state', 'idempotency', 'push');
 const receiveScript = compose('drain', 'state', 'idempotency', 'retention', 'deadLetter', 'receive');
 const renewScript = compose('drain', 'state', 'renew');
 const pauseScript = compose('drain', 'state', 'pause');
@@ -47,6 +48,8 @@ const FIELDS_PER_DELIVERY = 5;
 
 export class RedisQueueStore implements QueueStore {
   private readonly subscription: ChannelSubscription;
+  /** The link reuses the encoding of an array that it has just seen. */
+  private readonly keys = new Memo((queue) => this.keysOf(queue));
 
   constructor(
     private readonly link: RedisLink,
@@ -69,7 +72,7 @@ export class RedisQueueStore implements QueueStore {
       args.push(String(batch.length));
       for (const message of batch) args.push(message.id, optionsOf(message), encodePayload(message));
     }
-    const keys = this.keysOf(name);
+    const keys = this.keys.of(name);
     const what = `push to the queue ${name}`;
     const response = await this.link.run({
       what,
@@ -77,7 +80,6 @@ export class RedisQueueStore implements QueueStore {
       keys,
       given: args,
       replicated: true,
-      tells: true,
     });
     refuseLate(response);
     return decodePushResults(String(response), batches);
@@ -126,7 +128,7 @@ export class RedisQueueStore implements QueueStore {
       String(visibilityMs),
     ]);
     const call = { what: 'renew visibility timeouts', script: renewScript, given: args };
-    const response = await this.link.run({ ...call, keys: queues.flatMap((queue) => this.keysOf(queue)) });
+    const response = await this.link.run({ ...call, keys: queues.flatMap((queue) => this.keys.of(queue)) });
     return Array.from(String(response), (digit) => (digit === '1' ? 'renewed' : 'gone'));
   }
 
@@ -217,7 +219,7 @@ export class RedisQueueStore implements QueueStore {
     args: readonly string[],
     replicated = false,
   ): Promise<unknown> {
-    return this.link.run({ what, script, keys: this.keysOf(queue), given: args, replicated });
+    return this.link.run({ what, script, keys: this.keys.of(queue), given: args, replicated });
   }
 
   /**
