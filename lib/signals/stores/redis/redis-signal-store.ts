@@ -23,7 +23,6 @@ interface ScriptCall {
   readonly what: string;
   readonly script: string;
   readonly args: readonly string[];
-  readonly notifies?: boolean;
 }
 
 /** All keys share one cluster slot, because a script matches signals against patterns. */
@@ -78,7 +77,6 @@ export class RedisSignalStore implements SignalStore {
       what: 'send a signal',
       script: scripts.publish,
       args,
-      notifies: true,
     })) as string[];
   }
 
@@ -94,9 +92,9 @@ export class RedisSignalStore implements SignalStore {
     this.address.close();
   }
 
-  private run({ what, script, args, notifies = false }: ScriptCall): Promise<unknown> {
+  private run({ what, script, args }: ScriptCall): Promise<unknown> {
     this.ranAtMs = this.clock.now();
-    return this.link.run({ what, script, keys: this.keys, given: args, tells: notifies });
+    return this.link.run({ what, script, keys: this.keys, given: args });
   }
 }
 
