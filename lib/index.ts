@@ -85,6 +85,8 @@ export { BackendError, type Certainty } from './spi/backend-error.js';
 export type {
   BackendContext,
   BackendTraits,
+  BatchEntry,
+  BatchResult,
   Busy,
   Claim,
   Grant,

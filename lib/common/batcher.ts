@@ -14,6 +14,8 @@ export interface BatcherOptions<T, R> {
   batchSize?(pending: Iterable<T>): number;
   /** The maximum number of requests in flight. Default 1, which preserves order. */
   readonly concurrency?: number;
+  /** Sends at the end of the current tick instead of synchronously, so that its items share a request. */
+  readonly deferred?: boolean;
   /** Called when the last request has ended and nothing is pending. */
   onIdle?(): void;
 }
@@ -33,17 +35,18 @@ export class Batcher<T, R> {
   private entries: (Entry<T, R> | undefined)[] = [];
   private head = 0;
   private inFlight = 0;
+  private isScheduled = false;
 
   constructor(private readonly options: BatcherOptions<T, R>) {}
 
   get isIdle(): boolean {
-    return this.inFlight === 0;
+    return this.inFlight === 0 && !this.isScheduled;
   }
 
   add(item: T): Promise<R> {
     return new Promise((resolve, reject) => {
       this.entries.push({ item, resolve, reject });
-      this.dispatch();
+      this.schedule();
     });
   }
 
@@ -52,7 +55,7 @@ export class Batcher<T, R> {
     return new Promise((resolve, reject) => {
       if (this.head > 0) this.entries[--this.head] = { item, resolve, reject };
       else this.entries.unshift({ item, resolve, reject });
-      this.dispatch();
+      this.schedule();
     });
   }
 
@@ -64,6 +67,17 @@ export class Batcher<T, R> {
       return entry && !error;
     });
     this.head = 0;
+  }
+
+  private schedule(): void {
+    if (!this.options.deferred) return this.dispatch();
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    nextTick(() => {
+      this.isScheduled = false;
+      this.dispatch();
+      if (this.isIdle) this.options.onIdle?.();
+    });
   }
 
   private dispatch(): void {

@@ -4,6 +4,7 @@ import { BackendError } from '../spi/backend-error.js';
 import type { Clock, Timer } from '../common/clock.js';
 import { LinkedList, type Link } from '../common/linked-list.js';
 import { TIMEOUT_DEFERRAL_MS, type Failure, type Outcome } from './outcome.js';
+import type { GroupCommit } from './group-commit.js';
 
 /** Congestion is reported at this queue length and at each doubling. */
 const CONGESTION_THRESHOLD = 1_000;
@@ -20,6 +21,12 @@ export interface QueuedRequest {
   readonly deadlineMs?: number;
   /** Called once the deadline has passed. */
   expireIfDue?(): void;
+  /** Whether it can be a batch entry at this moment. */
+  readonly isBatchable?: boolean;
+  /** Replaces `dispatch` and adds one entry to the batch. The batch owns the slot, so `leave` must not be called. */
+  dispatchInBatch?(batch: GroupCommit, nowMs: number): void;
+  /** True if a batch has skipped it, so that it has already waited in the queue once. */
+  readonly wasSkipped?: boolean;
 }
 
 /** The progress of a request in the local request queue. */
@@ -48,14 +55,21 @@ export class QueueTicket extends AsyncResource implements Link<QueueTicket> {
 /**
  * Bounds the requests in flight to one server and queues the rest locally, where they can still be cancelled or
  * overtaken. Requests that free server state have priority over new claims. Renewals and heartbeats bypass the limiter.
+ *
+ * While the demand exceeds the capacity, consecutive batchable requests share a slot, if the backend supports that.
  */
 export class RequestLimiter {
+  groupCommit: GroupCommit | undefined;
   private inFlight = 0;
+  /** The last request had an unknown outcome. */
+  private isUnresponsive = false;
   private begun = 0;
   private lastSuccessAtMs = -Infinity;
   private denial: Failure | undefined;
   private readonly priorityQueue = new LinkedList<QueueTicket>();
+  private readonly skippedQueue = new LinkedList<QueueTicket>();
   private readonly normalQueue = new LinkedList<QueueTicket>();
+  private readonly queues = [this.priorityQueue, this.skippedQueue, this.normalQueue];
   private timer: Timer | undefined;
   private timerAtMs = Infinity;
   private threshold = CONGESTION_THRESHOLD;
@@ -73,7 +87,7 @@ export class RequestLimiter {
   ) {}
 
   get waiting(): number {
-    return this.priorityQueue.size + this.normalQueue.size;
+    return this.priorityQueue.size + this.skippedQueue.size + this.normalQueue.size;
   }
 
   /**
@@ -83,13 +97,15 @@ export class RequestLimiter {
    * @returns the ticket, if the request was queued
    */
   enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
-    if (this.inFlight < this.capacity) {
-      this.inFlight++;
-      request.dispatch(nowMs);
+    const batch = this.batchFor(request);
+    const wouldOvertake = batch && (hasPriority ? this.priorityQueue.size : this.waiting) > 0;
+    if (!wouldOvertake && this.hasRoom(batch, this.capacity)) {
+      this.dispatch(request, batch, nowMs);
       return undefined;
     }
-    const queue = hasPriority ? this.priorityQueue : this.normalQueue;
-    const ticket = new QueueTicket(request, queue, nowMs, this.begun, this.normalQueue.size);
+    const claims = request.wasSkipped ? this.skippedQueue : this.normalQueue;
+    const queue = hasPriority ? this.priorityQueue : claims;
+    const ticket = new QueueTicket(request, queue, nowMs, this.begun, claims.size);
     queue.add(ticket);
     this.wakeBy(Math.min(nowMs + this.limitMs, request.deadlineMs ?? Infinity), nowMs);
     if (this.waiting >= this.threshold) {
@@ -99,14 +115,15 @@ export class RequestLimiter {
     return ticket;
   }
 
-  /** Frees the slot of a completed request. */
-  leave(outcome: Outcome<unknown>): void {
+  /** Frees the slot of a completed request, or without an outcome, of one that was not sent after all. */
+  leave(outcome: Outcome<unknown> | undefined): void {
     this.inFlight--;
+    if (outcome) this.isUnresponsive = !outcome.ok && outcome.certainty === 'unknown';
     if (this.waiting === 0) return;
+    const { isUnresponsive } = this;
     const nowMs = this.clock.now();
-    if (outcome.ok) this.lastSuccessAtMs = nowMs;
-    const isUnresponsive = !outcome.ok && outcome.certainty === 'unknown';
-    this.denial = outcome.ok || isUnresponsive ? undefined : outcome;
+    if (outcome?.ok) this.lastSuccessAtMs = nowMs;
+    if (outcome) this.denial = outcome.ok || isUnresponsive ? undefined : outcome;
     // An unresponsive server gets one request at a time, because each may leave state to clean up.
     this.dispatchQueued(isUnresponsive ? 1 : this.capacity, nowMs);
   }
@@ -127,14 +144,33 @@ export class RequestLimiter {
     this.reset();
   }
 
+  /** Returns undefined if the request should be sent on its own. */
+  private batchFor(request: QueuedRequest): GroupCommit | undefined {
+    const { groupCommit } = this;
+    if (!groupCommit || this.isUnresponsive) return undefined;
+    const demand = this.inFlight + groupCommit.savedSlots + this.waiting;
+    return (groupCommit.isOpen || demand > this.capacity) && request.isBatchable ? groupCommit : undefined;
+  }
+
+  private hasRoom(batch: GroupCommit | undefined, capacity: number): boolean {
+    const hasSlot = this.inFlight < capacity;
+    return batch ? batch.isOpen || (hasSlot && batch.canOpen) : hasSlot;
+  }
+
+  private dispatch(request: QueuedRequest, batch: GroupCommit | undefined, nowMs: number): void {
+    if (!batch?.isOpen) this.inFlight++;
+    if (batch) request.dispatchInBatch?.(batch, nowMs);
+    else request.dispatch(nowMs);
+  }
+
   private dispatchQueued(capacity: number, nowMs: number): void {
-    while (this.inFlight < capacity) {
-      const ticket = this.priorityQueue.first ?? this.normalQueue.first;
-      if (!ticket) break;
+    for (;;) {
+      const ticket = this.priorityQueue.first ?? this.skippedQueue.first ?? this.normalQueue.first;
+      const batch = ticket && this.batchFor(ticket.request);
+      if (!ticket || !this.hasRoom(batch, capacity)) break;
       ticket.queue.delete(ticket);
       if (ticket.queue === this.normalQueue) this.begun++;
-      this.inFlight++;
-      ticket.runInAsyncScope(() => ticket.request.dispatch(nowMs));
+      ticket.runInAsyncScope(() => this.dispatch(ticket.request, batch, nowMs));
     }
     if (this.waiting === 0) this.reset();
   }
@@ -162,9 +198,9 @@ export class RequestLimiter {
     if (nowMs - this.lastSuccessAtMs >= limitMs)
       this.rejectQueued(nowMs - limitMs, `the lock server has completed no request for ${limitMs} ms`);
     let nextMs = Infinity;
-    for (const { first } of [this.priorityQueue, this.normalQueue])
+    for (const { first } of this.queues)
       if (first) nextMs = Math.min(nextMs, Math.max(first.sinceMs, this.lastSuccessAtMs) + limitMs);
-    for (const { request } of this.normalQueue.toArray()) {
+    for (const { request } of this.skippedQueue.toArray().concat(this.normalQueue.toArray())) {
       const { deadlineMs = Infinity } = request;
       if (deadlineMs <= nowMs) request.expireIfDue?.();
       else nextMs = Math.min(nextMs, deadlineMs);
@@ -176,7 +212,7 @@ export class RequestLimiter {
   private rejectQueued(sinceMs: number, why: string): void {
     const error = new BackendError(`it was not sent, because ${why}`, 'denied');
     const failure = this.denial ?? { ok: false, certainty: 'denied', error };
-    for (const queue of [this.priorityQueue, this.normalQueue]) {
+    for (const queue of this.queues) {
       for (const ticket of queue.toArray()) {
         if (ticket.sinceMs > sinceMs) break;
         // The failure handler of an earlier request may have withdrawn it.

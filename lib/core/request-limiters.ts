@@ -3,6 +3,7 @@ import type { Clock } from '../common/clock.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { RequestLimiter } from './request-limiter.js';
 import type { CallRunner, Outcome } from './outcome.js';
+import { GroupCommit } from './group-commit.js';
 
 /** For a remote backend without the `sideBySide` trait. */
 const DEFAULT_CAPACITY = 256;
@@ -28,12 +29,13 @@ export class RequestLimiters {
   /** Returns the limiter of the key's server. */
   of(key: string): RequestLimiter {
     const server = this.backend.serverOf?.(key);
-    let limiter = this.byServer.get(server);
-    if (!limiter) {
-      const { remote, sideBySide = remote ? DEFAULT_CAPACITY : Infinity } = this.backend.traits;
-      limiter = new RequestLimiter(this.clock, sideBySide, this.calls.limitMs, this.onCongestion);
-      this.byServer.set(server, limiter);
-    }
+    const existing = this.byServer.get(server);
+    if (existing) return existing;
+    const { remote, sideBySide = remote ? DEFAULT_CAPACITY : Infinity } = this.backend.traits;
+    const limiter = new RequestLimiter(this.clock, sideBySide, this.calls.limitMs, this.onCongestion);
+    if (this.backend.batch)
+      limiter.groupCommit = new GroupCommit(this.backend, this.calls, (outcome) => limiter.leave(outcome));
+    this.byServer.set(server, limiter);
     return limiter;
   }
 

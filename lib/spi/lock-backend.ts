@@ -63,6 +63,13 @@ export interface Grant {
   readonly ticket?: unknown;
 }
 
+/** An operation in a batch: the first attempt to acquire an exclusive lock, or its release without `minHold`. */
+export type BatchEntry =
+  { readonly type: 'claim'; readonly claim: Claim } | { readonly type: 'release'; readonly grant: Grant };
+
+/** The result of a {@link BatchEntry}. `skipped` means that it had no effect and must be sent on its own. */
+export type BatchResult = Grant | 'released' | 'skipped';
+
 /** Describes the holder or predecessor that blocks a claim. */
 export interface Busy {
   /** Owner ID of one holder; absent if the key is reserved for an earlier waiter. */
@@ -303,6 +310,18 @@ export interface LockBackend {
    *   the backend may combine both operations
    */
   release(grant: Grant, lingerMs?: number, followed?: boolean): Promise<'released' | 'gone'>;
+
+  /**
+   * Applies uncontended claims and releases in one request (group commit), and returns their results in order. Called
+   * while more than `sideBySide` requests are outstanding. Default: each operation is a request of its own.
+   *
+   * An applied entry has the same effect as `claim` or `release`. Any entry may be skipped, and one that would fail,
+   * overtake a waiter or delay the others must be. Keys can repeat. After a `denied` rejection, which means that
+   * nothing was applied, the entries are sent singly; `unknown` applies to each of them.
+   *
+   * A wrapper that changes `claim` or `release` must change this method likewise, or omit it.
+   */
+  batch?(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]>;
 
   /**
    * Reserves `count` consecutive fencing tokens for handoff between callers in one process. Later grants of

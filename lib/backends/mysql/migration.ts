@@ -5,6 +5,7 @@ import { handoffProcedures } from './procedures/handoff.js';
 import { releaseProcedures } from './procedures/release.js';
 import { maintenanceProcedures } from './procedures/maintenance.js';
 import { tables } from './tables.js';
+import { batchProcedure } from './procedures/batch.js';
 
 /** Returns the idempotent statements that create the lock tables and procedures. */
 export function migrationOf(names: MysqlNames): readonly string[] {
@@ -17,9 +18,12 @@ export function migrationOf(names: MysqlNames): readonly string[] {
   ];
 }
 
-/** The tables and procedures of the other features. */
+/** The objects that locks can work without: the batch procedure, and those of the other features. */
 export function featuresOf(names: MysqlNames): readonly SchemaObject[] {
-  return featureObjects({ kind: 'mysql', nameOf: (part) => namedIn(names, part) });
+  return [
+    { name: names.batch, definition: batchProcedure(names) },
+    ...featureObjects({ kind: 'mysql', nameOf: (part) => namedIn(names, part) }),
+  ];
 }
 
 /** Formats statements for the command-line client, which needs a delimiter to find the end of a procedure. */

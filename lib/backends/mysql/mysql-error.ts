@@ -36,6 +36,8 @@ const OUTCOME_UNKNOWN: ReadonlySet<number> = new Set([
 /** A prepared statement is unknown, unsupported, over the limit, or must be prepared again. */
 const CANNOT_PREPARE: ReadonlySet<number> = new Set([1243, 1295, 1461, 1615]);
 
+/** The procedure does not exist, or the user may not execute it. */
+const CANNOT_CALL: ReadonlySet<number> = new Set([1305, 1370]);
 const TRANSACTION_OPEN = 1568;
 export const QUERY_INTERRUPTED = 1317;
 const DUPLICATE_COLUMN = 1060;
@@ -75,6 +77,10 @@ export function isConflict(reason: unknown): boolean {
 /** Whether the server or a proxy rejected a prepared statement without running it. */
 export function cannotPrepare(reason: unknown): boolean {
   return CANNOT_PREPARE.has(numberOf(reason) ?? 0);
+}
+
+export function cannotCall(reason: unknown): boolean {
+  return CANNOT_CALL.has(numberOf(reason) ?? 0);
 }
 
 /** Whether the statement was interrupted by `KILL QUERY`. */

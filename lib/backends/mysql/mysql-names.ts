@@ -39,6 +39,8 @@ export interface MysqlNames extends Names {
   /** Undefined for the connection's database. */
   readonly schema: string | undefined;
   readonly name: string;
+  /** Optional, and therefore versioned separately. */
+  readonly batch: string;
 }
 
 /** @throws LockConfigurationError if a name is invalid */
@@ -54,7 +56,7 @@ export function namesIn(schema: string | undefined, name: string): MysqlNames {
     ...TABLES.map((table) => [table, full(table)]),
     ...PROCEDURES.map((verb) => [verb, full(`${verb}_${VERSION}`)]),
   ];
-  return { ...names, ...(Object.fromEntries(all) as Names) };
+  return { ...names, batch: full('batch_v1'), ...(Object.fromEntries(all) as Names) };
 }
 
 /** Returns the qualified, quoted name of a table or routine. */

@@ -30,7 +30,7 @@ import {
   type MysqlConnection,
   type MysqlPool,
 } from './mysql-client.js';
-import { cannotPrepare, isConflict, refusalOf } from './mysql-error.js';
+import { cannotPrepare, isConflict, refusalOf, cannotCall } from './mysql-error.js';
 import { namedIn, namesIn, type MysqlNames } from './mysql-names.js';
 import { MysqlRequest, type MysqlStatement, type RequestContext } from './mysql-request.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
@@ -59,9 +59,11 @@ interface UpdateResult {
   readonly insertId: number | string;
 }
 
-type Routine = SqlRoutine | 'enter' | 'leave' | 'rejoin';
+type Routine = SqlRoutine | 'batch' | 'enter' | 'leave' | 'rejoin';
 
 const START_LIMIT_MS = 15_000;
+/** How often to check whether a migration has added the batch procedure. */
+const BATCH_RETRY_MS = 60_000;
 const CLOSE_LIMIT_MS = 1_000;
 /** Runs once per owned connection. On other connections, the procedures set the timeout themselves. */
 const SET_UP =
@@ -76,7 +78,7 @@ export class MysqlSession implements SqlSession {
   private readonly server: string;
   readonly address: string;
   /** Only on an owned pool: other connections may wait for a row lock beyond the request's timeout. */
-  private readonly fastPath: FastPath | undefined;
+  readonly fastPath: FastPath | undefined;
   /** Only on an owned pool. */
   readonly wakeups: WakeupConnection | undefined;
   private readonly core: CorePool;
@@ -87,6 +89,8 @@ export class MysqlSession implements SqlSession {
   private readonly withRetries: RetryingCall;
   /** The last released key had waiters, so the next one probably does too. */
   private expectsWaiters = false;
+  /** Set once the batch procedure has been found unavailable. */
+  private batchRetryAtMs: number | undefined;
 
   private constructor(
     private readonly pool: MysqlPool,
@@ -170,6 +174,7 @@ export class MysqlSession implements SqlSession {
     return this.withRetries(describeRequest(request), () => {
       const { verb } = request;
       if (verb === 'list' || verb === 'inspect') return this.list(verb, parametersOf(request));
+      if (verb === 'batch') return this.batch(request);
       if (verb === 'keys') return this.keys(parametersOf(request));
       if (verb === 'reserve') return this.reserve(request.claim, request.count);
       if (!this.fastPath || !isLockRequest(request)) return this.call(verb, zipArrays(parametersOf(request)));
@@ -210,6 +215,25 @@ export class MysqlSession implements SqlSession {
   private async call(verb: Routine, values: unknown[]): Promise<readonly string[]> {
     const sql = (this.calls[verb] ??= `CALL ${this.names[verb]}(${values.map(placeholderOf).join(', ')})`);
     return [procedureReply(await this.query({ sql, values })) ?? ''];
+  }
+
+  /** Applies no entry if the optional procedure is unavailable. */
+  private async batch(request: SqlRequest): Promise<readonly string[]> {
+    if (this.clock.now() < (this.batchRetryAtMs ?? -Infinity)) return [];
+    try {
+      return await this.call('batch', zipArrays(parametersOf(request)));
+    } catch (error) {
+      if (!cannotCall(error)) throw error;
+      if (this.batchRetryAtMs === undefined)
+        this.context.warn?.(
+          new BackendError(
+            `Locks on ${this.server} are not batched, which limits their throughput: ${messageOf(error)}. Run the migration, and grant EXECUTE on ${this.names.batch}.`,
+            'denied',
+          ),
+        );
+      this.batchRetryAtMs = this.clock.now() + BATCH_RETRY_MS;
+      return [];
+    }
   }
 
   /** Selects the procedure that is likely to be fastest for the request. */

@@ -7,6 +7,7 @@ import { refusalOf } from './mysql-error.js';
 import { PROCEDURES, TABLES, type MysqlNames } from './mysql-names.js';
 import type { ResolvedMysqlSettings } from './mysql-settings.js';
 import { unqualified, changeTables, pendingChanges } from './table-changes.js';
+import { batchProcedure } from './procedures/batch.js';
 
 const MIN_VERSIONS = { MariaDB: [10, 6, 0], MySQL: [8, 0, 29] } as const;
 /** How long to wait for another process that is creating the schema. */
@@ -65,7 +66,19 @@ export async function checkDatabase(
     throw error;
   });
   await checkPrivileges(connection, names);
+  if (create) await addBatchProcedure(connection, names, where);
   return where;
+}
+
+/** Tolerates a refusal: an account that could use an older schema must still start. The first batch warns of it. */
+async function addBatchProcedure(connection: Queryable, names: MysqlNames, schema: string): Promise<void> {
+  const sql = 'SELECT 1 FROM information_schema.routines WHERE routine_schema = ? AND routine_name = ?';
+  if ((await rowsOf(connection, sql, [schema, unqualified(names.batch)])).length > 0) return;
+  await createSchema(connection, [batchProcedure(names)], `${schema}.${names.name}`).catch(
+    (error: unknown) => {
+      if (refusalOf(error) === undefined) throw error;
+    },
+  );
 }
 
 /** Uses SHOW, which does not fail on servers without these variables. */

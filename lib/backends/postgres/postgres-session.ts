@@ -72,7 +72,7 @@ export class PostgresSession implements SqlSession {
   private readonly withRetries: RetryingCall;
   private readonly rows: RowVersionMonitor;
   /** Only if every connection has a row lock timeout. */
-  private fastPath: FastPath | undefined;
+  fastPath: FastPath | undefined;
   private subscription: PostgresSubscription | undefined;
 
   private constructor(
@@ -160,12 +160,22 @@ export class PostgresSession implements SqlSession {
   }
 
   execute(request: SqlRequest): Promise<readonly string[]> {
+    if (request.verb === 'batch') return this.batch(request);
     const call = (): Promise<readonly string[]> =>
       this.send(this.statements[request.verb], parametersOf(request));
     if (!isLockRequest(request)) return this.withRetries(describeRequest(request), call);
     const write = (): Promise<readonly string[]> => this.fastPath?.execute(request, call) ?? call();
     const sample = this.rows.beforeWrite(request.claim.key);
     return this.withRetries(describeRequest(request), sample ? () => sample.then(write) : write);
+  }
+
+  private async batch(request: Extract<SqlRequest, { verb: 'batch' }>): Promise<readonly string[]> {
+    const { name, text } = this.statements.batch;
+    // Without our planner settings, a plan cached while the table was small would keep scanning all of it.
+    const statement = { name: this.fastPath ? name : '', text };
+    const values = [...parametersOf(request), this.channel];
+    await this.rows.beforeWrite(request.rows[Math.floor(Math.random() * request.rows.length)]?.key ?? '');
+    return this.withRetries(describeRequest(request), () => this.send(statement, values));
   }
 
   async health(limitMs: number): Promise<readonly NodeHealth[]> {

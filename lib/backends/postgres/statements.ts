@@ -7,6 +7,7 @@ import { anchor, latest } from '../../sql/postgres/latest.js';
 import type { SqlRoutine, SqlVerb } from '../shared/sql/sql-request.js';
 import type { PostgresNames } from './postgres-names.js';
 import { fastPathSql } from './fast-path-sql.js';
+import { batchSql } from './batch-sql.js';
 
 export interface Statement {
   /** The prepared statement name, unique per text. */
@@ -44,6 +45,7 @@ export function statementsOf(names: PostgresNames, limited: boolean): Readonly<R
   return named(
     Object.fromEntries([
       ...calls,
+      ['batch', batchSql(names)],
       ['keys', keys(names)],
       ['list', list(names, 'l.key >= $1 AND l.key <= $2', 'LIMIT $3')],
       ['inspect', list(names, 'l.key = ANY ($1::text[])')],

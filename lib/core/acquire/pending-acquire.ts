@@ -6,6 +6,7 @@ import {
   type Grant,
   type LockMode,
   type Place,
+  type BatchResult,
 } from '../../spi/lock-backend.js';
 import { forgetAbort, onceAborted } from '../../common/abort.js';
 import type { QueuedRequest, RequestLimiter, QueueTicket } from '../request-limiter.js';
@@ -23,6 +24,7 @@ import {
 import type { LocalWaitQueue, LocalWaiter } from './local-wait-queue.js';
 import type { ResolvedLockOptions } from '../options.js';
 import { failureOf, type Call, type Failure, type Outcome } from '../outcome.js';
+import type { GroupCommit } from '../group-commit.js';
 import type { Waiter } from './heartbeat.js';
 import { RetryBackoff } from './retry-backoff.js';
 import type { AcquireResult } from './acquire-result.js';
@@ -50,6 +52,8 @@ export class PendingAcquire
   implements AcquireRequest, LocalWaiter, Call<Grant | Place>, QueuedRequest, Waiter
 {
   failure: Failure | undefined;
+  wasSkipped = false;
+  private wasDispatched = false;
   /** Links in the context's list of pending acquisitions. */
   before: AcquireRequest | undefined;
   after: AcquireRequest | undefined;
@@ -171,10 +175,34 @@ export class PendingAcquire
   }
 
   dispatch(nowMs: number): void {
+    this.wasDispatched = true;
+    this.wasSkipped = false;
     this.ticket = undefined;
     this.notified = false;
     this.releasedLocally = false;
     this.context.calls.run(this, nowMs, this.timeoutMs(nowMs));
+  }
+
+  get isBatchable(): boolean {
+    return !this.wasDispatched && this.mode === 'exclusive' && !this.waitQueue.isHeld;
+  }
+
+  dispatchInBatch(batch: GroupCommit, nowMs: number): void {
+    this.wasDispatched = true;
+    this.ticket = undefined;
+    const call: Call<BatchResult> = {
+      send: () => batch.add({ type: 'claim', claim: this.claim }),
+      onOutcome: (outcome) => this.onBatchOutcome(outcome),
+    };
+    this.context.calls.run(call, nowMs, this.timeoutMs(nowMs));
+  }
+
+  private onBatchOutcome(outcome: Outcome<BatchResult>): void {
+    if (!outcome.ok) return this.onResponse(outcome);
+    if (typeof outcome.value === 'object') return this.onResponse({ ok: true, value: outcome.value });
+    this.inFlight = false;
+    this.wasSkipped = true;
+    this.attempt();
   }
 
   reject(failure: Failure): void {
@@ -184,6 +212,10 @@ export class PendingAcquire
 
   onOutcome(outcome: Outcome<Grant | Place>): void {
     this.limiter.leave(outcome);
+    this.onResponse(outcome);
+  }
+
+  private onResponse(outcome: Outcome<Grant | Place>): void {
     // Callers that abort before the call timeout must not hide an unresponsive server.
     if (this.settled && !outcome.ok && outcome.certainty === 'unknown') this.recordFailure(outcome.error);
     this.handleOutcome(outcome);

@@ -1,7 +1,7 @@
 /** Releases held locks, with retries and a background cleanup as the fallback. */
 import { backoffMs } from '../../common/backoff.js';
 import { sleep } from '../../common/timeouts.js';
-import type { LockBackend } from '../../spi/lock-backend.js';
+import type { LockBackend, BatchResult } from '../../spi/lock-backend.js';
 import type { Clock } from '../../common/clock.js';
 import type { CleanupQueue } from './cleanup-queue.js';
 import { LockUnavailableError, quote } from '../../common/errors.js';
@@ -12,6 +12,7 @@ import { subjectOf, type HeldLock } from './held-lock.js';
 import type { LeaseRenewer } from './lease-renewer.js';
 import type { LocalHandoff } from './local-handoff.js';
 import { sendSafely, type Call, type CallRunner, type Failure, type Outcome } from '../outcome.js';
+import type { GroupCommit } from '../group-commit.js';
 
 const RETRY_BACKOFF = { initialMs: 20, maxMs: Infinity };
 
@@ -21,12 +22,15 @@ type ReleaseResult = boolean | Error;
 /** The part of the `Releaser` that a request needs. */
 interface ReleaseHost {
   readonly backend: LockBackend;
+  readonly clock: Clock;
   readonly calls: CallRunner;
   settleFirst(request: ReleaseRequest, outcome: Outcome<'released' | 'gone'>): void;
 }
 
 /** The first attempt to release a lock. */
 class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
+  wasBatched = false;
+
   constructor(
     readonly hold: HeldLock,
     /** When it was sent or, until then, queued. */
@@ -42,6 +46,25 @@ class ReleaseRequest implements Call<'released' | 'gone'>, QueuedRequest {
     // After sending, so that the next local claim is pipelined behind the release.
     this.hold.end();
     this.host.calls.watch(response, this, nowMs);
+  }
+
+  get isBatchable(): boolean {
+    const { grant, lingerMs, isAwaited } = this.hold;
+    return !this.wasBatched && grant.claim.mode === 'exclusive' && lingerMs === 0 && !isAwaited;
+  }
+
+  dispatchInBatch(batch: GroupCommit, nowMs: number): void {
+    this.startMs = nowMs;
+    this.wasBatched = true;
+    const response = batch.add({ type: 'release', grant: this.hold.grant });
+    this.hold.end();
+    this.host.calls.watch(response, { onOutcome: (outcome) => this.onBatchOutcome(outcome) }, nowMs);
+  }
+
+  private onBatchOutcome(outcome: Outcome<BatchResult>): void {
+    if (!outcome.ok) this.host.settleFirst(this, outcome);
+    else if (outcome.value === 'released') this.host.settleFirst(this, { ok: true, value: 'released' });
+    else this.limiter.enter(this, true, this.host.clock.now());
   }
 
   send(): Promise<'released' | 'gone'> {
@@ -73,7 +96,7 @@ export class Releaser implements ReleaseHost {
 
   constructor(
     readonly backend: LockBackend,
-    private readonly clock: Clock,
+    readonly clock: Clock,
     readonly calls: CallRunner,
     private readonly limiters: RequestLimiters,
     private readonly renewer: LeaseRenewer,
@@ -224,7 +247,10 @@ export class Releaser implements ReleaseHost {
   }
 
   /** Retries an unconfirmed release until the call timeout. */
-  private async retry({ hold, startMs }: ReleaseRequest, firstFailure: Failure): Promise<ReleaseResult> {
+  private async retry(
+    { hold, startMs, wasBatched }: ReleaseRequest,
+    firstFailure: Failure,
+  ): Promise<ReleaseResult> {
     const giveUpAtMs = startMs + this.calls.limitMs;
     let failure = firstFailure;
     let sentAtMs = startMs;
@@ -238,11 +264,21 @@ export class Releaser implements ReleaseHost {
       await sleep(this.clock, delayMs);
       sentAtMs = this.clock.now();
       const leftMs = Math.max(1, giveUpAtMs - sentAtMs);
-      const outcome = await this.calls.outcome(() => this.backend.release(hold.grant, hold.lingerMs), leftMs);
+      const outcome = await this.calls.outcome(() => this.resend(hold, wasBatched), leftMs);
       // 'gone' after an unknown outcome within the lease means that the earlier attempt released it.
       if (outcome.ok) return outcome.value === 'released' || mayHaveReleased;
       failure = outcome;
     }
+  }
+
+  /** The entries of a batch fail together. Their retries are throttled, or they would delay renewals. */
+  private resend(hold: HeldLock, wasBatched: boolean): Promise<'released' | 'gone'> {
+    const send = (): Promise<'released' | 'gone'> => this.backend.release(hold.grant, hold.lingerMs);
+    if (!wasBatched) return send();
+    return this.limiters.outcome(hold.grant.claim.key, send).then((outcome) => {
+      if (!outcome.ok) throw outcome.error;
+      return outcome.value;
+    });
   }
 
   private scheduleRelease(hold: HeldLock, cause: Error): Error {

@@ -47,6 +47,11 @@ END`;
  */
 export function transaction(name: string, step: string, parameters: readonly string[]): string {
   const values = parameters.map((parameter) => parameter.split(' ')[0]);
+  return transactionAround(name, parameters, `CALL ${step}(${[...values, 'v_reply'].join(', ')})`);
+}
+
+/** Like {@link transaction}, for a statement that sets `v_reply`. */
+export function transactionAround(name: string, parameters: readonly string[], statement: string): string {
   return procedure(
     name,
     parameters,
@@ -62,7 +67,7 @@ export function transaction(name: string, step: string, parameters: readonly str
   END;
   SET SESSION innodb_lock_wait_timeout = LEAST(v_limit, 1), SESSION group_concat_max_len = CAST(GREATEST(v_longest, 65536) AS UNSIGNED);
   ${BEGIN};
-  CALL ${step}(${[...values, 'v_reply'].join(', ')});
+  ${statement};
   ${COMMIT};
   SET SESSION innodb_lock_wait_timeout = v_limit, SESSION group_concat_max_len = v_longest;
   SELECT v_reply AS reply;`,

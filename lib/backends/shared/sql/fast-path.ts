@@ -26,9 +26,7 @@ interface KeyHistory {
   /** When the fast path applies again; Infinity while the key is known to be contended. */
   eligibleAtMs: number;
   usedAtMs: number;
-  /** Whether the last local grant was exclusive. */
-  isExclusive: boolean;
-  /** The last exclusive owner that queued. A direct handoff may grant it the lock without another request. */
+  /** The last exclusive owner that queued. */
   waiter: string | undefined;
 }
 
@@ -51,9 +49,7 @@ export class FastPath {
     if (this.isEligible(request)) {
       const fence = await this.settings.send(request, updateParameters(request));
       if (fence !== undefined) {
-        const history = this.historyOf(claim.key);
-        history.usedAtMs = this.clock.now();
-        history.isExclusive = true;
+        this.historyOf(claim.key).usedAtMs = this.clock.now();
         return [verb === 'release' ? '1' : `${verb === 'pass' ? '1 ' : ''}g ${fence}`];
       }
       this.markContended(claim.key);
@@ -68,19 +64,24 @@ export class FastPath {
     return this.keys.get(key)?.waiter === owner;
   }
 
+  isContended(key: string): boolean {
+    const history = this.keys.get(key);
+    return history !== undefined && this.clock.now() < history.eligibleAtMs;
+  }
+
   markContended(key: string): void {
     this.historyOf(key).eligibleAtMs = Infinity;
   }
 
-  /** False for an unknown key, whose row the routine may have to create. */
+  /** A claim of an unknown key needs the routine, which can create its row. */
   isEligible(request: LockRequest): boolean {
     const { verb, claim } = request;
     const { allowsTry, releasesContended, maxHoldMs } = this.settings;
+    if (claim.mode !== 'exclusive' || (verb === 'release' && request.lingerMs > 0)) return false;
+    if (verb === 'release' && releasesContended) return true;
     const history = this.keys.get(claim.key);
-    if (!history || (verb === 'release' ? request.lingerMs !== 0 : claim.mode !== 'exclusive')) return false;
-    if (verb === 'release' && releasesContended) return history.isExclusive || history.waiter === claim.owner;
     const nowMs = this.clock.now();
-    if (nowMs < history.eligibleAtMs) return false;
+    if (!history || nowMs < history.eligibleAtMs) return false;
     return verb === 'claim' ? claim.queue || allowsTry : nowMs - history.usedAtMs <= maxHoldMs;
   }
 
@@ -88,8 +89,7 @@ export class FastPath {
     const history = this.historyOf(key);
     const isExclusive = mode === 'exclusive';
     history.usedAtMs = this.clock.now();
-    if (isGranted) history.isExclusive = isExclusive;
-    else if (isExclusive && queue) history.waiter = owner;
+    if (!isGranted && isExclusive && queue) history.waiter = owner;
     if (!isExclusive || !isGranted) history.eligibleAtMs = Infinity;
     else if (history.eligibleAtMs === Infinity) history.eligibleAtMs = history.usedAtMs + CONTENDED_MS;
   }
@@ -97,7 +97,7 @@ export class FastPath {
   private historyOf(key: string): KeyHistory {
     let history = this.keys.get(key);
     if (!history) {
-      history = { eligibleAtMs: 0, usedAtMs: 0, isExclusive: false, waiter: undefined };
+      history = { eligibleAtMs: 0, usedAtMs: 0, waiter: undefined };
       if (this.keys.size >= MAX_KEYS) this.keys.clear();
       this.keys.set(key, history);
     }

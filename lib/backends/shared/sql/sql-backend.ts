@@ -15,14 +15,16 @@ import type {
   NodeHealth,
   Place,
   RenewOutcome,
+  BatchEntry,
+  BatchResult,
 } from '../../../spi/lock-backend.js';
 import { QueueEntry } from '../queue-entry.js';
 import { Poller } from './poller.js';
 import { SchemaRecovery } from './schema-recovery.js';
-import { keyOf, readClaim, readKeyEntry, readSnapshot } from './sql-reply.js';
+import { keyOf, readClaim, readKeyEntry, readSnapshot, readBatch } from './sql-reply.js';
 import type { OpenSqlSession, SqlSession } from './sql-session.js';
 import { Sweeper } from './sweeper.js';
-import type { ClaimTerms, SqlRequest } from './sql-request.js';
+import type { ClaimTerms, SqlRequest, BatchRow } from './sql-request.js';
 
 /** The maximum number of leases or queue entries refreshed per statement. */
 const BATCH = 1_000;
@@ -130,6 +132,38 @@ export class SqlBackend implements LockBackend {
     return followed && claim.mode === 'exclusive' && lingerMs === 0
       ? this.releases.defer(claim, send)
       : send();
+  }
+
+  async batch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    const sentAtMs = this.opened.clock.now();
+    const rows = this.batchRowsOf(entries);
+    const { lockDelayMs } = this.traits;
+    const [reply = ''] = rows.length > 0 ? await this.execute({ verb: 'batch', rows, lockDelayMs }) : [];
+    const fences = readBatch(reply);
+    return entries.map((entry) => {
+      const claim = claimOf(entry);
+      const fence = fences.get(claim.key);
+      if (fence === undefined) return 'skipped';
+      // Only the first entry of a key was sent.
+      fences.delete(claim.key);
+      if (entry.type === 'release') return 'released';
+      this.sweeper?.granted(claim.key);
+      return { claim, fence: BigInt(fence), sentAtMs };
+    });
+  }
+
+  /** Selects each key's first entry unless the key is known to be contended, in the order in which rows are locked. */
+  private batchRowsOf(entries: readonly BatchEntry[]): BatchRow[] {
+    const rows = new Map<string, BatchRow>();
+    for (const entry of entries) {
+      const { key, owner, ttlMs } = claimOf(entry);
+      if (rows.has(key)) continue;
+      rows.set(key, { key, owner, ttlMs: entry.type === 'claim' ? ttlMs : 0 });
+    }
+    const { fastPath } = this.opened;
+    return [...rows.values()]
+      .filter(({ key }) => !fastPath?.isContended(key))
+      .sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
   async reserve({ claim }: Grant, count: number): Promise<bigint | undefined> {
@@ -311,6 +345,10 @@ export class SqlBackend implements LockBackend {
       'denied',
     );
   }
+}
+
+function claimOf(entry: BatchEntry): Claim {
+  return entry.type === 'claim' ? entry.claim : entry.grant.claim;
 }
 
 function* batchesOf<T>(all: readonly T[]): Generator<readonly T[]> {

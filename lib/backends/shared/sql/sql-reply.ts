@@ -32,6 +32,11 @@ export function readClaim(reply: string): ClaimReply {
   return { busy: holder ? { holder, ...when } : when, aliveUntil: Number(aliveUntil) };
 }
 
+/** Parses the `KEY=FENCE` pairs of the entries that a batch has applied. */
+export function readBatch(reply: string): Map<string, string> {
+  return new Map(reply.split(' ').map((pair) => pair.split('=') as [key: string, fence: string]));
+}
+
 /** One row of a listing, as JSON. */
 interface ListedLock {
   readonly key: string;

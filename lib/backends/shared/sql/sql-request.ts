@@ -15,9 +15,18 @@ export type LockRequest =
   | ({ readonly verb: 'pass'; readonly from: string } & ClaimTerms)
   | { readonly verb: 'release'; readonly claim: Claim; readonly lingerMs: number };
 
+/** An entry of a `batch` request, whose keys are distinct and sorted. */
+export interface BatchRow {
+  readonly key: string;
+  readonly owner: string;
+  /** 0 for a release. */
+  readonly ttlMs: number;
+}
+
 /** One atomic operation. Most verbs are the names of stored routines: `stay` is a heartbeat and `turn` a poll. */
 export type SqlRequest =
   | LockRequest
+  | { readonly verb: 'batch'; readonly rows: readonly BatchRow[]; readonly lockDelayMs: number }
   | { readonly verb: 'abandon'; readonly claim: Claim; readonly tombstoneMs: number }
   | { readonly verb: 'reserve'; readonly claim: Claim; readonly count: number }
   | { readonly verb: 'renew' | 'turn'; readonly claims: readonly Claim[] }
@@ -28,10 +37,13 @@ export type SqlRequest =
   | { readonly verb: 'sweep'; readonly after: string; readonly limit: number };
 
 export type SqlVerb = SqlRequest['verb'];
-export type SqlRoutine = Exclude<SqlVerb, 'keys' | 'list' | 'inspect' | 'reserve'>;
+export type SqlRoutine = Exclude<SqlVerb, 'batch' | 'keys' | 'list' | 'inspect' | 'reserve'>;
 export type SqlValue = string | number | boolean | readonly (string | number)[];
 
+const BATCH_COLUMNS = ['key', 'owner', 'ttlMs'] as const;
+
 const LABELS: Partial<Record<SqlVerb, string>> = {
+  batch: 'acquire or release',
   claim: 'acquire',
   keys: 'list',
   pass: 'hand off',
@@ -52,6 +64,7 @@ export function describeRequest(request: SqlRequest): string {
 function subjectOf(request: SqlRequest): string {
   if ('claim' in request) return request.claim.key;
   if ('key' in request) return request.key;
+  if ('rows' in request) return `${request.rows.length} locks`;
   if ('keys' in request) return `${request.keys.length} locks`;
   if (request.verb === 'sweep') return 'unused locks';
   const [first, second] = request.claims;
@@ -67,6 +80,8 @@ export function parametersOf(request: SqlRequest): SqlValue[] {
       return [request.from, ...claimParameters(request)];
     case 'release':
       return [request.claim.key, request.claim.owner, request.lingerMs];
+    case 'batch':
+      return [...BATCH_COLUMNS.map((name) => request.rows.map((row) => row[name])), request.lockDelayMs];
     case 'abandon':
       return [request.claim.key, request.claim.owner, request.tombstoneMs];
     case 'reserve':

@@ -4,6 +4,7 @@ import type { BackendContext, NodeHealth } from '../../../spi/lock-backend.js';
 import type { SqlLink } from '../../../spi/server-link.js';
 import type { WakeupSource } from './wakeup-source.js';
 import type { SqlRequest } from './sql-request.js';
+import type { FastPath } from './fast-path.js';
 
 /** The database-specific half of an SQL backend: it owns the connections and executes requests. */
 export interface SqlSession {
@@ -21,6 +22,8 @@ export interface SqlSession {
    * @throws BackendError
    */
   execute(request: SqlRequest): Promise<readonly string[]>;
+  /** Absent if the connections do not allow it. */
+  readonly fastPath: Pick<FastPath, 'isContended'> | undefined;
   /** A substitute for notifications on databases that have none. */
   readonly wakeups?: WakeupSource | undefined;
   /** The connection that other features use. */

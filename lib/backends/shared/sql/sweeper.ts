@@ -2,7 +2,9 @@
 import type { SqlSession } from './sql-session.js';
 
 const GRANTS_PER_SWEEP = 250;
-const PAGE_SIZE = 500;
+/** Keys are scanned faster than grants can create them, including the grants made during the previous sweep. */
+const KEYS_PER_GRANT = 2;
+const MAX_PAGE_SIZE = 2_000;
 
 /**
  * Sweeps one page of keys per fixed number of grants, so it needs neither a timer nor an index on a hot column.
@@ -20,15 +22,16 @@ export class Sweeper {
 
   granted(key: string): void {
     if (++this.grants < GRANTS_PER_SWEEP || this.sweeping) return;
+    const limit = Math.min(MAX_PAGE_SIZE, this.grants * KEYS_PER_GRANT);
     this.grants = 0;
-    void this.sweep(this.after ?? randomPrefix(key));
+    void this.sweep(this.after ?? randomPrefix(key), limit);
   }
 
   /** Runs in the background. The next sweep makes up for a failed one. */
-  private async sweep(after: string): Promise<void> {
+  private async sweep(after: string, limit: number): Promise<void> {
     this.sweeping = true;
     try {
-      const [last = ''] = await this.session.execute({ verb: 'sweep', after, limit: PAGE_SIZE });
+      const [last = ''] = await this.session.execute({ verb: 'sweep', after, limit });
       this.after = last;
     } catch {
       this.after = '';

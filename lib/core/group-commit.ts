@@ -1,0 +1,86 @@
+/** Combines the acquires and releases of a busy process into `LockBackend.batch` requests. */
+import { Batcher } from '../common/batcher.js';
+import { nextTick } from '../common/native-scheduling.js';
+import { BackendError } from '../spi/backend-error.js';
+import type { BatchEntry, BatchResult, LockBackend } from '../spi/lock-backend.js';
+import type { CallRunner, Outcome } from './outcome.js';
+
+/** Bounds how long a batch holds its rows and its connection, and how many entries one failure affects. */
+const MAX_BATCH_SIZE = Number(process.env['BS'] ?? 64);
+/** Enough to overlap client, network and server time. Other connections stay free for renewals. */
+const MAX_BATCHES = Number(process.env['BN'] ?? 4);
+
+/**
+ * The batches of one server. A batch is open until it is full or the current tick ends, and occupies one slot of the
+ * request limiter from its first entry on. No entry waits here: the backlog stays in the limiter, where it can time
+ * out or be cancelled.
+ */
+export class GroupCommit {
+  private batches = 0;
+  private entries = 0;
+  private unsent = 0;
+  private readonly batcher = new Batcher<BatchEntry, BatchResult>({
+    send: (entries) => this.send(entries),
+    batchSize: () => MAX_BATCH_SIZE,
+    concurrency: Infinity,
+    deferred: true,
+  });
+
+  /** @param onBatchEnd frees a batch's slot; has no outcome if nothing was sent */
+  constructor(
+    private readonly backend: LockBackend,
+    private readonly calls: CallRunner,
+    private readonly onBatchEnd: (outcome: Outcome<unknown> | undefined) => void,
+  ) {}
+
+  /** Whether the next entry joins a batch that already has a slot. */
+  get isOpen(): boolean {
+    return this.unsent % MAX_BATCH_SIZE > 0;
+  }
+
+  get canOpen(): boolean {
+    return this.batches < MAX_BATCHES;
+  }
+
+  /** How many more slots the current entries would occupy as single requests. */
+  get savedSlots(): number {
+    return this.entries - this.batches;
+  }
+
+  /** Rejects only if the entry's outcome is unknown. */
+  add(entry: BatchEntry): Promise<BatchResult> {
+    if (!this.isOpen) this.batches++;
+    this.entries++;
+    this.unsent++;
+    return this.batcher.add(entry);
+  }
+
+  private async send(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    this.unsent -= entries.length;
+    // A sole entry is better off as a single request, which also handles contention.
+    const outcome = await (entries.length > 1 ? this.calls.outcome(() => this.execute(entries)) : undefined);
+    // After the callers' continuations, so that skipped entries keep their position and new ones share a batch.
+    nextTick(() => {
+      this.batches--;
+      this.entries -= entries.length;
+      this.onBatchEnd(outcome);
+    });
+    if (outcome?.ok) return outcome.value;
+    if (outcome?.certainty === 'unknown') throw outcome.error;
+    // Sending the entries of a denied batch singly confines the error to those that cause it.
+    return entries.map(() => 'skipped');
+  }
+
+  private async execute(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    const results = await this.backend.batch?.(entries);
+    if (results?.length === entries.length && entries.every((entry, index) => matches(entry, results[index])))
+      return results;
+    throw new BackendError('the lock backend did not return one result per batch entry, in order', 'unknown');
+  }
+}
+
+function matches(entry: BatchEntry, result: BatchResult | undefined): boolean {
+  if (result === 'skipped') return true;
+  if (entry.type === 'release') return result === 'released';
+  return typeof result === 'object' && result.claim.owner === entry.claim.owner;
+}
