@@ -17,6 +17,14 @@ function doubler(options: Partial<BatcherOptions<number, number>> = {}) {
 }
 
 describe('Batcher', () => {
+  it('combines all items of a tick if deferred', async () => {
+    const { batcher, batches, addAll } = doubler({ deferred: true });
+    const results = addAll([1, 2, 3]);
+    expect([batches, batcher.isIdle]).toEqual([[], false]);
+    expect(await results).toEqual([2, 4, 6]);
+    expect(batches).toEqual([[1, 2, 3]]);
+  });
+
   it.each([
     [1, [[1], [2, 3, 4]]],
     [2, [[1], [2], [3, 4]]],

@@ -68,6 +68,19 @@ export function describeSharedLocks(release: string, server: SharedServer): void
       expect(fenceRegressions(beliefs)).toEqual([]);
     });
 
+    if (kind === 'postgres' || kind === 'mysql')
+      it('batched and single requests exclude each other', async () => {
+        // More keys than connections, so that the current version batches.
+        const keys = Array.from({ length: 60 }, (_, n) => `burst:${n}`);
+        const compete = (key: string) =>
+          Promise.all([one, other].map((each) => each.do('compete', key, each.version, 1, 3)));
+        for (const both of await Promise.all(keys.map(compete))) {
+          expect(both.flat()).toHaveLength(6);
+          expect(overlapsOf(both.flat())).toEqual([]);
+          expect(fallenFences(both.flat())).toEqual([]);
+        }
+      });
+
     it('a release wakes a waiter of the other version', async () => {
       for (const [holder, waiter] of ways()) {
         const tookMs: number[] = [];

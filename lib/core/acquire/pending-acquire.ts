@@ -53,7 +53,8 @@ export class PendingAcquire
 {
   failure: Failure | undefined;
   wasSkipped = false;
-  private wasDispatched = false;
+  /** Set after the first attempt, and behind a local waiter, where a batch would probably skip the claim. */
+  private sendsSingly = false;
   /** Links in the context's list of pending acquisitions. */
   before: AcquireRequest | undefined;
   after: AcquireRequest | undefined;
@@ -175,7 +176,7 @@ export class PendingAcquire
   }
 
   dispatch(nowMs: number): void {
-    this.wasDispatched = true;
+    this.sendsSingly = true;
     this.wasSkipped = false;
     this.ticket = undefined;
     this.notified = false;
@@ -184,11 +185,11 @@ export class PendingAcquire
   }
 
   get isBatchable(): boolean {
-    return !this.wasDispatched && this.mode === 'exclusive' && !this.waitQueue.isHeld;
+    return !this.sendsSingly && this.mode === 'exclusive' && !this.waitQueue.isHeld;
   }
 
   dispatchInBatch(batch: GroupCommit, nowMs: number): void {
-    this.wasDispatched = true;
+    this.sendsSingly = true;
     this.ticket = undefined;
     const call: Call<BatchResult> = {
       send: () => batch.add({ type: 'claim', claim: this.claim }),
@@ -237,6 +238,7 @@ export class PendingAcquire
       this.bypassing = true;
       this.attempt(this.startMs);
     } else if (!this.waitQueue.join(this)) {
+      this.sendsSingly = true;
       this.armDeadline();
     } else if (this.waitQueue.isHeld && handoffWindowMs(this.options) > 0) {
       // A local handoff may deliver the key sooner than the server.
