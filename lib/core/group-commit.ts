@@ -1,4 +1,4 @@
-/** Combines the acquires and releases of a busy process into `LockBackend.batch` requests. */
+/** Combines the acquires and releases of a busy process into `LockBackend.tryBatch` requests. */
 import { Batcher } from '../common/batcher.js';
 import { nextTick } from '../common/native-scheduling.js';
 import { BackendError } from '../spi/backend-error.js';
@@ -72,7 +72,7 @@ export class GroupCommit {
   }
 
   private async execute(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
-    const results = await this.backend.batch?.(entries);
+    const results = await this.backend.tryBatch?.(entries);
     if (results?.length === entries.length && entries.every((entry, index) => matches(entry, results[index])))
       return results;
     throw new BackendError('the lock backend did not return one result per batch entry, in order', 'unknown');

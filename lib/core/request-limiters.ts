@@ -33,7 +33,7 @@ export class RequestLimiters {
     if (existing) return existing;
     const { remote, sideBySide = remote ? DEFAULT_CAPACITY : Infinity } = this.backend.traits;
     const limiter = new RequestLimiter(this.clock, sideBySide, this.calls.limitMs, this.onCongestion);
-    if (this.backend.batch)
+    if (this.backend.tryBatch)
       limiter.groupCommit = new GroupCommit(this.backend, this.calls, (outcome) => limiter.leave(outcome));
     this.byServer.set(server, limiter);
     return limiter;

@@ -321,7 +321,7 @@ export interface LockBackend {
    *
    * A wrapper that changes `claim` or `release` must change this method likewise, or omit it.
    */
-  batch?(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]>;
+  tryBatch?(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]>;
 
   /**
    * Reserves `count` consecutive fencing tokens for handoff between callers in one process. Later grants of

@@ -77,7 +77,7 @@ export function describeSharedLocks(release: string, server: SharedServer): void
         for (const both of await Promise.all(keys.map(compete))) {
           expect(both.flat()).toHaveLength(6);
           expect(overlapsOf(both.flat())).toEqual([]);
-          expect(fallenFences(both.flat())).toEqual([]);
+          expect(fenceRegressions(both.flat())).toEqual([]);
         }
       });
 

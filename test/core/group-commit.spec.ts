@@ -34,7 +34,7 @@ async function setUp(sideBySide: number, respond: Respond = (apply) => apply()) 
       traits: { ...inner.traits, sideBySide },
       claim: (claim) => request(() => inner.claim(claim)),
       release: (...given) => request(() => inner.release(...given)),
-      batch: (entries) =>
+      tryBatch: (entries) =>
         request(() => server.respond(() => Promise.all(entries.map(apply)), entries), entries.length),
     } satisfies Partial<LockBackend>);
   }

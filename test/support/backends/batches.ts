@@ -1,4 +1,4 @@
-/** Helpers for tests of `LockBackend.batch`. */
+/** Helpers for tests of `LockBackend.tryBatch`. */
 import type { BatchEntry, BatchResult, Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 
 export function times<T>(length: number, create: (index: number) => T): T[] {
@@ -10,7 +10,7 @@ export function batch(
   backend: LockBackend,
   items: readonly (Claim | Grant)[],
 ): Promise<readonly BatchResult[]> {
-  return backend.batch!(
+  return backend.tryBatch!(
     items.map((item): BatchEntry =>
       'fence' in item ? { type: 'release', grant: item } : { type: 'claim', claim: item },
     ),
@@ -31,8 +31,8 @@ export async function grantedInBatch(backend: LockBackend, claim: Claim): Promis
 /** Counts a backend's batches from now on. */
 export function countBatches(backend: LockBackend): { sent: number; applied: number; failed: number } {
   const counts = { sent: 0, applied: 0, failed: 0 };
-  const send = backend.batch!.bind(backend);
-  backend.batch = async (entries) => {
+  const send = backend.tryBatch!.bind(backend);
+  backend.tryBatch = async (entries) => {
     counts.sent++;
     try {
       const results = await send(entries);

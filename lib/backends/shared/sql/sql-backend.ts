@@ -134,7 +134,7 @@ export class SqlBackend implements LockBackend {
       : send();
   }
 
-  async batch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+  async tryBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
     const sentAtMs = this.opened.clock.now();
     const rows = this.batchRowsOf(entries);
     const { lockDelayMs } = this.traits;
