@@ -23,6 +23,7 @@ async function setUp(sideBySide: number, respond: Respond = (apply) => apply()) 
     server.inFlight--;
     return execute();
   }
+  let tryBatch: LockBackend['tryBatch'];
   function between(inner: LockBackend): LockBackend {
     async function apply(entry: BatchEntry): Promise<BatchResult> {
       if (entry.type === 'release')
@@ -30,15 +31,17 @@ async function setUp(sideBySide: number, respond: Respond = (apply) => apply()) 
       const response = await inner.claim({ ...entry.claim, queue: false }).catch(() => undefined);
       return response && isGrant(response) ? response : 'skipped';
     }
+    tryBatch = (entries) =>
+      request(() => server.respond(() => Promise.all(entries.map(apply)), entries), entries.length);
     return changed(inner, {
       traits: { ...inner.traits, sideBySide },
       claim: (claim) => request(() => inner.claim(claim)),
       release: (...given) => request(() => inner.release(...given)),
-      tryBatch: (entries) =>
-        request(() => server.respond(() => Promise.all(entries.map(apply)), entries), entries.length),
     } satisfies Partial<LockBackend>);
   }
-  const { locks } = rig.replica({ between });
+  const { locks, backend } = rig.replica({ between });
+  // The rig's `faulty` wrapper does not forward it.
+  Object.assign(backend, { tryBatch });
   await locks.start();
   const acquire = (count: number, options = {}) =>
     times(count, (n) => rig.watch(locks.acquire(`k${n}`, options)));
@@ -100,6 +103,7 @@ describe('group commit', () => {
     const { rig, locks, heldCount } = await setUp(1);
     await rig.within(1_000, Promise.all(times(10, (n) => locks.using(`k${n}`, { minHold: '5s' }, () => n))));
     expect(await heldCount(10)).toBe(10);
+    await rig.clock.advance(5_000);
   });
 
   it('times skipped entries out at their deadline', async () => {

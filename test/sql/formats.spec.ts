@@ -5,6 +5,7 @@ import { mysqlNames } from '../../lib/backends/mysql/mysql-names.js';
 import * as postgresSchema from '../../lib/backends/postgres/migration.js';
 import { postgresNames } from '../../lib/backends/postgres/postgres-names.js';
 import { queueDefinitions } from '../../lib/sql/schema/queues/definitions.js';
+import { batchProcedure } from '../../lib/backends/mysql/procedures/batch.js';
 
 const postgres = (): string => `${postgresSchema.migrationOf(postgresNames())}\n`;
 const mysql = (): string => mysqlSchema.scriptOf(mysqlSchema.migrationOf(mysqlNames()));
@@ -32,4 +33,12 @@ describe('the tables and routines of a database', () => {
     // the fingerprint.
     expect(fingerprintOf(text)).toBe(fingerprint);
   });
+});
+
+it('the MySQL batch procedure keeps its text while it keeps its version', () => {
+  const names = mysqlNames();
+  expect([names.batch, fingerprintOf(batchProcedure(names))]).toEqual([
+    '`interlock_batch_v1`',
+    'FINGERPRINT',
+  ]);
 });
