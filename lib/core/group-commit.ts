@@ -6,9 +6,9 @@ import type { BatchEntry, BatchResult, LockBackend } from '../spi/lock-backend.j
 import type { CallRunner, Outcome } from './outcome.js';
 
 /** Bounds how long a batch holds its rows and its connection, and how many entries one failure affects. */
-const MAX_BATCH_SIZE = Number(process.env['BS'] ?? 64);
+const MAX_BATCH_SIZE = 64;
 /** Enough to overlap client, network and server time. Other connections stay free for renewals. */
-const MAX_BATCHES = Number(process.env['BN'] ?? 4);
+const MAX_BATCHES = 4;
 
 /**
  * The batches of one server. A batch is open until it is full or the current tick ends, and occupies one slot of the
