@@ -51,7 +51,7 @@ async function runMany(): Promise<number> {
   const startMs = performance.now();
   let loggedAtMs = startMs;
   let shown = 0;
-  const { failures, seeds, acquired, writes, cpuMs } = await simulate({
+  const { failures, seeds, acquired, writes, batches, cpuMs } = await simulate({
     firstSeed: Number(values.first),
     seeds: Number(values.seeds),
     mutant: values.mutant,
@@ -70,5 +70,6 @@ async function runMany(): Promise<number> {
   console.log(
     `${seeds} simulations in ${seconds} s (${each} ms of one core each): ${acquired} leases, ${writes} guarded writes, ${failures.length} simulations with problems`,
   );
+  console.log(`Batches: ${JSON.stringify(batches)}`);
   return failures.length > 0 ? 1 : 0;
 }

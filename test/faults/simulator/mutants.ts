@@ -151,7 +151,27 @@ export const MUTANTS: readonly Mutant[] = [
       {
         file: 'core/request-limiter.ts',
         find: 'this.inFlight--;',
-        replace: "if (outcome.ok || outcome.certainty === 'denied') this.inFlight--;",
+        replace: "if (!outcome || outcome.ok || outcome.certainty === 'denied') this.inFlight--;",
+      },
+    ],
+  },
+  {
+    name: 'an unanswered batch counts as skipped',
+    patches: [
+      {
+        file: 'core/group-commit.ts',
+        find: "if (outcome?.certainty === 'unknown') throw outcome.error;",
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'a skipped release counts as released',
+    patches: [
+      {
+        file: 'core/lease/releaser.ts',
+        find: "else if (outcome.value === 'released')",
+        replace: 'else if (outcome.value)',
       },
     ],
   },

@@ -3,6 +3,8 @@ import {
   isGrant,
   type BackendContext,
   type BackendTraits,
+  type BatchEntry,
+  type BatchResult,
   type Claim,
   type Grant,
   type LockBackend,
@@ -14,6 +16,7 @@ import {
 import { handoffGrant } from '../../../lib/backends/shared/handoff.js';
 import type { Handoff, Heartbeat } from '../../../lib/backends/shared/notification-router.js';
 import { QueueEntry } from '../../../lib/backends/shared/queue-entry.js';
+import { sumBatchCounts } from './batches.js';
 import type { Host } from './host.js';
 import type { HandoffBackend } from './lock-server.js';
 import type { Random } from './random.js';
@@ -40,6 +43,9 @@ export interface NetworkConditions {
   /** The process pauses between reading the clock and sending. */
   readonly pausesAtSend: number;
 }
+
+/** Batches are rare among the requests, so faults hit them more often. */
+const BATCH_FAULT_FACTOR = 5;
 
 /** A bug injected into the client. */
 export type LinkFlaw = 'deadline from the reply' | 'hints only' | 'listens after the try';
@@ -105,6 +111,8 @@ interface RequestFaults {
 export class NetworkLink implements LockBackend {
   readonly traits: BackendTraits;
   stay?: NonNullable<LockBackend['stay']>;
+  tryBatch?: NonNullable<LockBackend['tryBatch']>;
+  readonly batches = sumBatchCounts([]);
   /** All messages are dropped without an error. */
   isPartitioned = false;
   /** Requests that may still arrive at the server. */
@@ -136,6 +144,7 @@ export class NetworkLink implements LockBackend {
   ) {
     this.traits = { ...inner.traits, remote: true };
     if (batchedHeartbeats && inner.stay) this.stay = (claims) => this.sendHeartbeats(claims);
+    if (inner.tryBatch) this.tryBatch = (entries) => this.sendBatch(entries);
     if (flaw === 'hints only') this.traits = { ...this.traits, pollMs: 3_600_000 };
   }
 
@@ -261,16 +270,54 @@ export class NetworkLink implements LockBackend {
   private async send(what: string, claim: Claim, step: () => Promise<Grant | Place>): Promise<Grant | Place> {
     const sentAtMs = this.client.now();
     const reallySentAtMs = this.time.nowMs;
-    if (!this.observer.wants(unprefixed(claim.key))) {
-      this.observer.reportViolation(`I8: ${what} ${nameOf(claim)} was sent for a caller that had given up`);
-    }
+    this.expectWanted(what, claim);
     const answer = await this.trackProgress(
       this.exchange(`${what} ${nameOf(claim)}`, async () => this.register(claim, await step())),
     );
     if ('answer' in answer) return this.place(claim, answer, sentAtMs);
-    this.subscriptions.delete(claim.owner);
-    this.confirm(answer, reallySentAtMs);
-    return { ...answer, sentAtMs: this.flaw === 'deadline from the reply' ? this.client.now() : sentAtMs };
+    return this.accept(answer, sentAtMs, reallySentAtMs);
+  }
+
+  private async sendBatch(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]> {
+    const sentAtMs = this.client.now();
+    const reallySentAtMs = this.time.nowMs;
+    for (const entry of entries) if (entry.type === 'claim') this.expectWanted('batched claim', entry.claim);
+    const what = `batch [${entries.map(describeEntry).join(', ')}]`;
+    const step = async (): Promise<readonly BatchResult[]> => (await this.inner.tryBatch?.(entries)) ?? [];
+    const faults = this.drawFaults(BATCH_FAULT_FACTOR);
+    this.batches.sent++;
+    if (faults.refused) this.batches.denied++;
+    else if (faults.lost || this.isPartitioned) this.batches.lost++;
+    else if (faults.delayed) this.batches.late++;
+    else if (faults.responseLost && this.random.chance(0.5)) this.duplicate(what, step);
+    else if (faults.responseLost) this.batches.responseLost++;
+    const results = await this.trackProgress(this.exchange(what, step, faults));
+    if (results.includes('skipped') && results.some((result) => result !== 'skipped'))
+      this.batches.partlySkipped++;
+    return results.map((result) =>
+      typeof result === 'string' ? result : this.accept(result, sentAtMs, reallySentAtMs),
+    );
+  }
+
+  /** Executes a batch once more, late, as a driver or proxy that resends unanswered requests would. */
+  private duplicate(what: string, step: () => Promise<unknown>): void {
+    this.batches.duplicated++;
+    const ignore = (): void => undefined;
+    this.deliver(`duplicate ${what}`, { delayed: true, responseLost: true }, step, ignore, {
+      resolve: ignore,
+      reject: ignore,
+    });
+  }
+
+  private expectWanted(what: string, claim: Claim): void {
+    if (this.observer.wants(unprefixed(claim.key))) return;
+    this.observer.reportViolation(`I8: ${what} ${nameOf(claim)} was sent for a caller that had given up`);
+  }
+
+  private accept(grant: Grant, sentAtMs: number, reallySentAtMs: number): Grant {
+    this.subscriptions.delete(grant.claim.owner);
+    this.confirm(grant, reallySentAtMs);
+    return { ...grant, sentAtMs: this.flaw === 'deadline from the reply' ? this.client.now() : sentAtMs };
   }
 
   private place(claim: Claim, { answer, aliveUntil }: QueuedResponse, sentAtMs: number): Place {
@@ -334,8 +381,7 @@ export class NetworkLink implements LockBackend {
     return answer;
   }
 
-  private exchange<T>(what: string, step: () => Promise<T>): Promise<T> {
-    const faults = this.drawFaults();
+  private exchange<T>(what: string, step: () => Promise<T>, faults = this.drawFaults()): Promise<T> {
     if (this.random.chance(this.network.pausesAtSend)) this.client.pause(this.random.between(5, 400));
     this.observer.trace?.(
       `${this.client.name} sends ${what}${show(faults)}${this.isPartitioned ? ', partitioned' : ''}`,
@@ -353,19 +399,19 @@ export class NetworkLink implements LockBackend {
   }
 
   /** Always draws all values, so that the random sequence does not depend on the results. */
-  private drawFaults(): RequestFaults {
+  private drawFaults(factor = 1): RequestFaults {
     const { network, random } = this;
     return {
-      lost: random.chance(network.lostRequests),
-      delayed: random.chance(network.strays),
-      responseLost: random.chance(network.lostReplies),
-      refused: random.chance(network.refusals),
+      lost: random.chance(factor * network.lostRequests),
+      delayed: random.chance(factor * network.strays),
+      responseLost: random.chance(factor * network.lostReplies),
+      refused: random.chance(factor * network.refusals),
     };
   }
 
   private deliver<T>(
     what: string,
-    { delayed, responseLost }: RequestFaults,
+    { delayed, responseLost }: Pick<RequestFaults, 'delayed' | 'responseLost'>,
     step: () => Promise<T>,
     settle: (done: () => void) => void,
     { resolve, reject }: { resolve: (value: T) => void; reject: (error: Error) => void },
@@ -448,6 +494,10 @@ export function unprefixed(key: string): string {
 function show(faults: RequestFaults): string {
   const marks = Object.entries(faults).filter(([, applies]) => applies === true);
   return marks.map(([mark]) => `, ${mark}`).join('');
+}
+
+function describeEntry(entry: BatchEntry): string {
+  return `${entry.type} ${nameOf(entry.type === 'claim' ? entry.claim : entry.grant.claim)}`;
 }
 
 function nameOf({ key, owner }: Claim): string {

@@ -46,6 +46,10 @@ export interface Plan {
   readonly burstKeys: readonly string[];
   /** The local handoff window; 0 disables it. */
   readonly turnsMs: number;
+  /** Whether the backend accepts batches, which form only above `sideBySide`. */
+  readonly groupCommit: boolean;
+  /** The probability that the server skips a batch entry that it could apply. */
+  readonly skippedEntries: number;
 }
 
 const NO_FAULTS: FaultCounts = {
@@ -90,14 +94,20 @@ export function planOf(seed: number): Plan {
     batchedHeartbeats: random.chance(0.5),
   } satisfies Partial<Plan>;
   // Drawn last, so that bursts do not change the other parameters.
-  const contention = random.chance(0.2)
+  const contention = random.chance(0.3)
     ? { sideBySide: random.integer(1, 8), bursts: random.integer(1, 2), burstKeys: BURST_KEYS }
     : { sideBySide: Infinity, bursts: 0, burstKeys: [] };
   // By design, local handoffs may continue briefly after an eviction.
   const hasEvictions = plan.faults.evictions + plan.faults.wipes > 0;
   const disablesHandoff = random.chance(plan.directHandoff ? 0.85 : 0.6) || hasEvictions;
   const turnsMs = disablesHandoff ? 0 : random.pick([5, 30, 100]);
-  return { ...plan, ...contention, turnsMs };
+  return {
+    ...plan,
+    ...contention,
+    turnsMs,
+    groupCommit: random.chance(0.6),
+    skippedEntries: random.pick([0, 0.1, 0.5]),
+  };
 }
 
 /** Returns the network conditions after the faults have ended. */

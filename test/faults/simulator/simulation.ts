@@ -2,6 +2,7 @@ import type { Claim, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
 import { worstOverlap, type PerceivedHold } from '../checkers/overlaps.js';
 import { fencedViolation, type FencedHold } from '../checkers/fenced-holds.js';
+import { applyEntry, sumBatchCounts, type BatchCounts } from './batches.js';
 import { Caller, type CallerObserver } from './caller.js';
 import type { LeaseRecord } from './lease-record.js';
 import { Host } from './host.js';
@@ -36,6 +37,7 @@ export interface SimulationResult {
   readonly problems: readonly string[];
   readonly acquired: number;
   readonly writes: number;
+  readonly batches: BatchCounts;
   readonly steps: number;
   readonly trace: readonly string[];
 }
@@ -95,6 +97,7 @@ export class Simulation implements CallerObserver {
       problems: this.problems,
       acquired: this.processes.reduce((sum, { records }) => sum + records.length, 0),
       writes: this.resource.accepted,
+      batches: sumBatchCounts(this.processes.map(({ link }) => link.batches)),
       steps: this.time.steps,
       trace: this.lines,
     };
@@ -571,8 +574,20 @@ export class Simulation implements CallerObserver {
       if (lingerMs > 0) this.lingers.add(grant.claim.owner);
       return inner.release(grant, lingerMs);
     };
+    const { groupCommit, skippedEntries } = this.plan;
+    const tryBatch: LockBackend['tryBatch'] = (entries) =>
+      Promise.all(
+        entries.map(async (entry) =>
+          this.random.chance(skippedEntries) ? 'skipped' : applyEntry(inner, entry),
+        ),
+      );
     const traits = { ...inner.traits, sideBySide: this.plan.sideBySide };
-    return Object.assign(Object.create(inner) as LockBackend, { traits, evict, release });
+    return Object.assign(Object.create(inner) as LockBackend, {
+      traits,
+      evict,
+      release,
+      ...(groupCommit && { tryBatch }),
+    });
   }
 }
 

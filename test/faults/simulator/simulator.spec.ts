@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { measureContention } from './contention.js';
 import { simulate, formatFailure } from './worker-pool.js';
 import { HARMLESS, MUTANTS } from './mutants.js';
+import { planOf } from './plan.js';
 import { runSeed } from './run-seed.js';
 
 /** Simulations per run: about one second of CPU. */
@@ -17,11 +18,13 @@ describe('the simulator', () => {
   it(
     '[6, 11, 12, 16, 22, 24, 26, 33, 47] finds no violation in thousands of simulations',
     async () => {
-      const { failures, seeds, acquired, writes } = await simulate({ firstSeed: 1, seeds: SEEDS });
+      const { failures, seeds, acquired, writes, batches } = await simulate({ firstSeed: 1, seeds: SEEDS });
       expect(failures.map(formatFailure)).toEqual([]);
       expect(seeds).toBe(SEEDS);
       expect(acquired).toBeGreaterThan(10 * SEEDS);
       expect(writes).toBeGreaterThan(3 * SEEDS);
+      expect(batches.sent).toBeGreaterThan(SEEDS / 4);
+      expect(Object.entries(batches).filter(([, count]) => count === 0)).toEqual([]);
     },
     LIMIT_MS,
   );
@@ -55,6 +58,17 @@ describe('the simulator', () => {
     },
     LIMIT_MS,
   );
+
+  it('is deterministic with batches', async () => {
+    const plans = Array.from({ length: 40 }, (_, seed) => planOf(seed));
+    let sent = 0;
+    for (const { seed } of plans.filter(({ groupCommit, bursts }) => groupCommit && bursts > 0)) {
+      const [one, again] = [await runSeed(seed, {}, true), await runSeed(seed, {}, true)];
+      expect(again.trace).toEqual(one.trace);
+      sent += one.batches.sent;
+    }
+    expect(sent).toBeGreaterThan(0);
+  });
 
   it('is deterministic for a seed', async () => {
     for (const seed of [3, 9, 27, 51]) {

@@ -1,6 +1,7 @@
 import { fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
+import { sumBatchCounts, type BatchCounts } from './batches.js';
 import type { SimulationResult } from './simulation.js';
 
 /** A seed whose simulation violated an invariant. */
@@ -15,6 +16,7 @@ export interface Summary {
   readonly failures: readonly Failure[];
   readonly acquired: number;
   readonly writes: number;
+  readonly batches: BatchCounts;
   /** Processor time, of all workers. */
   readonly cpuMs: number;
 }
@@ -27,25 +29,26 @@ export interface RunOptions {
   /** Stops after this many failures. Default: unlimited. */
   readonly maxFailures?: number;
   readonly workers?: number;
-  /** No batch starts after this time. */
+  /** No range starts after this time. */
   readonly forMs?: number;
   onProgress?: (summary: Summary) => void;
 }
 
 /** A range of seeds for one worker. */
-export interface Batch {
+export interface SeedRange {
   readonly firstSeed: number;
   readonly seeds: number;
 }
-export interface BatchResult {
+export interface RangeResult {
   readonly failures: readonly Failure[];
   readonly acquired: number;
   readonly writes: number;
+  readonly batches: BatchCounts;
   readonly cpuMs: number;
 }
 
-/** Small, because a run can stop only between batches. */
-const BATCH = 25;
+/** Small, because a run can stop only between ranges. */
+const RANGE_SIZE = 25;
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const WORKER = fileURLToPath(new URL('worker.ts', import.meta.url));
 
@@ -53,36 +56,38 @@ const WORKER = fileURLToPath(new URL('worker.ts', import.meta.url));
 export async function simulate(options: RunOptions): Promise<Summary> {
   const { seeds, firstSeed, workers = availableParallelism(), maxFailures = Infinity } = options;
   const endMs = performance.now() + (options.forMs ?? Infinity);
-  const batchSize = Math.min(BATCH, Math.max(1, Math.ceil(seeds / workers)));
+  const rangeSize = Math.min(RANGE_SIZE, Math.max(1, Math.ceil(seeds / workers)));
   const last = firstSeed + seeds;
   const failures: Failure[] = [];
   let [next, completed, acquired, writes, cpuMs] = [firstSeed, 0, 0, 0, 0];
-  const summary = (): Summary => ({ seeds: completed, failures, acquired, writes, cpuMs });
-  const nextBatch = (): Batch | undefined => {
+  let batches = sumBatchCounts([]);
+  const summary = (): Summary => ({ seeds: completed, failures, acquired, writes, batches, cpuMs });
+  const nextRange = (): SeedRange | undefined => {
     const isEnough = failures.length >= maxFailures || performance.now() >= endMs;
     if (next >= last || isEnough) return undefined;
-    const batch = { firstSeed: next, seeds: Math.min(batchSize, last - next) };
-    next += batch.seeds;
-    return batch;
+    const range = { firstSeed: next, seeds: Math.min(rangeSize, last - next) };
+    next += range.seeds;
+    return range;
   };
-  const gather = (batch: Batch, found: BatchResult): void => {
-    completed += batch.seeds;
+  const gather = (range: SeedRange, found: RangeResult): void => {
+    completed += range.seeds;
     acquired += found.acquired;
     writes += found.writes;
+    batches = sumBatchCounts([batches, found.batches]);
     cpuMs += found.cpuMs;
     failures.push(...found.failures);
     options.onProgress?.(summary());
   };
-  const workerCount = Math.min(workers, Math.ceil(seeds / batchSize));
-  await Promise.all(Array.from({ length: workerCount }, () => runWorker(nextBatch, gather, options.mutant)));
+  const workerCount = Math.min(workers, Math.ceil(seeds / rangeSize));
+  await Promise.all(Array.from({ length: workerCount }, () => runWorker(nextRange, gather, options.mutant)));
   failures.sort((one, other) => one.seed - other.seed);
   return summary();
 }
 
-/** One worker, from its first batch to its last. */
+/** One worker, from its first range to its last. */
 function runWorker(
-  nextBatch: () => Batch | undefined,
-  gather: (batch: Batch, found: BatchResult) => void,
+  nextRange: () => SeedRange | undefined,
+  gather: (range: SeedRange, found: RangeResult) => void,
   mutant: string | undefined,
 ): Promise<void> {
   const worker = fork(WORKER, mutant === undefined ? [] : [mutant], {
@@ -91,15 +96,15 @@ function runWorker(
     env: { ...process.env, NODE_OPTIONS: '' },
   });
   return new Promise((resolve, reject) => {
-    let batch = nextBatch();
-    const sendBatch = (): void => {
-      if (batch) worker.send(batch);
+    let range = nextRange();
+    const sendRange = (): void => {
+      if (range) worker.send(range);
       else worker.disconnect();
     };
     worker.on('message', (found) => {
-      if (batch) gather(batch, found as BatchResult);
-      batch = nextBatch();
-      sendBatch();
+      if (range) gather(range, found as RangeResult);
+      range = nextRange();
+      sendRange();
     });
     worker.on('error', reject);
     worker.on('exit', (code) => {
@@ -107,11 +112,11 @@ function runWorker(
       else
         reject(
           new Error(
-            `a worker of the simulator ended with code ${code}; its seeds began at ${batch?.firstSeed}`,
+            `a worker of the simulator ended with code ${code}; its seeds began at ${range?.firstSeed}`,
           ),
         );
     });
-    sendBatch();
+    sendRange();
   });
 }
 
