@@ -89,6 +89,16 @@ export class Actor {
     });
   }
 
+  /** Sends the commands in one write, so that the actor starts them together. */
+  inOneTick<T>(sendCommands: () => T): T {
+    this.child.stdin?.cork();
+    try {
+      return sendCommands();
+    } finally {
+      this.child.stdin?.uncork();
+    }
+  }
+
   acquire(key: string, options: AcquireOptions): Attempt {
     const id = `${key}/${++attempts}`;
     const granted = this.send({ do: 'acquire', id, key, ...options }).then((value) => value === true);

@@ -1,4 +1,5 @@
 /** The cells of the fault matrix: each fault's scenario on each backend that it applies to. */
+import { batchInterrupted } from './scenarios/batch-faults.js';
 import { bystanderPaused } from './scenarios/bystander-faults.js';
 import { backupRestored, serversWiped } from './scenarios/data-loss-faults.js';
 import {
@@ -78,6 +79,7 @@ const SCENARIOS: Readonly<Record<number, FaultScenario>> = {
   33: bystanderPaused,
   34: serversWiped,
   35: backupRestored,
+  36: batchInterrupted,
 };
 
 /** Consensus clusters have different guarantees from Redlock, so they need their own scenarios. */

@@ -70,6 +70,7 @@ export const FAULTS: readonly Fault[] = [
   fault(33, 'a bystander pauses between read and write', ALL_BUT_M, 'I1 I2 I7'),
   fault(34, 'servers wiped, with their schema and sessions', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
   fault(35, 'servers restored from a backup', ALL_BUT_M, 'I1 I3 I6 I7 I9'),
+  fault(36, 'batch interrupted: response lost, delivered late, connection killed', 'PY', 'I1 I2 I5 I6 I7 I8'),
 ];
 
 /** There is no fault 26: the soak test repeats all the others. */

@@ -247,6 +247,18 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'a late batch ignores tombstones',
+    cells: ['36P', '36Y'],
+    patches: [
+      { file: 'backends/postgres/batch-sql.ts', find: ' AND l.marked_until <= ${NOW}', replace: '' },
+      {
+        file: 'backends/mysql/procedures/batch.ts',
+        find: 'l.crowded = 0 AND IF(${ttl} > 0, l.closed_until <= v_now,',
+        replace: 'IF(${ttl} > 0, l.closed_until <= v_now, l.crowded = 0 AND',
+      },
+    ],
+  },
 ];
 
 export function patchesOf(name: string): readonly Patch[] {

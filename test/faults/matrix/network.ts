@@ -1,6 +1,12 @@
-import type { StoppedReply } from '../../support/network/fault-proxy.js';
+import type { DelayedRequest, StoppedReply } from '../../support/network/fault-proxy.js';
 
 export type Verb = 'claim' | 'renew' | 'release';
+
+/** Faults for the next batch of acquires and releases. */
+export interface BatchFaults {
+  loseReply(): StoppedReply;
+  delay(): DelayedRequest;
+}
 
 /** The network between one actor and the servers, into which faults can be injected. */
 export interface Network {
@@ -23,6 +29,8 @@ export interface Network {
   slow(by: { latencyMs: number; jitterMs: number; sliceBytes: number }): void;
   /** Executes the next such request but loses its response. */
   loseReply(verb: Verb): StoppedReply;
+  /** Absent if the backend sends no batches. */
+  readonly batches?: BatchFaults;
   /** Ends the actor's sessions, on servers that have them. */
   endSessions?(): Promise<void>;
   /** Removes all faults. */

@@ -1,6 +1,7 @@
 import {
   isGrant,
   type BackendContext,
+  type BatchEntry,
   type Claim,
   type Grant,
   type LockBackend,
@@ -52,6 +53,16 @@ export class Ledger {
       },
       claim: (claim: Claim) => this.recordClaim(claim, () => inner.claim.call(written, claim)),
       renew: (grants: readonly Grant[]) => this.renew(grants, () => inner.renew.call(written, grants)),
+      ...(inner.tryBatch && {
+        tryBatch: async (entries: readonly BatchEntry[]) => {
+          const response = inner.tryBatch?.call(written, entries);
+          const sentAtMs = this.clock.now();
+          const results = (await response) ?? [];
+          return results.map((result) =>
+            typeof result === 'string' ? result : this.granted(result, sentAtMs),
+          );
+        },
+      }),
       ...(inner.reserve && {
         reserve: async (grant: Grant, count: number) => {
           const first = await inner.reserve?.call(written, grant, count);

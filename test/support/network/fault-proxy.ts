@@ -19,9 +19,17 @@ export interface StoppedReply {
   release(): void;
 }
 
+/** An intercepted request. */
+export interface DelayedRequest {
+  /** Resolves when the client has sent it. */
+  readonly held: Promise<unknown>;
+  /** Forwards it. Resolves with whether the server responded before the connection closed. */
+  deliver(): Promise<boolean>;
+}
+
 export interface Trap {
   readonly to: CommandFilter;
-  readonly action: 'hold' | 'lose';
+  readonly action: 'hold' | 'lose' | 'delay';
   trigger(connection: ProxyConnection): void;
 }
 
@@ -155,6 +163,14 @@ export class FaultProxy implements AsyncDisposable {
     return this.trap(to, 'hold');
   }
 
+  /** Holds the next matching request, which can be delivered even after its client has disconnected. SQL only. */
+  delayRequest(to: CommandFilter): DelayedRequest {
+    const held = new Promise<ProxyConnection>((trigger) => {
+      this.traps.add({ to, action: 'delay', trigger });
+    });
+    return { held, deliver: async () => (await held).deliverRequests() };
+  }
+
   async stop(): Promise<void> {
     if (this.server.listening) await this.refuse();
   }
@@ -198,6 +214,7 @@ export class FaultProxy implements AsyncDisposable {
 export abstract class ProxyConnection {
   readonly requests: DelayQueue;
   readonly replies: DelayQueue;
+  private delaysRequests = false;
 
   constructor(
     protected readonly proxy: FaultProxy,
@@ -214,8 +231,22 @@ export abstract class ProxyConnection {
     for (const socket of [client, server]) {
       socket.setNoDelay(true);
       socket.on('error', () => undefined);
-      socket.on('close', () => this.cut());
+      socket.on('close', () => {
+        if (socket === server || !this.delaysRequests) this.cut();
+      });
     }
+  }
+
+  /** Ends `delayRequests`, and resolves with whether the server responded. */
+  async deliverRequests(): Promise<boolean> {
+    if (this.server.destroyed) return false;
+    const hasResponded = await new Promise<boolean>((resolve) => {
+      this.server.once('data', () => resolve(true)).once('close', () => resolve(false));
+      this.requests.open();
+    });
+    this.delaysRequests = false;
+    if (this.client.destroyed) this.cut();
+    return hasResponded;
   }
 
   cut(): void {
@@ -236,6 +267,12 @@ export abstract class ProxyConnection {
 
   protected abstract onRequest(chunk: Buffer): void;
   protected abstract onReply(chunk: Buffer): void;
+
+  /** Holds requests, and keeps the server's side open for them. */
+  protected delayRequests(): void {
+    this.delaysRequests = true;
+    this.requests.shut();
+  }
 
   /** Removes and returns the first trap that matches the command. */
   protected trapFor(words: readonly string[]): Trap | undefined {

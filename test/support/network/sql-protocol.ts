@@ -15,7 +15,13 @@ class SqlProxyConnection extends ProxyConnection {
 
   protected onRequest(chunk: Buffer): void {
     const names = this.namesIn(chunk);
-    if (names.length > 0) this.awaited = this.trapFor(names) ?? this.awaited;
+    const trap = names.length > 0 ? this.trapFor(names) : undefined;
+    if (trap?.action === 'delay') {
+      this.delayRequests();
+      trap.trigger(this);
+    } else if (trap) {
+      this.awaited = trap;
+    }
     this.requests.send(chunk);
   }
 

@@ -1,5 +1,5 @@
 import { FaultProxy, type CommandFilter, type ProxyProtocol } from '../../../support/network/fault-proxy.js';
-import type { Verb } from '../network.js';
+import type { BatchFaults, Verb } from '../network.js';
 import { ProxiedNetwork } from './proxied-network.js';
 
 /** The routines of each operation. `pass` combines a release with the next claim. */
@@ -9,13 +9,18 @@ const OPERATIONS: Readonly<Record<Verb, RegExp>> = {
   release: /^interlock_(release|pass)_/,
 };
 
+const isBatch: CommandFilter = (names) => names.includes('interlock_batch_');
+
 /** A fault proxy for a database. */
 export class SqlNetwork extends ProxiedNetwork {
+  readonly batches: BatchFaults;
+
   private constructor(
     proxy: FaultProxy,
     readonly target: unknown,
   ) {
     super([proxy]);
+    this.batches = { loseReply: () => proxy.loseReply(isBatch), delay: () => proxy.delayRequest(isBatch) };
   }
 
   /** @param targetOf builds the backend options from the proxy's port */
