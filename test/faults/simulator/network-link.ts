@@ -102,6 +102,8 @@ interface RequestFaults {
   readonly delayed: boolean;
   readonly responseLost: boolean;
   readonly refused: boolean;
+  /** It fails with an unknown outcome instead of timing out. */
+  readonly reset?: boolean;
 }
 
 /**
@@ -291,7 +293,8 @@ export class NetworkLink implements LockBackend {
     else if (faults.delayed) this.batches.late++;
     else if (faults.responseLost && this.random.chance(0.5)) this.duplicate(what, step);
     else if (faults.responseLost) this.batches.responseLost++;
-    const results = await this.trackProgress(this.exchange(what, step, faults));
+    const reset = (faults.lost || faults.delayed || faults.responseLost) && this.random.chance(0.5);
+    const results = await this.trackProgress(this.exchange(what, step, { ...faults, reset }));
     if (results.includes('skipped') && results.some((result) => result !== 'skipped'))
       this.batches.partlySkipped++;
     return results.map((result) =>
@@ -395,6 +398,7 @@ export class NetworkLink implements LockBackend {
       if (faults.refused) this.reply(() => pending.fail(new BackendError('refused', 'denied')));
       else if (!faults.lost && !this.isPartitioned)
         this.deliver(what, faults, step, settle, { resolve, reject });
+      if (faults.reset) this.reply(() => pending.fail(new BackendError('the connection broke', 'unknown')));
     });
   }
 
