@@ -14,7 +14,8 @@ export class MariadbTopology extends SqlTopology<Connection> {
   readonly letter = 'Y';
   readonly kind = 'mysql';
   readonly isPolled = true;
-  readonly connections = 10;
+  /** The pool and the wake-up connection. */
+  readonly connections = 11;
   readonly idleTimers = 0;
 
   private constructor(private readonly database: MariadbServer) {
