@@ -79,6 +79,24 @@ export class GroupCommit {
   }
 }
 
+/**
+ * Whether `tryBatch` was defined for the backend's current `claim` and `release`. A subclass, proxy or patch that
+ * replaces one of them and merely inherits `tryBatch` would be bypassed by batches, and could grant a key twice.
+ */
+export function supportsBatches(backend: LockBackend): boolean {
+  const definer = backend.tryBatch && definerOf(backend, 'tryBatch');
+  if (!definer) return false;
+  // Descriptors, unlike property reads, see past the `get` trap of a proxy.
+  return (['claim', 'release'] as const).every(
+    (name) => backend[name] === Object.getOwnPropertyDescriptor(definerOf(definer, name) ?? {}, name)?.value,
+  );
+}
+
+/** Finds the object in the prototype chain that has the property. */
+function definerOf(object: object | null, name: string): object | null {
+  return !object || Object.hasOwn(object, name) ? object : definerOf(Reflect.getPrototypeOf(object), name);
+}
+
 function matches(entry: BatchEntry, result: BatchResult | undefined): boolean {
   if (result === 'skipped') return true;
   if (entry.type === 'release') return result === 'released';

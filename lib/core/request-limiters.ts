@@ -3,7 +3,7 @@ import type { Clock } from '../common/clock.js';
 import type { LockBackend } from '../spi/lock-backend.js';
 import { RequestLimiter } from './request-limiter.js';
 import type { CallRunner, Outcome } from './outcome.js';
-import { GroupCommit } from './group-commit.js';
+import { GroupCommit, supportsBatches } from './group-commit.js';
 
 /** For a remote backend without the `sideBySide` trait. */
 const DEFAULT_CAPACITY = 256;
@@ -33,7 +33,7 @@ export class RequestLimiters {
     if (existing) return existing;
     const { remote, sideBySide = remote ? DEFAULT_CAPACITY : Infinity } = this.backend.traits;
     const limiter = new RequestLimiter(this.clock, sideBySide, this.calls.limitMs, this.onCongestion);
-    if (this.backend.tryBatch)
+    if (supportsBatches(this.backend))
       limiter.groupCommit = new GroupCommit(this.backend, this.calls, (outcome) => limiter.leave(outcome));
     this.byServer.set(server, limiter);
     return limiter;

@@ -319,7 +319,7 @@ export interface LockBackend {
    * overtake a waiter or delay the others must be. Keys can repeat. After a `denied` rejection, which means that
    * nothing was applied, the entries are sent singly; `unknown` applies to each of them.
    *
-   * A wrapper that changes `claim` or `release` must change this method likewise, or omit it.
+   * Not called on a wrapper that replaces `claim` or `release` and only inherits this method.
    */
   tryBatch?(entries: readonly BatchEntry[]): Promise<readonly BatchResult[]>;
 
