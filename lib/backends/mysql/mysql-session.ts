@@ -308,6 +308,8 @@ export class MysqlSession implements SqlSession {
         connection.query({ ...given, ...this.requestContext.reading });
       const check = checkDatabase({ query }, this.server, { ...this.settings, names: this.names, create });
       const database = await within(this.clock, START_LIMIT_MS, check);
+      // The check may have recreated the batch procedure.
+      this.batchRetryAtMs &&= -Infinity;
       // Other users of a shared connection may change its default database.
       if (!this.connect) this.names = namesIn(database, this.settings.names.name);
       const warning = await within(this.clock, START_LIMIT_MS, cachedLoginWarning(this.core, query));

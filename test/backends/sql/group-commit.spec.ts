@@ -1,9 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { createConnection, createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { fenceGuard as mysqlGuard, migrationStatements, mysql } from '../../../lib/backends/mysql/index.js';
+import { TABLES } from '../../../lib/backends/mysql/mysql-names.js';
 import { fenceGuard as postgresGuard, postgres } from '../../../lib/backends/postgres/index.js';
+import { SqlBackend } from '../../../lib/backends/shared/sql/sql-backend.js';
 import { Locks } from '../../../lib/core/locks.js';
 import type { Claim, Grant, LockBackend } from '../../../lib/spi/lock-backend.js';
 import { faulty } from '../../../lib/testing/index.js';
@@ -249,15 +251,61 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     expect(total).toBeGreaterThan(400);
   });
 
-  it('is denied without effect if an insert of one of its keys stays uncommitted', async () => {
+  it('skips the entry (MariaDB) or is denied without effect if an insert of its key stays uncommitted', async () => {
     const held = await granted(other, claim('a'));
     await (
       await transaction()
     ).query(`INSERT INTO interlock_lock (${database.key}, fence) VALUES ('trial:c', 1)`);
+    if (database.name === MARIADB.name) {
+      expect(await outcomes(backend, [held, claim('b'), claim('c'), claim('d')])).toEqual([
+        'released',
+        'granted',
+        'skipped',
+        'granted',
+      ]);
+      expect(await outcomes(other, [claim('a'), claim('b'), claim('d')])).toEqual([
+        'granted',
+        'skipped',
+        'skipped',
+      ]);
+      return;
+    }
     await expect(batch(backend, [held, claim('b'), claim('c')])).rejects.toMatchObject({
       certainty: 'denied',
     });
     expect(await outcomes(backend, [held, claim('b')])).toEqual(['released', 'granted']);
+  });
+
+  it.each<[string, (inner: LockBackend, changes: Partial<LockBackend>) => LockBackend]>([
+    ['inheritance', (inner, changes) => Object.assign(Object.create(inner) as LockBackend, changes)],
+    ['a patch', (inner, changes) => Object.assign(inner, changes)],
+    [
+      'a proxy',
+      (inner, changes) =>
+        new Proxy(inner, { get: (_, name): unknown => Reflect.get(name in changes ? changes : inner, name) }),
+    ],
+  ])('does not bypass a claim or release that is intercepted by %s', async (_, wrap) => {
+    for (const method of ['claim', 'release'] as const) {
+      const inner = database.create(fixture.server.url, 2);
+      const original = inner[method];
+      let calls = 0;
+      function intercept(this: LockBackend, ...given: unknown[]): unknown {
+        calls++;
+        return Reflect.apply(original, this, given);
+      }
+      const locks = await service(wrap(inner, { [method]: intercept }));
+      await Promise.all(times(30, (n) => locks.using(`k${n}`, () => n)));
+      expect([method, calls]).toEqual([method, 30]);
+    }
+  });
+
+  it('batches on a backend that is not wrapped', async () => {
+    const plain = database.create(fixture.server.url, 2);
+    const tryBatch = jest.spyOn(SqlBackend.prototype, 'tryBatch');
+    closers.push(() => tryBatch.mockRestore());
+    const locks = await service(plain);
+    await Promise.all(times(30, (n) => locks.using(`k${n}`, () => n)));
+    expect(tryBatch).toHaveBeenCalled();
   });
 
   it('fails only the call whose entry the database rejects', async () => {
@@ -442,6 +490,16 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
     await compete([await service(mysql(fixture.server.url, { create: false, connectionLimit: 2 }))]);
     for (const sql of migrationStatements()) await fixture.server.query(sql);
     await grantedInBatch(old, claim('a'));
+  });
+
+  it('resumes batching as soon as it has recreated a dropped schema', async () => {
+    const objects = `SELECT routine_name AS name FROM information_schema.routines WHERE routine_schema = DATABASE()`;
+    for (const { name } of await fixture.server.query(objects))
+      await fixture.server.query(`DROP PROCEDURE ${String(name)}`);
+    for (const table of TABLES.toReversed()) await fixture.server.query(`DROP TABLE interlock_${table}`);
+    expect(await batch(backend, [claim('a')])).toEqual(['skipped']);
+    await expect(backend.claim(claim('a'))).rejects.toThrow();
+    await until(async () => (await outcomes(backend, [claim('a')]))[0] === 'granted', 'a batched grant');
   });
 
   it('adds its procedure to an older schema, but also starts without the privilege to do so', async () => {

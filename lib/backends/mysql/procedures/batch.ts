@@ -4,6 +4,10 @@ import type { MysqlNames } from '../mysql-names.js';
 import { TEXT } from '../tables.js';
 import { FREE, readFloor, transactionAround } from './procedure.js';
 
+/** MariaDB only: MySQL reads a comment, and cannot wait for less than a second. */
+const NO_WAIT = '/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */';
+const LOCK_WAIT_TIMEOUT = 1205;
+
 /** Matches the lock row `l` if the entry can be applied to it. */
 function applies(owner: string, ttl: string): string {
   return `l.crowded = 0 AND IF(${ttl} > 0, l.closed_until <= v_now, l.owner = ${owner} AND l.lingers = 0 AND l.lease_until > v_now)`;
@@ -16,6 +20,9 @@ function applies(owner: string, ttl: string): string {
  * The cursor preselects entries without locking, so that other holders' renewals are not disturbed. Entries are applied
  * in key order, and only an insert can wait. The floor is read after the cursor has found a row missing, so it covers
  * the sweep that deleted the row.
+ *
+ * A blocked insert is skipped. The batch fails instead if it has already waited, or if the server is configured to roll
+ * back the whole transaction.
  */
 export function batchProcedure({ batch, lock, gone, floor }: MysqlNames): string {
   const body = `BEGIN
@@ -31,6 +38,10 @@ export function batchProcedure({ batch, lock, gone, floor }: MysqlNames): string
              ${applies('e.o', 'e.ttl')})
        ORDER BY e.nth;
     DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = 1;
+    DECLARE CONTINUE HANDLER FOR ${LOCK_WAIT_TIMEOUT} BEGIN
+      IF NOT v_new OR @@innodb_rollback_on_timeout OR ${NOW} - v_now > 500000 THEN RESIGNAL; END IF;
+      SET v_done = 1;
+    END;
     OPEN entries;
     ${readFloor(floor, 'v_floor')}
     every: LOOP
@@ -39,9 +50,9 @@ export function batchProcedure({ batch, lock, gone, floor }: MysqlNames): string
       IF v_done THEN LEAVE every; END IF;
       IF v_new THEN
         SET v_fence = GREATEST(v_floor + 1, v_now);
-        INSERT IGNORE INTO ${lock} (\`key\`, owner, fence, lease_until, closed_until)
+        ${NO_WAIT} INSERT IGNORE INTO ${lock} (\`key\`, owner, fence, lease_until, closed_until)
         VALUES (v_key, v_owner, v_fence, v_now + v_ttl * 1000, v_now + (v_ttl + p_delay) * 1000);
-        IF ROW_COUNT() <> 1 THEN ITERATE every; END IF;
+        IF ROW_COUNT() <> 1 OR v_done THEN ITERATE every; END IF;
       ELSE
         SELECT GREATEST(l.fence + 1, v_now) INTO v_fence FROM ${lock} AS l
          WHERE l.\`key\` = v_key AND ${applies('v_owner', 'v_ttl')} FOR UPDATE SKIP LOCKED;
