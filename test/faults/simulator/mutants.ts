@@ -156,12 +156,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'an unanswered batch counts as skipped',
+    name: 'an unanswered batch counts as denied',
     patches: [
       {
-        file: 'core/group-commit.ts',
-        find: "if (outcome?.certainty === 'unknown') throw outcome.error;",
-        replace: '',
+        file: 'core/acquire/pending-acquire.ts',
+        find: 'if (!outcome.ok) return this.onResponse(outcome);',
+        replace: "if (!outcome.ok) return this.onResponse({ ...outcome, certainty: 'denied' });",
       },
     ],
   },
