@@ -493,13 +493,18 @@ describe.each([POSTGRES, ...MYSQL])('group commit on $name', (database) => {
   });
 
   it('resumes batching as soon as it has recreated a dropped schema', async () => {
+    const own = mysql(fixture.server.url);
+    closers.push(() => own.stop());
+    const ignore = (): void => undefined;
+    // The schema is recreated after one TTL.
+    await own.start({ clock: fixture.clock, identity: 'own', ttlMs: 100, doubt: ignore, report: ignore });
     const objects = `SELECT routine_name AS name FROM information_schema.routines WHERE routine_schema = DATABASE()`;
     for (const { name } of await fixture.server.query(objects))
       await fixture.server.query(`DROP PROCEDURE ${String(name)}`);
     for (const table of TABLES.toReversed()) await fixture.server.query(`DROP TABLE interlock_${table}`);
-    expect(await batch(backend, [claim('a')])).toEqual(['skipped']);
-    await expect(backend.claim(claim('a'))).rejects.toThrow();
-    await until(async () => (await outcomes(backend, [claim('a')]))[0] === 'granted', 'a batched grant');
+    expect(await batch(own, [claim('a')])).toEqual(['skipped']);
+    await expect(own.claim(claim('a'))).rejects.toThrow();
+    await until(async () => (await outcomes(own, [claim('a')]))[0] === 'granted', 'a batched grant', 30_000);
   });
 
   it('adds its procedure to an older schema, but also starts without the privilege to do so', async () => {
