@@ -1,3 +1,6 @@
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
 import { Redis } from 'ioredis';
 import { ensure, obtain } from '../scripts/prerequisites.mjs';
 import { EtcdServer } from '../test/support/servers/etcd-server.js';
@@ -33,6 +36,11 @@ const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   mariadb: startMariadb,
   zookeeper: startZookeeper,
   etcd: startEtcd,
+  'durable-redis': async () =>
+    withLatency(await startRedis('--appendonly', 'yes', '--appendfsync', 'always')),
+  'durable-postgres': async () =>
+    withLatency(await startPostgres('fsync=on', 'synchronous_commit=on', 'full_page_writes=on')),
+  'durable-mariadb': async () => withLatency(await startMariadb('--innodb-flush-log-at-trx-commit=1')),
 };
 
 /** The servers that a scenario needs. */
@@ -98,8 +106,21 @@ export class Servers {
   }
 }
 
-async function startRedis(): Promise<Server> {
-  const server = await RedisServer.start();
+/** Puts a server behind a proxy process that adds network latency. */
+async function withLatency(server: Server): Promise<Server> {
+  const url = new URL(server.url);
+  const proxy = fork(new URL('./latency-proxy.mjs', import.meta.url), [url.port], { execArgv: [] });
+  const [{ port }] = (await once(proxy, 'message')) as [AddressInfo];
+  url.port = String(port);
+  const stop = (): Promise<void> => {
+    proxy.kill();
+    return server.stop();
+  };
+  return { ...server, url: url.href, title: `${server.title} with fsync`, stop };
+}
+
+async function startRedis(...settings: string[]): Promise<Server> {
+  const server = await RedisServer.start(...settings);
   const client = new Redis(server.url);
   const info = await client.info('server');
   await client.quit();
@@ -145,8 +166,8 @@ async function startQuorum(): Promise<Server> {
   };
 }
 
-async function startPostgres(): Promise<Server> {
-  const server = await PostgresServer.start();
+async function startPostgres(...settings: string[]): Promise<Server> {
+  const server = await PostgresServer.start(...settings);
   const apart = server.processIds.map(pinServer);
   const [row] = await server.query('SHOW server_version');
   return {
@@ -161,8 +182,8 @@ async function startPostgres(): Promise<Server> {
   };
 }
 
-async function startMariadb(): Promise<Server> {
-  const server = await MariadbServer.start();
+async function startMariadb(...settings: string[]): Promise<Server> {
+  const server = await MariadbServer.start(...settings);
   const [anyThread = NaN] = server.processIds;
   const [row] = await server.query('SELECT VERSION() AS version');
   return {

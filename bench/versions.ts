@@ -10,6 +10,8 @@ const PACKAGES = [
   '@verrou/core',
   'node-redisson',
   'bullmq',
+  'graphile-worker',
+  'pg-boss',
   'pg',
   'mysql2',
   'knex',

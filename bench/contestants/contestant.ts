@@ -2,7 +2,17 @@ import type { ChildProcess } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export type ServerName =
-  'redis' | 'twin' | 'replicated' | 'quorum' | 'postgres' | 'mariadb' | 'zookeeper' | 'etcd';
+  | 'redis'
+  | 'twin'
+  | 'replicated'
+  | 'quorum'
+  | 'postgres'
+  | 'mariadb'
+  | 'zookeeper'
+  | 'etcd'
+  | 'durable-redis'
+  | 'durable-postgres'
+  | 'durable-mariadb';
 
 /** A library under comparison. Only the processes that measure it load its code. */
 export interface Library<Open> {

@@ -1,5 +1,6 @@
 import { idOf, type LockLibrary, type LibraryGroup } from './contestant.js';
 import { databases } from './databases.js';
+import { movedTo, onDurableMariadb, onDurablePostgres } from './durable.js';
 import { etcdctl, onEtcd } from './etcd.js';
 import { onQuorum } from './quorum.js';
 import { safeties } from './safeties.js';
@@ -86,6 +87,8 @@ export const fastPolling: LockLibrary = {
 
 export const onRedis: LibraryGroup = { server: 'redis', contestants, bare };
 
+export const onDurableRedis = movedTo('durable-redis', onRedis, 'interlock', 'bare', 'verrou');
+
 const fields = [onRedis, onQuorum, onZookeeper, onEtcd, ...databases];
 const allLibraries = [
   withTurns,
@@ -95,6 +98,9 @@ const allLibraries = [
   watch,
   etcdctl,
   ...safeties,
+  ...onDurableRedis,
+  ...onDurablePostgres,
+  ...onDurableMariadb,
   ...fields.flatMap((field) => field.contestants),
 ];
 

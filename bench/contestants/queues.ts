@@ -17,3 +17,17 @@ export const queueContestants: readonly QueueLibrary[] = [
     load: async () => (await import('./queues/bullmq.js')).openBullmq,
   },
 ];
+
+export const sqlQueueLibraries: readonly QueueLibrary[] = [
+  { ...interlock, server: 'durable-postgres' },
+  {
+    name: 'graphile-worker',
+    server: 'durable-postgres',
+    load: async () => (await import('./queues/graphile-worker.js')).openGraphileWorker,
+  },
+  {
+    name: 'pg-boss',
+    server: 'durable-postgres',
+    load: async () => (await import('./queues/pg-boss.js')).openPgBoss,
+  },
+];

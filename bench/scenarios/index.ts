@@ -5,6 +5,7 @@ import { costs } from './cost.js';
 import { inDatabases } from './databases.js';
 import { decorator } from './decorator.js';
 import type { Scenario } from './scenario.js';
+import { durable } from './durable.js';
 import { inEtcd } from './etcd.js';
 import { hotKeys } from './hot-key.js';
 import { fairness } from './fairness.js';
@@ -48,4 +49,5 @@ export const scenarios: readonly Scenario[] = [
   ...queues,
   backlog,
   signal,
+  ...durable,
 ];

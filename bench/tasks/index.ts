@@ -4,11 +4,12 @@ import { compete } from './compete.js';
 import { cost, openTwo } from './cost.js';
 import { acquisitions, cycles, pace } from './cycles.js';
 import { handOff, handOver, ready, receive, sent, stand, take } from './hand-offs.js';
-import { attend, fill, leave, nextBegun, pushLater, pushOften, workOff } from './queues.js';
+import { attend, fill, leave, nextBegun, pushInBulk, pushLater, pushOften, workOff } from './queues.js';
 import { hold, letGo, renewFor } from './renewal.js';
 import { rush } from './rush.js';
 import { broadcast, heard, listen } from './signals.js';
 import { firstLock, startNest } from './start.js';
+import { throughput } from './throughput.js';
 import { waitInLine } from './wait-in-line.js';
 import { warmUp } from './warm-up.js';
 
@@ -34,6 +35,7 @@ export const tasks = {
   openTwo,
   pace,
   purge,
+  pushInBulk,
   pushLater,
   pushOften,
   queuePace,
@@ -45,6 +47,7 @@ export const tasks = {
   stand,
   startNest,
   take,
+  throughput,
   waitInLine,
   warmUp,
   workOff,

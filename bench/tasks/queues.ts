@@ -1,6 +1,6 @@
 import { EventEmitter, on } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { queueContestants } from '../contestants/queues.js';
+import { queueContestants, sqlQueueLibraries } from '../contestants/queues.js';
 import type { QueueInstance } from '../contestants/queues/queue-client.js';
 import { monotonicMs } from '../monotonic.js';
 import { AFTERWARDS_MS } from './hand-offs.js';
@@ -25,7 +25,7 @@ const attended = new Map<string, { next(): Promise<number>; end(): Promise<unkno
 
 function instanceOf(contestant: string): Promise<QueueInstance> {
   const open = async (): Promise<QueueInstance> => {
-    const found = queueContestants.find(({ name }) => name === contestant);
+    const found = [...queueContestants, ...sqlQueueLibraries].find(({ name }) => name === contestant);
     if (!found) throw new Error(`There is no queue of "${contestant}".`);
     return (await found.load())(serverUrl());
   };
@@ -70,6 +70,15 @@ export async function workOff({ contestant, queue, messages, atOnce }: RushTerms
   const tookMs = monotonicMs() - startedAtMs;
   await end();
   return (1000 * messages) / tookMs;
+}
+
+/** Returns the messages per second of a library's bulk API. */
+export async function pushInBulk(terms: RushTerms): Promise<number> {
+  // excludes one-time setup
+  await fill({ ...terms, messages: 1 });
+  const startedAtMs = monotonicMs();
+  await fill(terms);
+  return (1000 * terms.messages) / (monotonicMs() - startedAtMs);
 }
 
 export async function fill({

@@ -47,6 +47,8 @@ const LEFT_OUT = [
   'postgres-burst',
   'postgres-cost',
   'import',
+  'durable-mariadb',
+  'durable-redis',
 ];
 const renewals = ['renewal-1000'];
 
@@ -123,6 +125,11 @@ test('every library has figures or a remark in every kind of scenario, and all r
     ...['push', 'work', 'wake-up'].map((name) => [`queue-${name}`, ['interlock', 'BullMQ']]),
     ['queue-backlog', ['interlock']],
     ['signal', ['interlock', 'Pub/Sub']],
+    [
+      'durable-postgres',
+      ['interlock', 'interlock, 4 connections', 'bare', 'pg_advisory_lock', 'verrou, Kysely'],
+    ],
+    ['durable-queue', ['interlock', 'graphile-worker', 'pg-boss']],
   ]);
   for (const section of sections) {
     const { name, figures, remarks, table, title } = section;

@@ -3,3 +3,6 @@ import { through } from '../lock-service.js';
 import './count.js';
 
 export const openInterlock = through((url) => postgres(url));
+
+/** Three pooled connections, and one for notifications. */
+export const openSmallPool = through((url) => postgres(url, { max: 3 }));

@@ -1,11 +1,12 @@
 import { LockService } from 'nestjs-interlock';
+import { postgres } from 'nestjs-interlock/postgres';
 import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import type { OpenQueues } from './queue-client.js';
 
 /** Uses `QueueService` without a Nest application. */
 export async function openService(url: string): Promise<QueueService> {
-  const queues = new QueueService(new LockService(redis(url)));
+  const queues = new QueueService(new LockService(url.startsWith('postgres') ? postgres(url) : redis(url)));
   await queues.onModuleInit();
   return queues;
 }

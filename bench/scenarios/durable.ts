@@ -1,0 +1,92 @@
+/** The production profile: durable commits, network latency and a new key for every lock. */
+import { idOf, type LockLibrary, type ServerName } from '../contestants/contestant.js';
+import { onDurableMariadb, onDurablePostgres, SMALL_POOL } from '../contestants/durable.js';
+import { onDurableRedis } from '../contestants/index.js';
+import { sqlQueueLibraries } from '../contestants/queues.js';
+import { callsColumn, extraColumn, ratioColumn, ratioTo, spreadColumns } from './columns.js';
+import { entriesOf, type Scenario, type Target } from './scenario.js';
+
+const CALLERS = 200;
+const SAMPLE_MS = 1_500;
+const SINGLE_CALLER_MS = 500;
+const SINGLE = 'locks/s, 1 caller';
+const MESSAGES = 3_000;
+const QUEUE_CONCURRENCY = 50;
+
+function locks(
+  server: ServerName,
+  title: string,
+  libraries: readonly LockLibrary[],
+  targets: readonly Target[],
+): Scenario {
+  return {
+    name: server,
+    title: `${title} with fsync and network latency, ${CALLERS} callers on new keys`,
+    server,
+    rounds: 3,
+    columns: [
+      ...spreadColumns('locks/s', 0),
+      ratioColumn('bare'),
+      { ...callsColumn, digits: 2 },
+      extraColumn(SINGLE, 0),
+    ],
+    targets,
+    entries: entriesOf(libraries, async (library, rig) => {
+      const run = (callers: number, forMs: number) =>
+        rig
+          .replica(library)
+          .run('throughput', {
+            contestant: idOf(library),
+            prefix: rig.freshKey(),
+            callers,
+            forMs: rig.size(forMs),
+          });
+      const single = await run(1, SINGLE_CALLER_MS);
+      const { perSecond, calls, acquisitions } = await run(CALLERS, SAMPLE_MS);
+      return { values: [perSecond], calls, acquisitions, extra: { [SINGLE]: single.perSecond } };
+    }),
+  };
+}
+
+function timesBare(limit: number): Target[] {
+  return ['interlock', SMALL_POOL].map((name) => ({
+    title: `${name}, × bare`,
+    digits: 2,
+    figure: (results) => ratioTo(name, 'bare', results),
+    side: 'at least',
+    limit,
+  }));
+}
+
+const queue: Scenario = {
+  name: 'durable-queue',
+  title: `PostgreSQL queues with fsync and network latency, concurrency ${QUEUE_CONCURRENCY}, messages per second`,
+  server: 'durable-postgres',
+  rounds: 3,
+  columns: ['push', 'bulk push', 'consume'].map((title) => extraColumn(title, 0)),
+  targets: [],
+  entries: entriesOf(sqlQueueLibraries, async (library, rig) => {
+    const run = (task: 'pushOften' | 'pushInBulk' | 'workOff'): Promise<number> =>
+      rig
+        .replica(library)
+        .run(task, {
+          contestant: library.name,
+          queue: rig.freshKey(),
+          messages: rig.size(MESSAGES),
+          atOnce: QUEUE_CONCURRENCY,
+        });
+    const extra = {
+      push: await run('pushOften'),
+      'bulk push': await run('pushInBulk'),
+      consume: await run('workOff'),
+    };
+    return { values: [], calls: 0, acquisitions: 0, extra };
+  }),
+};
+
+export const durable: readonly Scenario[] = [
+  locks('durable-postgres', 'PostgreSQL', onDurablePostgres, timesBare(3)),
+  locks('durable-mariadb', 'MariaDB', onDurableMariadb, timesBare(2)),
+  locks('durable-redis', 'Redis', onDurableRedis, []),
+  queue,
+];
