@@ -27,7 +27,14 @@ function backend(heading: string, prefix: string): PageTable {
 }
 
 function durable(heading: string, scenario: string): PageTable {
-  return { heading, columns: [['Locks/s, 200 callers', scenario, 'locks/s'], ['× bare', scenario, '× bare'], ['Locks/s, 1 caller', scenario, 'locks/s, 1 caller']] };
+  return {
+    heading,
+    columns: [
+      ['Locks/s, 200 callers', scenario, 'locks/s'],
+      ['× bare', scenario, '× bare'],
+      ['Locks/s, 1 caller', scenario, 'locks/s, 1 caller'],
+    ],
+  };
 }
 
 /** The tables of the benchmarks page, by their marker in the template. */
@@ -61,10 +68,17 @@ export const PAGE_TABLES: Readonly<Record<string, PageTable>> = {
       'bare, asks every 10 ms': 'bare, 10 ms polling',
     },
   },
-'durable-postgres': durable('PostgreSQL', 'durable-postgres'),
-'durable-mariadb': durable('MariaDB', 'durable-mariadb'),
-'durable-redis': durable('Redis', 'durable-redis'),
-'durable-queue': { heading: 'Library', columns: [['Push/s', 'durable-queue', 'push'], ['Bulk push/s', 'durable-queue', 'bulk push'], ['Consume/s', 'durable-queue', 'consume']] },
+  'durable-postgres': durable('PostgreSQL', 'durable-postgres'),
+  'durable-mariadb': durable('MariaDB', 'durable-mariadb'),
+  'durable-redis': durable('Redis', 'durable-redis'),
+  'durable-queue': {
+    heading: 'Library',
+    columns: [
+      ['Push/s', 'durable-queue', 'push'],
+      ['Bulk push/s', 'durable-queue', 'bulk push'],
+      ['Consume/s', 'durable-queue', 'consume'],
+    ],
+  },
   redlock: backend('Library', 'quorum'),
   postgres: backend('PostgreSQL', 'postgres'),
   mariadb: backend('MariaDB', 'mariadb'),

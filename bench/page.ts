@@ -18,7 +18,10 @@ export async function renderPage(results: StoredResults): Promise<string> {
       '<!-- environment -->',
       () => `Hardware: ${results.machine}.\n\nPackages: ${results.packages.join(', ')}.`,
     )
-    .replace(/<!-- machine: (\S+) -->/g, (_, name: string) => (results.scenarios[name]?.environment ?? results).machine)
+    .replace(
+      /<!-- machine: (\S+) -->/g,
+      (_, name: string) => (results.scenarios[name]?.environment ?? results).machine,
+    )
     .replace(/<!-- table: (\S+) -->/g, (_, name: string) => renderTable(results, name))
     .replace(/\{\{(.+?);(.+?);(.+?)\}\}/g, (_, scenario: string, entry: string, column: string) =>
       figureOf(results, scenario, entry, column),

@@ -33,14 +33,12 @@ function locks(
     targets,
     entries: entriesOf(libraries, async (library, rig) => {
       const run = (callers: number, forMs: number) =>
-        rig
-          .replica(library)
-          .run('throughput', {
-            contestant: idOf(library),
-            prefix: rig.freshKey(),
-            callers,
-            forMs: rig.size(forMs),
-          });
+        rig.replica(library).run('throughput', {
+          contestant: idOf(library),
+          prefix: rig.freshKey(),
+          callers,
+          forMs: rig.size(forMs),
+        });
       const single = await run(1, SINGLE_CALLER_MS);
       const { perSecond, calls, acquisitions } = await run(CALLERS, SAMPLE_MS);
       return { values: [perSecond], calls, acquisitions, extra: { [SINGLE]: single.perSecond } };
@@ -67,14 +65,12 @@ const queue: Scenario = {
   targets: [],
   entries: entriesOf(sqlQueueLibraries, async (library, rig) => {
     const run = (task: 'pushOften' | 'pushInBulk' | 'workOff'): Promise<number> =>
-      rig
-        .replica(library)
-        .run(task, {
-          contestant: library.name,
-          queue: rig.freshKey(),
-          messages: rig.size(MESSAGES),
-          atOnce: QUEUE_CONCURRENCY,
-        });
+      rig.replica(library).run(task, {
+        contestant: library.name,
+        queue: rig.freshKey(),
+        messages: rig.size(MESSAGES),
+        atOnce: QUEUE_CONCURRENCY,
+      });
     const extra = {
       push: await run('pushOften'),
       'bulk push': await run('pushInBulk'),
