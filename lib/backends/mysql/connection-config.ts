@@ -1,6 +1,5 @@
 /** Turns the arguments of `mysql()` into mysql2 options and creates the backend's own pool. */
 import {
-  isPlaceholder,
   resolveConnection,
   type AddressSyntax,
   type ConnectionConfig,
@@ -20,7 +19,7 @@ const SYNTAX: AddressSyntax = {
   foreignSchemes: /^(?:redis|valkey|postgres|mongodb|http|prisma|sqlserver)/,
   schemeless: /^\w+:\/[\w-]*(?:\?|$)/,
   urlOptions: ['uri', 'url', 'connectionString'],
-  yieldsToHost: (name, url) => name !== 'uri' && isPlaceholder(url),
+  yieldsToHost: (name) => name !== 'uri',
 };
 
 /** The parameters whose values may contain an @. */

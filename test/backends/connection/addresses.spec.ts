@@ -56,6 +56,7 @@ describe('a pasted address', () => {
     ['postgres', 'url', 'undefined'],
     ['postgres', 'uri', 'postgres://$(HOST)/shop'],
     ['mysql', 'url', '$DATABASE_URL'],
+    ['mysql', 'url', 'mysql://other.invalid:7002/shop'],
   ] as const)('yields to the host option in %s({ %s: %j })', async (call, name, url) => {
     const { targets, output } = await attempt(call, { host: 'db.invalid', port: 7001, [name]: url });
     expect([...targets]).toEqual([HOST]);
