@@ -94,7 +94,7 @@ describe('user-supplied node-redis clients', () => {
     await granted(backend, fixture.claim());
     expect(await fixture.names()).toEqual(['app:{trial:key}']);
     const listed: string[] = [];
-    for await (const lock of backend.list('fixture:')) if (lock) listed.push(lock.key);
+    for await (const lock of backend.list('trial:')) if (lock) listed.push(lock.key);
     expect(listed).toEqual(['trial:key']);
   });
 

@@ -169,7 +169,7 @@ describe('the health fault matrix', () => {
     expect(left).toEqual([
       `MariaDB: ${alone}`,
       'a ZooKeeper ensemble: a server that the locks need is frozen. But any majority will do',
-      'a ZooKeeper ensemble: the password is not right any more. But it keeps none, and a user is whoever has both',
+      'a ZooKeeper ensemble: the password is not right any more. But digest authentication stores no passwords',
       'a ZooKeeper ensemble: the data is being loaded. But a server that loads does not listen yet',
       `a ZooKeeper ensemble: ${readOnly}. But it does as long as there is a majority`,
       'an etcd cluster: a server that the locks need is frozen. But any majority will do',

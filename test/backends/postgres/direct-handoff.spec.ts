@@ -33,10 +33,10 @@ describe('on PostgreSQL', () => {
         const next = place.takeOver?.() as Grant;
         expect(next.fence).toBeGreaterThan(holder.fence);
         holder = next;
-        expect((await here.inspect('fixture:key'))?.waiting).toBe(2 - nth);
+        expect((await here.inspect('trial:key'))?.waiting).toBe(2 - nth);
       }
       await there.release(holder);
-      expect(await here.inspect('fixture:key')).toBeNull();
+      expect(await here.inspect('trial:key')).toBeNull();
     };
     try {
       await fixture.connect();

@@ -66,9 +66,9 @@ describe('one server', () => {
     const claim = fixture.claim({ ttlMs: 15_000 });
     const answer = await backend.claim(claim);
     expect(answer).toMatchObject({ claim });
-    expect(await server.paths('/interlock/fixture:key')).toEqual([expect.stringMatching(/\/tx-/)]);
+    expect(await server.paths('/interlock/trial:key')).toEqual([expect.stringMatching(/\/tx-/)]);
     if ('fence' in answer) expect(await backend.release(answer)).toBe('released');
-    expect(await server.paths('/interlock/fixture:key')).toEqual([]);
+    expect(await server.paths('/interlock/trial:key')).toEqual([]);
     await fixture.stopAll();
   });
 
