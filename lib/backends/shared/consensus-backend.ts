@@ -17,21 +17,22 @@ export interface AdminOperations {
 export abstract class ConsensusBackend<Runtime> {
   protected readonly users: BackendUsers;
   protected runtime: Runtime | undefined;
-  private readonly connection: Lazy<Runtime>;
+  private connection: Lazy<Runtime> | undefined;
 
   constructor(
     private readonly product: 'etcd' | 'ZooKeeper',
-    diagnostics: ConnectionDiagnostics,
+    private readonly diagnostics: ConnectionDiagnostics,
   ) {
     this.users = new BackendUsers(product.toLowerCase());
-    this.connection = new Lazy(() => {
-      const context = this.users.first!;
-      return diagnostics.connect(context, () => this.connect(this.users.combinedContext(context)));
-    });
   }
 
   async start(context: BackendContext): Promise<void> {
     this.users.add(context);
+    // Not created in the constructor: `this` may be a wrapper that inherits from the backend and holds its runtime.
+    this.connection ??= new Lazy(() => {
+      const first = this.users.first!;
+      return this.diagnostics.connect(first, () => this.connect(this.users.combinedContext(first)));
+    });
     try {
       this.runtime = await this.connection.get();
     } catch (error) {
@@ -44,7 +45,7 @@ export abstract class ConsensusBackend<Runtime> {
     if (!this.users.remove()) return;
     const closing = this.runtime && this.disconnect(this.runtime);
     this.runtime = undefined;
-    this.connection.reset();
+    this.connection?.reset();
     await closing;
   }
 
