@@ -10,6 +10,8 @@ const TTL_MS = 5_000;
 const RECOVERY_MS = 2 * TTL_MS;
 /** Advances a counter-based fencing token further than the requests of the recovery will. */
 const CYCLES = 30;
+/** A process warns about decreasing tokens at most this often. */
+const WARNING_INTERVAL_MS = 1_000;
 
 /** The servers lose everything, including tables, routines, scripts and sessions. */
 export const serversWiped: FaultScenario = {
@@ -44,6 +46,8 @@ async function loseData(ctx: RunContext, lose: () => Promise<void>): Promise<voi
   const [holder, waiter] = ctx.actors as [Actor, Actor];
   ctx.mayOverlap = true;
   ctx.mayRegress = ctx.topology.countsFences === true;
+  // The actors may have reported the previous run's data loss just now.
+  if (ctx.mayRegress) await sleep(WARNING_INTERVAL_MS);
   let before = 0n;
   for (let n = 0; n < CYCLES; n++) before = await cycle(ctx, holder);
   const lock = await ctx.hold(holder, ctx.key(), { ttlMs: TTL_MS });
