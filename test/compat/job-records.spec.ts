@@ -47,9 +47,11 @@ describe(`job records shared with ${RELEASE}`, () => {
       import.meta.dirname,
       `../../.tmp/compat/${RELEASE}/package/dist/jobs/records/job-state.js`,
     );
-    const released = (await import(path)) as { JobState: typeof JobState };
+    const released = (await import(path)) as {
+      JobState: new (snapshot: string) => Pick<JobState, 'apply'> & { seen: object };
+    };
     const annotations = ['unaudited', 'resolvedBy', 'error'];
-    const decisions = ({ data }: JobState): unknown =>
+    const decisions = (data: object): unknown =>
       JSON.parse(
         JSON.stringify(data, (key, value: unknown) => (annotations.includes(key) ? undefined : value)),
       );
@@ -62,7 +64,7 @@ describe(`job records shared with ${RELEASE}`, () => {
       const old = new released.JobState(this.snapshot);
       old.apply(...entry);
       apply.apply(this, entry);
-      pairs.push([decisions(this), decisions(old)]);
+      pairs.push([decisions(this.data), decisions(old.seen)]);
     });
     for (let seed = 0; seed < 4; seed++) {
       await using simulation = new ScheduleSimulation(seed);

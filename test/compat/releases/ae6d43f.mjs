@@ -82,6 +82,8 @@ export default {
       before: 'toEqual([undefined, undefined])',
       now: "toEqual(['refreshed', 4])",
     },
+    // it spies on an internal method
+    { file: 'queues/consumes.spec.ts', before: "'handBack'", now: "'requeue'" },
     // the version number is that of the working tree
     { file: 'e2e/telemetry.spec.ts', before: "'../../package.json'", now: '`${process.cwd()}/package.json`' },
     { file: 'cli/command-line.spec.ts', before: "join(root, 'package.json')", now: "'package.json'" },
