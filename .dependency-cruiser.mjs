@@ -21,7 +21,7 @@ const page = '^lib/console/page/';
 const clients =
   '^(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)(/|$)|node_modules/(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)/';
 const redisFamily = '^lib/backends/(redlock/|redis/index)';
-const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd)/';
+const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd|mongodb)/';
 
 /** @returns {import('dependency-cruiser').IForbiddenRuleType[]} */
 function layerRules() {

@@ -25,6 +25,7 @@ const publicNames = {
   '^nestjs-interlock/opentelemetry$': '<rootDir>/lib/opentelemetry/index.ts',
   '^nestjs-interlock/testing$': '<rootDir>/lib/testing/index.ts',
   '^nestjs-interlock/etcd$': '<rootDir>/lib/backends/etcd/index.ts',
+  '^nestjs-interlock/mongodb$': '<rootDir>/lib/backends/mongodb/index.ts',
   '^nestjs-interlock/zookeeper$': '<rootDir>/lib/backends/zookeeper/index.ts',
 };
 

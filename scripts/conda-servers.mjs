@@ -11,6 +11,7 @@ const PACKAGES = {
   'mysql-8.4': 'mysql-server=8.4',
   'mysql-9': 'mysql-server=9',
   'postgres-18': 'postgresql=18',
+  'mongodb-8': 'mongodb=8',
 };
 
 /** @typedef {keyof typeof PACKAGES} CondaServer */

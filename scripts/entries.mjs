@@ -2,6 +2,7 @@
 export const entries = {
   index: 'index',
   etcd: 'backends/etcd/index',
+  mongodb: 'backends/mongodb/index',
   console: 'console/index',
   latches: 'latches/index',
   mysql: 'backends/mysql/index',

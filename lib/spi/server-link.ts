@@ -1,10 +1,11 @@
 import type { Clock } from '../common/clock.js';
+import type { DocumentLink } from './document-link.js';
 
 /**
  * Lets other features run their own operations over the lock backend's connection. There is one link type per
  * kind of server; each feature declares which it supports.
  */
-export type ServerLink = MemoryLink | RedisLink | SqlLink<'postgres'> | SqlLink<'mysql'>;
+export type ServerLink = MemoryLink | RedisLink | SqlLink<'postgres'> | SqlLink<'mysql'> | DocumentLink;
 
 /** Link to an in-process server. */
 export interface MemoryLink {
