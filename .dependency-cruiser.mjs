@@ -11,7 +11,7 @@ const layers = [
   ['nest'],
   ['core'],
   ['backends'],
-  ['sql'],
+  ['sql', 'documents'],
   ['spi'],
   ['common'],
 ];
@@ -19,7 +19,7 @@ const spec = '\\.spec\\.ts$';
 /** Bundled with its dependencies, and runs in a browser. */
 const page = '^lib/console/page/';
 const clients =
-  '^(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)(/|$)|node_modules/(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client)/';
+  '^(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client|mongodb|mongoose)(/|$)|node_modules/(ioredis|redis|pg|mysql2|@grpc|zookeeper|node-zookeeper-client|mongodb|mongoose)/';
 const redisFamily = '^lib/backends/(redlock/|redis/index)';
 const clientBackends = '^lib/backends/(redis|redlock|postgres|mysql|zookeeper|etcd|mongodb)/';
 

@@ -63,7 +63,8 @@ function isOneOf<K extends Kind>(
   return kinds.some((kind) => kind === link.kind);
 }
 
-function listed(kinds: readonly string[]): string {
-  const last = kinds.at(-1) ?? '';
-  return kinds.length < 2 ? last : `${kinds.slice(0, -1).join(', ')} or ${last}`;
+function listed(kinds: readonly Kind[]): string {
+  const names = kinds.flatMap((kind) => (kind === 'documents' ? ['mongodb', 'zookeeper', 'etcd'] : [kind]));
+  const last = names.at(-1) ?? '';
+  return names.length < 2 ? last : `${names.slice(0, -1).join(', ')} or ${last}`;
 }
