@@ -55,6 +55,11 @@ const PREREQUISITES = {
     advice:
       'Install micromamba so that MySQL can be downloaded from conda-forge, or set INTERLOCK_MYSQL_URL to a test server.',
   },
+  mongodb: {
+    find: servers.findMongodb,
+    install: () => installCondaServer('mongodb-8'),
+    advice: servers.MONGODB_ADVICE,
+  },
   chromium: { find: servers.findChromium, debian: ['chromium'], advice: servers.CHROMIUM_ADVICE },
   compiler: {
     find: servers.findCompiler,
@@ -89,14 +94,16 @@ function prerequisite(name) {
 /**
  * Tries to obtain the missing ones. Logs to stderr, because benchmarks print JSON to stdout.
  * @param {readonly Name[]} names
+ * @param {readonly Name[]} [findOnly] those that must not be downloaded
  * @returns {Promise<Map<Name, string>>} those that are still missing, with advice
  */
-export async function obtain(names) {
+export async function obtain(names, findOnly = []) {
   const missing = () => [...new Set(names)].filter((name) => !prerequisite(name).find());
   /** @param {unknown} error */
   const log = (error) => console.error(error instanceof Error ? error.message : error);
-  const wanted = missing().map(prerequisite);
-  if (wanted.length > 0) console.error(`Downloading into the checkout: ${missing().join(', ')} …`);
+  const downloads = missing().filter((name) => !findOnly.includes(name));
+  const wanted = downloads.map(prerequisite);
+  if (wanted.length > 0) console.error(`Downloading into the checkout: ${downloads.join(', ')} …`);
   const groups = wanted.flatMap(({ debian }) => (debian ? [debian] : []));
   const unpacking = groups.length > 0 ? unpackServers(groups, log).catch(log) : undefined;
   for (const { install } of wanted) await install?.().catch(log);

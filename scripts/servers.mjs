@@ -28,6 +28,10 @@ export const ZOOKEEPER_ADVICE =
 export const ETCD_ADVICE =
   'Install etcd 3.4 or newer, with etcdctl (Debian, Ubuntu: apt-get install etcd-server etcd-client).';
 
+export const MONGODB_ADVICE =
+  'Put mongod on the PATH, give its path in INTERLOCK_MONGOD, or install micromamba and run ' +
+  '`node scripts/prerequisites.mjs mongodb` to download it from conda-forge.';
+
 export const CHROMIUM_ADVICE =
   'The tests of the console need Chromium. Install it (Debian, Ubuntu: apt-get install chromium).';
 
@@ -183,6 +187,21 @@ export function findCurator() {
 export function findValkey() {
   const prefix = findCondaServer('valkey-9');
   return prefix ? join(prefix, 'bin/valkey-server') : findProgram('valkey-server');
+}
+
+/**
+ * The path of mongod, or undefined.
+ * @returns {string | undefined}
+ */
+export function findMongodb() {
+  const given = process.env['INTERLOCK_MONGOD'];
+  if (given) {
+    if (!isProgram(given))
+      throw new Error(`INTERLOCK_MONGOD is ${given}, which is not executable. ${MONGODB_ADVICE}`);
+    return given;
+  }
+  const prefix = findCondaServer('mongodb-8');
+  return prefix ? join(prefix, 'bin/mongod') : findProgram('mongod');
 }
 
 /** MySQL from conda-forge: 8.4, unless INTERLOCK_MYSQL names the folder of another version. */

@@ -15,7 +15,7 @@ const isQuick = matcher(
   'lib/**/*',
   'test/*',
   'test/{backends/memory,common,jobs,testing}/!(stores)',
-  'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd}',
+  'test/conformance/{matrix,memory*,redis,redlock,postgres,mysql,zookeeper,etcd,mongodb}',
   'test/core/!(nth-call|soak)',
   'test/docs/!(snippets)',
   'test/e2e/!(closed-client|health-in-trouble)',
@@ -24,11 +24,11 @@ const isQuick = matcher(
 
 const isExhaustive = matcher(
   // a suite that CI runs, on another topology, driver, backend or setting
-  'test/conformance/{mysql,postgres,redlock,zookeeper,etcd}-locks*',
+  'test/conformance/{mysql,postgres,redlock,zookeeper,etcd,mongodb}-locks*',
   'test/conformance/node-redis-{cluster,sentinel}',
   'test/{latches,signals}/stores/redis-{cluster,sentinel}',
   'test/conformance/{etcd-cluster,zookeeper-ensemble,zookeeper-simple}',
-  'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay}',
+  'test/conformance/{postgres-pooled,postgres-variants,redis-cluster-tls,redis-lock-delay,mongodb-lock-delay}',
   'test/console/page/accessibility',
   'test/backends/redis/{failover-*,node-redis-cluster}',
   // many rounds of faults that the fault matrix injects once
@@ -86,6 +86,7 @@ const PREREQUISITES = [
   [/^test\/support\/servers\/mariadb-server/, 'mariadb'],
   [/^test\/support\/servers\/zookeeper-server/, 'zookeeper'],
   [/^test\/support\/servers\/etcd-server/, 'etcd'],
+  [/^test\/support\/servers\/mongodb-server/, 'mongodb'],
   [/^test\/support\/apps\/browser/, 'chromium'],
   [/^test\/support\/servers\/clock-shim/, 'compiler'],
   [/^test\/(companions\/|docs\/snippets)/, 'companions'],

@@ -102,7 +102,8 @@ async function runTier(tier) {
   const needs = tests.flatMap((test) => test.needs);
   if (tier !== 'quick') needs.push('mysql');
   if (process.env['INTERLOCK_REQUIRE_ALL']) await ensure(needs);
-  const missing = await obtain(needs);
+  // MongoDB takes 600 MB, too much to download for a first `npm test`
+  const missing = await obtain(needs, tier === 'quick' ? ['mongodb'] : []);
   runFiles(tests.filter((test) => !test.needs.some((name) => missing.has(name))));
   if (missing.size > 0) reportMissing(tests, missing);
 }

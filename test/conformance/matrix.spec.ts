@@ -124,6 +124,13 @@ it.each([
   },
   { topology: 'one etcd server', name: 'etcd', file: 'etcd.spec.ts', setup: 'EtcdServer' },
   { topology: 'three members of etcd', name: 'etcd', file: 'etcd-cluster.spec.ts', setup: 'EtcdCluster' },
+  { topology: 'a standalone MongoDB', name: 'mongodb', file: 'mongodb.spec.ts', setup: 'MongodbServer' },
+  {
+    topology: 'a MongoDB replica set',
+    name: 'mongodb',
+    file: 'mongodb-replica-set.spec.ts',
+    setup: 'MongodbReplicaSet',
+  },
 ])('the contract is run on $topology, in all modes', ({ name, file, setup }) => {
   const code = readFileSync(join(root, `test/conformance/${file}`), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLockBackend\\('${name}`, 'm'));
@@ -131,7 +138,7 @@ it.each([
   expect(code).toContain("modes: ['exclusive', 'shared', 'permits']");
 });
 
-it.each(['memory', 'redis', 'zookeeper', 'etcd'])('the locks suite is run on %s', (name) => {
+it.each(['memory', 'redis', 'zookeeper', 'etcd', 'mongodb'])('the locks suite is run on %s', (name) => {
   const code = readFileSync(join(root, `test/conformance/${name}-locks.spec.ts`), 'utf8');
   expect(code).toMatch(new RegExp(`^describeLocks\\('${name}', {`, 'm'));
 });

@@ -163,7 +163,7 @@ export class FaultProxy implements AsyncDisposable {
     return this.trap(to, 'hold');
   }
 
-  /** Holds the next matching request, which can be delivered even after its client has disconnected. SQL only. */
+  /** Holds the next matching request, which can be delivered even after its client has disconnected. SQL and MongoDB only. */
   delayRequest(to: CommandFilter): DelayedRequest {
     const held = new Promise<ProxyConnection>((trigger) => {
       this.traps.add({ to, action: 'delay', trigger });
