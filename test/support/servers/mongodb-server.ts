@@ -2,6 +2,7 @@ import { existsSync, statfsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { MongoClient, type Collection, type Db, type Document } from 'mongodb';
 import { findMongodb } from '../../../scripts/servers.mjs';
 import { freePort } from '../network/ports.js';
@@ -16,6 +17,7 @@ export const OBSERVER = 'test-observer';
 
 /** mongod can run as root. */
 const USER = 'root';
+const CLOSE_TIMEOUT_MS = 200;
 const RAM_DISK = '/dev/shm';
 const MIN_FREE_BYTES = 2 ** 31;
 
@@ -161,8 +163,9 @@ export class MongodbServer extends DatabaseServer {
   override async kill(): Promise<void> {
     const { observer } = this;
     this.observer = undefined;
+    // Closing sends a command, which a paused or dead server never answers.
+    await Promise.race([observer?.close(), sleep(CLOSE_TIMEOUT_MS, undefined, { ref: false })]);
     await super.kill();
-    await observer?.close();
   }
 
   protected command(): [string, ...string[]] {
