@@ -2,6 +2,7 @@
 import type { Clock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import { ExpiringSet } from '../../common/expiring-set.js';
+import { createPath } from './client/create-path.js';
 import type { Session, WatchListener } from './client/session.js';
 import {
   check,
@@ -106,7 +107,7 @@ export class LockTree {
   async prepare(mayCreate: boolean): Promise<void> {
     await this.session.call(getData(this.folder)).catch((error: unknown) => {
       if (!mayCreate || !isRejection(error, Code.noNode)) throw error;
-      return this.createFolder(this.folder);
+      return createPath(this.session, this.folder, this.access);
     });
     const { path } = await this.recordClockOffset(
       this.session.call(create(`${this.folder}/.try-`, 'ephemeral-sequential', this.access)),
@@ -310,25 +311,10 @@ export class LockTree {
     } catch (error) {
       if (isRejection(error, Code.nodeExists)) return;
       // The folder was deleted.
-      if (isRejection(error, Code.noNode)) return this.createFolder(this.folder);
+      if (isRejection(error, Code.noNode)) return createPath(this.session, this.folder, this.access);
       if (kind !== 'container' || !isUnimplemented(error)) throw error;
       servers.hasContainers = false;
       await this.createKey(key);
-    }
-  }
-
-  /** Also creates missing ancestors. */
-  private async createFolder(path: string): Promise<void> {
-    const make = (): Promise<unknown> => this.session.call(create(path, 'persistent', this.access));
-    try {
-      await make().catch(async (error: unknown) => {
-        const parent = path.slice(0, path.lastIndexOf('/'));
-        if (!isRejection(error, Code.noNode) || parent === '') throw error;
-        await this.createFolder(parent);
-        await make();
-      });
-    } catch (error) {
-      if (!isRejection(error, Code.nodeExists)) throw error;
     }
   }
 }

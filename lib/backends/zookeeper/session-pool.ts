@@ -2,8 +2,9 @@
 import type { Timer } from '../../common/clock.js';
 import type { BackendContext, Claim, Grant, Place } from '../../spi/lock-backend.js';
 import type { Host } from './client/connection.js';
-import { OPEN_ACL, CREATOR_ACL } from './client/requests.js';
+import { OPEN_ACL, CREATOR_ACL, type Acl } from './client/requests.js';
 import { Session } from './client/session.js';
+import { DocumentClient } from './documents/document-client.js';
 import { GrantManager } from './grant-manager.js';
 import { LockTree, type KnownServers } from './lock-tree.js';
 import { OrphanCleaner } from './orphan-cleaner.js';
@@ -24,6 +25,8 @@ const MAX_EXACT_SESSIONS = 8;
 const TIMEOUT_STEP = 1.25;
 /** An unused session is closed after this long. */
 const IDLE_MS = 60_000;
+/** This session owns no nodes. It leaves an unresponsive server after a third of its timeout. */
+const DOCUMENT_SESSION_MS = 10_000;
 
 /** The interval and size of sweeps for nodes left by dead processes. */
 const SWEEP_MINUTES = 10;
@@ -54,6 +57,7 @@ export class SessionPool {
   private maxTimeoutMs = Infinity;
   private readonly servers: KnownServers = { aheadMs: 0, hasContainers: true };
   private timer: Timer | undefined;
+  private documentClient: DocumentClient | undefined;
   private minutes = 0;
   private isClosed = false;
 
@@ -66,6 +70,23 @@ export class SessionPool {
   /** The connected servers. */
   get hosts(): readonly Host[] {
     return [...this.open].flatMap(({ session }) => session.host ?? []);
+  }
+
+  get documents(): DocumentClient {
+    const { hosts, tls, login, folder } = this.settings;
+    const { clock } = this.context;
+    return (this.documentClient ??= new DocumentClient(
+      clock,
+      folder,
+      this.access,
+      this.servers,
+      (onExpired) =>
+        Session.begin(
+          { hosts, tls, login, clock, timeoutMs: DOCUMENT_SESSION_MS },
+          // Its writes could hide a rollback from the sessions that reconnect later.
+          { onResumed: () => undefined, onExpired, onRollback: () => this.reportRollback() },
+        ),
+    ));
   }
 
   /** Measures the tick and opens the default session. */
@@ -120,6 +141,7 @@ export class SessionPool {
   async stop(): Promise<void> {
     this.isClosed = true;
     this.timer?.clear();
+    const closingDocuments = this.documentClient?.close();
     await Promise.allSettled(this.opening.values());
     await Promise.all(
       [...this.open].map(async ({ registry, session, orphans }) => {
@@ -130,6 +152,11 @@ export class SessionPool {
       }),
     );
     this.open.clear();
+    await closingDocuments;
+  }
+
+  private get access(): Acl {
+    return this.settings.login ? CREATOR_ACL : OPEN_ACL;
   }
 
   /**
@@ -169,7 +196,7 @@ export class SessionPool {
   /** Returns undefined if the servers allow no session of that length. */
   private async create(timeoutMs: number): Promise<PooledSession | undefined> {
     const { clock } = this.context;
-    const { folder, login, recipe } = this.settings;
+    const { folder, recipe } = this.settings;
     const session = await this.begin(timeoutMs);
     if (this.isClosed || session.timeoutMs < timeoutMs) {
       this.maxTimeoutMs = Math.min(this.maxTimeoutMs, session.timeoutMs);
@@ -184,7 +211,7 @@ export class SessionPool {
       this.maxTimeoutMs = Infinity;
     }
     const Tree = recipe === 'simple' ? SimpleTree : LockTree;
-    const tree = new Tree(session, clock, folder, login ? CREATOR_ACL : OPEN_ACL, this.servers);
+    const tree = new Tree(session, clock, folder, this.access, this.servers);
     const registry = new SessionClaimRegistry(tree, this.context, this.acquire);
     const pooled: PooledSession = {
       session,
@@ -206,10 +233,14 @@ export class SessionPool {
       {
         onResumed: () => this.onResumed(session),
         onExpired: () => this.onExpired(session),
-        onRollback: () => this.context.report(new Error(ROLLBACK)),
+        onRollback: () => this.reportRollback(),
       },
     );
     return session;
+  }
+
+  private reportRollback(): void {
+    this.context.report(new Error(ROLLBACK));
   }
 
   private onResumed(session: Session): void {

@@ -1,6 +1,7 @@
 /** The `LockBackend` for ZooKeeper. */
 import { ConsensusBackend, type AdminOperations } from '../shared/consensus-backend.js';
 import { BackendError } from '../../spi/backend-error.js';
+import type { DocumentLink } from '../../spi/document-link.js';
 import { systemClock } from '../../common/clock.js';
 import { quote } from '../../common/errors.js';
 import type {
@@ -18,6 +19,8 @@ import { OwnerTombstones } from '../shared/owner-tombstones.js';
 import { isCertificateError } from '../shared/connection/tls-error.js';
 import { nameOf } from './client/session.js';
 import { Code, isRejection } from './client/zookeeper-failure.js';
+import { collectionPath } from './documents/document-format.js';
+import { ZookeeperCollection } from './documents/zookeeper-collection.js';
 import { healthOf } from './srvr-health.js';
 import { SessionPool, type PooledSession } from './session-pool.js';
 import { toBackendError } from './zookeeper-error.js';
@@ -140,6 +143,17 @@ export class ZookeeperBackend extends ConsensusBackend<SessionPool> implements L
         throw this.errorOf(what, error, state.hasNode);
       }
     });
+  }
+
+  link(): DocumentLink {
+    return {
+      kind: 'documents',
+      collection: (name) =>
+        new ZookeeperCollection(collectionPath(this.settings.folder, name), {
+          current: () => this.runtime?.documents,
+          execute: (what, work) => this.execute(what, (pool) => work(pool.documents)),
+        }),
+    };
   }
 
   protected disconnect(pool: SessionPool): Promise<void> {

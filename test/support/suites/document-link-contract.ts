@@ -1,4 +1,5 @@
 /** The contract of `DocumentCollection`, for every backend that stores versioned documents. */
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import type { DocumentCollection, VersionedDocument } from '../../../lib/spi/document-link.js';
@@ -32,15 +33,13 @@ export async function listAll(from: DocumentCollection, prefix = ''): Promise<st
   return names.sort();
 }
 
-class Fixture extends BackendFixture {}
-
 /**
  * @param createBackend returns a new, unstarted backend on the same server each time
  * @param options `canWatch` is false for a server that sends no notifications
  */
 export function describeDocumentLink(createBackend: () => LockBackend, { canWatch = true } = {}): void {
   describe('DocumentCollection contract', () => {
-    const fixture = new Fixture();
+    const fixture = new BackendFixture();
     let backend: LockBackend;
     let wrapped: LockBackend;
     let collection: string;
@@ -199,7 +198,7 @@ export function describeDocumentLink(createBackend: () => LockBackend, { canWatc
     });
 
     it('rejects with a BackendError after the backend has stopped', async () => {
-      const own = new Fixture();
+      const own = new BackendFixture();
       const stopped = collectionOf((await own.start(createBackend())).backend, collection);
       await own.stopAll();
       const error = { name: 'BackendError' };

@@ -1,4 +1,4 @@
-/** Encoders and decoders for the ZooKeeper operations that locks need. */
+/** Encoders and decoders for the ZooKeeper operations that locks and documents need. */
 import { JuteReader, JuteWriter } from './jute.js';
 import { Code, ZookeeperRejection } from './zookeeper-failure.js';
 
@@ -56,6 +56,7 @@ const FLAGS: Readonly<Record<Kind, number>> = {
 const Op = {
   create: 1,
   delete: 2,
+  exists: 3,
   getData: 4,
   setData: 5,
   getChildren: 8,
@@ -119,6 +120,11 @@ export function remove(path: string, version = ANY_VERSION): Request<void> {
   return { type: Op.delete, write: (to) => void to.text(path).int(version), read: nothing };
 }
 
+/** Rejected if the node is missing, but the watch is set even then. */
+export function exists(path: string, watch = false): Request<Stat> {
+  return { type: Op.exists, write: (to) => void to.text(path).bool(watch), read: readStat };
+}
+
 export function getData(path: string, watch = false): Request<Node> {
   return {
     type: Op.getData,
@@ -149,7 +155,7 @@ export function getEphemerals(prefix: string): Request<string[]> {
   };
 }
 
-/** Ends a watch that `getData` has set. */
+/** Ends a watch that `getData` or `exists` has set. */
 export function removeWatch(path: string): Request<void> {
   return { type: Op.removeWatches, write: (to) => void to.text(path).int(ON_DATA), read: nothing };
 }
@@ -171,10 +177,12 @@ export function closeSession(): Request<void> {
 /**
  * Applies the operations atomically.
  *
+ * @param onSetData receives the result of each `setData`
  * @returns the index and error of the first rejected operation, or undefined on success
  */
 export function multi(
   parts: readonly Request<unknown>[],
+  onSetData: (stat: Stat) => void = nothing,
 ): Request<{ readonly index: number; readonly refusal: ZookeeperRejection } | undefined> {
   return {
     type: Op.multi,
@@ -193,7 +201,7 @@ export function multi(
         from.int();
         if (type !== -1) {
           // The results of delete and check have only a header.
-          if (type === Op.setData) readStat(from);
+          if (type === Op.setData) onSetData(readStat(from));
           // Some versions answer create2 like create.
           else if (type === Op.create || type === Op.create2) from.text();
           if (type === Op.create2) readStat(from);
